@@ -226,3 +226,14 @@ def test_a_label_alone_makes_no_service_part_of_a_stack() -> None:
     cluster.run()
     sent = [item.service for item in cluster.workers["n1"].assignments.values() if item.HasField("service")]
     assert sorted((s.name, s.stack, *s.aliases) for s in sent) == [("evil_db", ""), ("shop_web", "shop", "web")]
+
+
+def test_nodes_learn_of_session_affinity_that_a_running_service_gets() -> None:
+    cluster = SimulatedCluster("n1")
+    cluster.create(service_spec("web", networks=(cluster.add_network("back"),)))
+    cluster.run()
+    spec = copy_of(cluster.service("web").spec)
+    spec.endpoint.session_affinity = spec.endpoint.SESSION_AFFINITY_CLIENT_IP
+    cluster.set_spec("web", spec)
+    cluster.run()
+    assert any(item.service.session_affinity for item in cluster.workers["n1"].assignments.values())

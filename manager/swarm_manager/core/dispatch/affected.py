@@ -90,6 +90,7 @@ def _networks_of_service(new: View, before: Service | None, after: Service | Non
         return (
             service.pending_delete,
             service.spec.annotations,
+            service.spec.endpoint,
             list(service.spec.task.networks),
             list(service.endpoint.virtual_ips),
             published_ports(service),
