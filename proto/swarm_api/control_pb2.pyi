@@ -823,6 +823,7 @@ class ServiceProgress(_message.Message):
     COMPLETED_FIELD_NUMBER: _builtins.int
     WAITING_FOR_FIELD_NUMBER: _builtins.int
     FAILED_FIELD_NUMBER: _builtins.int
+    MISPLACED_FIELD_NUMBER: _builtins.int
     wanted: _builtins.int
     running: _builtins.int
     completed: _builtins.int
@@ -830,6 +831,8 @@ class ServiceProgress(_message.Message):
     """Why the first task that is not running is waiting; empty: none is waiting."""
     failed: _builtins.int
     """tasks that failed and are not tried again"""
+    misplaced: _builtins.int
+    """tasks that have to move, because their nodes do not meet the service's constraints or platforms"""
     def __init__(
         self,
         *,
@@ -838,10 +841,11 @@ class ServiceProgress(_message.Message):
         completed: _builtins.int = ...,
         waiting_for: _builtins.str = ...,
         failed: _builtins.int = ...,
+        misplaced: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "failed", b"failed", "running", b"running", "waiting_for", b"waiting_for", "wanted", b"wanted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "failed", b"failed", "misplaced", b"misplaced", "running", b"running", "waiting_for", b"waiting_for", "wanted", b"wanted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

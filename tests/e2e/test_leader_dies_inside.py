@@ -100,7 +100,7 @@ def on_node(swarm: Swarm, node_id: str) -> int:
 def test_inside_a_drain_and_a_rebalance(web: Swarm) -> None:
     place = next(node["id"] for node in web.nodes() if node["description"]["hostname"] == "n5")
     web.cli("service", "update", "--constraint-add", "node.hostname == /^n[45]$/", "web")
-    web.wait(lambda: len(running(web)) == REPLICAS, "all on two nodes", 60)
+    assert len(tasks(web)) == REPLICAS == len(running(web)), "the command waits until the tasks have moved"
     with nothing_twice(web):
         web.cli("node", "update", "--availability", "drain", "n5")
         kill_leader_when(web, lambda: len(tasks(web)) > REPLICAS or on_node(web, place) < 3, "a replacement")

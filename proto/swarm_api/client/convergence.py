@@ -1,9 +1,9 @@
 """Waiting until services have converged.
 
-A service has converged when the desired number of *current* tasks runs or has finished for good, no outdated task is
-left and no update is in progress; a job, when all its tasks are complete.  While a canary waits for its promotion, the
-tasks of the stable version count as current, too.  `judge` is a pure function of one read.  Waiting is
-level-triggered: a watch only triggers the next read.
+A service has converged when the desired number of *current* tasks runs or has finished for good, no outdated or
+misplaced task is left and no update is in progress; a job, when all its tasks are complete.  While a canary waits for
+its promotion, the tasks of the stable version count as current, too.  `judge` is a pure function of one read.  Waiting
+is level-triggered: a watch only triggers the next read.
 """
 
 import contextlib
@@ -85,7 +85,7 @@ def judge(service: Service, progress: ServiceProgress | None, tasks: Iterable[Ta
         if service.spec.task.restart.condition != RestartPolicy.CONDITION_ANY:
             finished = sum(task.status.state == TaskState.TASK_STATE_COMPLETE for task in current)
         settled = len(current) == len(wanted_now) and service.update_status.state not in _UNDER_WAY
-        settled = settled and count <= wanted
+        settled = settled and count <= wanted and not (progress and progress.misplaced)
     return Convergence(
         service_id=service.id,
         name=service.spec.annotations.name,

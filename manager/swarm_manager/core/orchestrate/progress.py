@@ -14,6 +14,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 
+from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.reconciler import Slot, restart_policy, slot_key
 from swarm_manager.core.orchestrate.restart import restart_decision
@@ -47,8 +48,18 @@ def progress(view: View, service_id: str) -> ServiceProgress:
         running=sum(running),
         completed=sum(1 for t in wanted if t.status.state == TASK_STATE_COMPLETE),
         failed=0 if all(running) else sum(1 for t in wanted if _is_given_up(view, service, t)),
+        misplaced=_misplaced(view, service, wanted),
         waiting_for=_before_update(view, service) if all(running) else _waiting_for(view, wanted),
     )
+
+
+def _misplaced(view: View, service: Service, wanted: list[Task]) -> int:
+    placement = service.spec.task.placement
+    if not placement.constraints and not placement.platforms:
+        return 0
+    rules = NodeRules(service)
+    nodes = (view.nodes[task.node_id] for task in wanted if _is_running(view, task))
+    return sum(not rules.admit(node) for node in nodes)
 
 
 def _before_update(view: View, service: Service) -> str:

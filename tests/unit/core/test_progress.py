@@ -1,0 +1,37 @@
+"""What a client that waits for a service concludes from the managers' counts."""
+
+from swarm_api.client.convergence import Convergence, judge
+from swarm_manager.core.orchestrate.progress import progress
+from swarm_manager.core.state.objects import copy_of
+
+from tests.unit.core.simulated import SimulatedCluster, service_spec
+
+
+def constrained_to(constraint: str) -> SimulatedCluster:
+    """A service runs on three nodes, and has just got a constraint."""
+    cluster = SimulatedCluster("n1", "n2", "n3")
+    cluster.create(service_spec("web", replicas=3))
+    cluster.run()
+    spec = copy_of(cluster.service("web").spec)
+    spec.task.placement.constraints.append(constraint)
+    cluster.set_spec("web", spec)
+    return cluster
+
+
+def verdict(cluster: SimulatedCluster) -> Convergence:
+    service = cluster.service("web")
+    return judge(service, progress(cluster.snapshot, service.id), cluster.tasks("web"))
+
+
+def test_a_new_constraint_has_converged_only_when_the_tasks_have_moved() -> None:
+    cluster = constrained_to("node.id == n3")
+    while not verdict(cluster).done:
+        assert cluster.plan() or cluster.step_workers()
+    assert [task.node_id for task in cluster.wanted("web")] == ["n3"] * 3
+
+
+def test_a_constraint_that_no_node_meets_is_waited_for_with_its_reason() -> None:
+    cluster = constrained_to("node.id == n9")
+    cluster.run()
+    assert not verdict(cluster).done
+    assert "3 nodes fail node.id == n9" in str(verdict(cluster))
