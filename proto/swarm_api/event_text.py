@@ -36,6 +36,8 @@ _OF_NODE = {
     "disconnect": Action("is disconnected", _WARNING),
     "engine-down": Action("cannot run tasks", _ERROR),
     "engine-up": Action("can run tasks again"),
+    "network-down": Action("has a network problem", _ERROR),
+    "network-up": Action("has no network problems any more"),
     "activate": Action("takes tasks again"),
     "pause": Action("takes no new tasks"),
     "drain": Action("is drained"),

@@ -158,6 +158,19 @@ def test_who_asked_for_a_change() -> None:
     assert told(cluster.snapshot, before) == ["service web was scaled by ann: from 1 to 3"]
 
 
+def test_network_problems_of_a_node_come_and_go() -> None:
+    cluster, before = running("n1", replicas=1)
+    for problems in (["nft is missing."] * 2, ["nft is missing.", "wg is missing."], ["wg is missing."], []):
+        changed = copy_of(cluster.snapshot.nodes["n1"])
+        changed.description.network_problems[:] = problems
+        cluster.put(changed)
+    assert told(cluster.snapshot, before) == [
+        "node n1 has a network problem: nft is missing",
+        "node n1 has a network problem: wg is missing",
+        "node n1 has no network problems any more",
+    ]
+
+
 def test_a_drained_node_and_a_scaled_service() -> None:
     cluster, before = running("n1", "n2", replicas=1)
     (node,) = cluster.nodes_of("web")

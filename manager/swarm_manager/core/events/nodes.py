@@ -35,6 +35,7 @@ def events_of_node(view: View, old: Node | None, new: Node) -> Iterator[ClusterE
     if new.description.engine_error != old.description.engine_error:
         problem = new.description.engine_error
         yield ClusterEvent(action="engine-down" if problem else "engine-up", reason=problem.rstrip("."))
+    yield from _network_problems(old, new)
     if _latest_certificate(new) != _latest_certificate(old) and _latest_certificate(old):
         yield ClusterEvent(action="certificate", reason=f"valid until {new.certificate_ends.ToDatetime():%Y-%m-%d}")
     if new.spec != old.spec:
@@ -48,6 +49,15 @@ def _new_state(view: View, node: Node) -> ClusterEvent:
     if node.status.state == NodeState.NODE_STATE_DOWN:
         event.tasks = sum(1 for task in view.tasks_on_node(node.id).values() if is_live(task) and is_wanted(task))
     return event
+
+
+def _network_problems(old: Node, new: Node) -> Iterator[ClusterEvent]:
+    before, now = old.description.network_problems, new.description.network_problems
+    for problem in dict.fromkeys(now):  # several networks may have the same
+        if problem not in before:
+            yield ClusterEvent(action="network-down", reason=problem.rstrip("."))
+    if before and not now:
+        yield ClusterEvent(action="network-up")
 
 
 def _new_spec(old: Node, new: Node) -> Iterator[ClusterEvent]:
