@@ -4,6 +4,7 @@ import grpc
 import warnings
 
 from swarm_api import containers_pb2 as swarm__api_dot_containers__pb2
+from swarm_api import trace_pb2 as swarm__api_dot_trace__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -78,6 +79,11 @@ class ContainersStub:
                 '/swarm.v1.Containers/Forward',
                 request_serializer=swarm__api_dot_containers__pb2.ForwardRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_containers__pb2.ForwardResponse.FromString,
+                _registered_method=True)
+        self.TraceNetwork = channel.unary_stream(
+                '/swarm.v1.Containers/TraceNetwork',
+                request_serializer=swarm__api_dot_trace__pb2.TraceNetworkRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_trace__pb2.TraceStep.FromString,
                 _registered_method=True)
         self.SignalTask = channel.unary_unary(
                 '/swarm.v1.Containers/SignalTask',
@@ -174,6 +180,13 @@ class ContainersServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def TraceNetwork(self, request, context):
+        """Follows the way from a task's container to a name or an address on the nodes, and says where it breaks.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def SignalTask(self, request, context):
         """Sends a signal to the first process of a task's container.
         """
@@ -259,6 +272,11 @@ def add_ContainersServicer_to_server(servicer, server):
                     servicer.Forward,
                     request_deserializer=swarm__api_dot_containers__pb2.ForwardRequest.FromString,
                     response_serializer=swarm__api_dot_containers__pb2.ForwardResponse.SerializeToString,
+            ),
+            'TraceNetwork': grpc.unary_stream_rpc_method_handler(
+                    servicer.TraceNetwork,
+                    request_deserializer=swarm__api_dot_trace__pb2.TraceNetworkRequest.FromString,
+                    response_serializer=swarm__api_dot_trace__pb2.TraceStep.SerializeToString,
             ),
             'SignalTask': grpc.unary_unary_rpc_method_handler(
                     servicer.SignalTask,
@@ -529,6 +547,33 @@ class Containers:
             '/swarm.v1.Containers/Forward',
             swarm__api_dot_containers__pb2.ForwardRequest.SerializeToString,
             swarm__api_dot_containers__pb2.ForwardResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def TraceNetwork(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Containers/TraceNetwork',
+            swarm__api_dot_trace__pb2.TraceNetworkRequest.SerializeToString,
+            swarm__api_dot_trace__pb2.TraceStep.FromString,
             options,
             channel_credentials,
             insecure,

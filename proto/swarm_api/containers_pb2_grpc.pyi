@@ -11,6 +11,7 @@ task, and writes it to the audit log.
 from collections import abc as _abc
 from grpc import aio as _aio
 from swarm_api import containers_pb2 as _containers_pb2
+from swarm_api import trace_pb2 as _trace_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -58,6 +59,8 @@ class ContainersStub:
     """Connects to a port of a task, from inside its network. The end of the requests ends what the port receives; the end of
     the answers, the connection.
     """
+    TraceNetwork: _grpc.UnaryStreamMultiCallable[_trace_pb2.TraceNetworkRequest, _trace_pb2.TraceStep]
+    """Follows the way from a task's container to a name or an address on the nodes, and says where it breaks."""
     SignalTask: _grpc.UnaryUnaryMultiCallable[_containers_pb2.SignalTaskRequest, _containers_pb2.SignalTaskResponse]
     """Sends a signal to the first process of a task's container."""
     ReadLogs: _grpc.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]
@@ -99,6 +102,8 @@ class ContainersAsyncStub(ContainersStub):
     """Connects to a port of a task, from inside its network. The end of the requests ends what the port receives; the end of
     the answers, the connection.
     """
+    TraceNetwork: _aio.UnaryStreamMultiCallable[_trace_pb2.TraceNetworkRequest, _trace_pb2.TraceStep]  # type: ignore[assignment]
+    """Follows the way from a task's container to a name or an address on the nodes, and says where it breaks."""
     SignalTask: _aio.UnaryUnaryMultiCallable[_containers_pb2.SignalTaskRequest, _containers_pb2.SignalTaskResponse]  # type: ignore[assignment]
     """Sends a signal to the first process of a task's container."""
     ReadLogs: _aio.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]  # type: ignore[assignment]
@@ -191,6 +196,14 @@ class ContainersServicer(metaclass=_abc_1.ABCMeta):
         """Connects to a port of a task, from inside its network. The end of the requests ends what the port receives; the end of
         the answers, the connection.
         """
+
+    @_abc_1.abstractmethod
+    def TraceNetwork(
+        self,
+        request: _trace_pb2.TraceNetworkRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_trace_pb2.TraceStep], _abc.AsyncIterator[_trace_pb2.TraceStep]]:
+        """Follows the way from a task's container to a name or an address on the nodes, and says where it breaks."""
 
     @_abc_1.abstractmethod
     def SignalTask(

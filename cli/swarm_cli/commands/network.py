@@ -1,18 +1,25 @@
 """`swarm-cli network`: overlay networks."""
 
 import click
+from swarm_api.addresses import AddressError, is_ipv6, split_address
 from swarm_api.control_pb2 import ListNetworksResponse
 from swarm_api.naming import MTU_OPTION
 from swarm_api.objects_pb2 import Network
 from swarm_api.specs_pb2 import IpamConfig, NetworkSpec
+from swarm_api.trace_pb2 import TraceStep
 
-from swarm_cli.flags.common import each, list_options, object_filter, reading_options
+from swarm_cli.actions.process import choose_task
+from swarm_cli.errors import EXIT_FAILED, InputError
+from swarm_cli.flags.common import each, format_option, list_options, object_filter, reading_options
 from swarm_cli.flags.object_names import NETWORK
 from swarm_cli.flags.param_type import PAIR
+from swarm_cli.render.document import print_document
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
+from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.times import ago
+from swarm_cli.render.trace import print_step
 from swarm_cli.session import current
 
 _OPTION_HELP = f"Set a driver option: 'encrypted' or '{MTU_OPTION}=BYTES'."
@@ -102,6 +109,45 @@ def inspect(names: tuple[str, ...]) -> None:
     """Show detailed information on networks."""
     session = current()
     show_objects([session.client.networks.get(name) for name in names], session.format)
+
+
+@network.command("trace")
+@click.argument("source", metavar="TASK|SERVICE[.SLOT]")
+@click.argument("destination", metavar="HOST[:PORT]")
+@click.option("--ipv6", "-6", is_flag=True, help="Use the IPv6 addresses of HOST.")
+@format_option
+def trace(source: str, destination: str, ipv6: bool) -> None:
+    """Find out where the way from a task to a host breaks, and why.
+
+    HOST is a name or an address, as the task's container would use it; PORT is a TCP port. The image needs no tools.
+    The exit code is 1 if a stage is broken.
+
+    \b
+      swarm-cli network trace app web:80
+    """
+    host, port = _host_and_port(destination)
+    session = current()
+    task = choose_task(session, source)
+    steps = []
+    for step in session.client.containers.trace(task.id, host, port, ipv6=ipv6):
+        steps.append(step)
+        if session.format == "table":
+            print_step(step)
+    works = all(step.result != TraceStep.RESULT_BROKEN for step in steps)
+    if session.format != "table":
+        print_document({"task_id": task.id, "ok": works, "steps": to_data(steps)}, session.format)
+    if not works:
+        raise click.exceptions.Exit(EXIT_FAILED)
+
+
+def _host_and_port(text: str) -> tuple[str, int]:
+    """The port is 0 if there is none."""
+    if ":" not in text or is_ipv6(text.strip("[]")):
+        return text.strip("[]"), 0
+    try:
+        return split_address(text)
+    except AddressError:
+        raise InputError(f"{text!r} is not a host with a TCP port; write web:80, or [fd00::5]:80.") from None
 
 
 @network.command("rm")

@@ -33,19 +33,21 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import TASK, VOLUME, redacted
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 
 from swarm_manager.containers.entry import require_entry
 from swarm_manager.containers.log_selection import NodeLogs, Selection, TaskLogs
 from swarm_manager.containers.logs import LogCall
 from swarm_manager.containers.one_off import one_off_spec, wait_until_ready
 from swarm_manager.containers.targets import find_service, find_task
+from swarm_manager.containers.trace.walk import Trace
 from swarm_manager.containers.usage import UsageCall
 from swarm_manager.containers.use_audit import Record, UseAudit, program_name
 from swarm_manager.control.permitted import find, require
 from swarm_manager.control.volumes import refuse_used_volume
 from swarm_manager.core.access.changes import permission_name
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
-from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError, UnavailableError
+from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
+from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller, method
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.rpc.status import StatusError
@@ -152,6 +154,16 @@ class ContainerRpcs:
                 self._forwarded = recent | {use: now}
             yield data
 
+    async def TraceNetwork(self, request: TraceNetworkRequest) -> AsyncIterator[TraceStep]:
+        """The stages of the way from a task's container to a name or an address."""
+        task = await self._task(request.task_id, "exec", "task")
+        require_entry(self._store.snapshot, task)
+        open_stream().checks.append(lambda: require_entry(self._store.snapshot, task))
+        trace = Trace(self._store.snapshot, self._nodes, task, request)
+        async with self._audit.recorded(task, verb="exec", program=trace.destination), aclosing(trace.steps()) as steps:
+            async for step in steps:
+                yield step
+
     async def SignalTask(self, request: SignalTaskRequest) -> bytes:
         """Send a signal to the first process of a task's container."""
         task = await self._task(request.task_id, "exec", "task")
@@ -250,10 +262,7 @@ class ContainerRpcs:
 
     async def _answer_of(self, node_id: str, request: Message) -> bytes:
         """A node's answer to the RPC that runs, which has one."""
-        async with aclosing(self._nodes.call(node_id, method(), serialized(request))) as answers:
-            async for answer in answers:
-                return answer
-        raise UnavailableError("The node sent no answer.")
+        return await answer_of(self._nodes, node_id, method(), request)
 
     async def _remove(self, job: Service) -> None:
         """Remove a one-off job; if that fails, the leader does so later."""

@@ -95,6 +95,14 @@ async def serialized(first: Message, others: AsyncIterator[Message] | None = Non
             yield request.SerializeToString()
 
 
+async def answer_of(nodes: NodeCalls, node_id: str, method: str, request: Message) -> bytes:
+    """A node's answer to an RPC that has one; raises as `NodeCalls.call` does."""
+    async with contextlib.aclosing(nodes.call(node_id, method, serialized(request))) as answers:
+        async for answer in answers:
+            return answer
+    raise UnavailableError("The node sent no answer.")
+
+
 def why_lost(view: View, node_id: str) -> ManagerError | None:
     """Why a node cannot be called: NotFoundError if it was removed, UnavailableError if it is down."""
     node = view.nodes.get(node_id)

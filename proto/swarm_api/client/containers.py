@@ -35,6 +35,7 @@ from swarm_api.containers_pb2 import (
     WatchUsageRequest,
 )
 from swarm_api.containers_pb2_grpc import ContainersStub
+from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 
 
 class Containers:
@@ -82,6 +83,11 @@ class Containers:
         """Run a command in a task of its own, which is removed afterwards; otherwise as `exec`."""
         requests = chain([RunRequest(start=start)], (RunRequest(input=one) for one in inputs))
         return self._stream(lambda stub: stub.Run, requests)
+
+    def trace(self, task_id: str, host: str, port: int = 0, *, ipv6: bool = False) -> Generator[TraceStep]:
+        """The stages of the way from a task to a name or an address, as they are checked; `port` is one of TCP."""
+        request = TraceNetworkRequest(task_id=task_id, host=host, port=port, ipv6=ipv6)
+        return self._stream(lambda stub: stub.TraceNetwork, request)
 
     def usage(self, names: Iterable[str] = (), period_s: float | None = None) -> Generator[NodeUsage]:
         """What the containers of services, nodes or tasks use (of all, without names), one answer of each node.

@@ -37,6 +37,11 @@ class ContainerRpcs:
         self._tasks = tasks
         self._background = BackgroundTasks()
 
+    async def _pid(self, task_id: str) -> int:
+        """The first process of the task's container, which runs."""
+        container = self._running(task_id)
+        return int((await self._engine.get(f"/containers/{container.id}/json"))["State"]["Pid"])
+
     def _running(self, task_id: str) -> Container:
         """The task's container, which runs."""
         container = self._container(task_id)

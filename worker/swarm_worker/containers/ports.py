@@ -4,19 +4,17 @@ So a task is reached on every port, published or not, and also where its process
 """
 
 import asyncio
-import ctypes
-import os
 import socket
 from collections.abc import AsyncGenerator, AsyncIterator
-from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 from swarm_api.containers_pb2 import ForwardRequest, ForwardResponse
 
 from swarm_worker.containers.base import ContainerRpcs
+from swarm_worker.containers.namespaces import in_network_of
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.tasks.runtime import RefusedError, UnavailableError
 
-_CLONE_NEWNET = 0x40000000
 _CHUNK_BYTES = 1024 * 1024  # while a message is on its way, so much more may come
 _CONNECT_TIMEOUT_S = 5.0
 
@@ -27,12 +25,11 @@ class PortRpcs(ContainerRpcs):
     async def Forward(self, requests: AsyncIterator[ForwardRequest]) -> AsyncGenerator[ForwardResponse, None]:
         """A connection to a port of a task."""
         start = (await anext(requests)).start
-        container = self._running(start.task_id)
         record = self._tasks.record(start.task_id)
+        pid = await self._pid(start.task_id)
         assert record is not None
         if any(attachment.target == "none" for attachment in record.task.spec.networks):
             raise RefusedError("The task has no network (none), so nothing can connect to it.")
-        pid = (await self._engine.get(f"/containers/{container.id}/json"))["State"]["Pid"]
         reader, writer = await _connected(pid, _addresses(record), start.port)
         sending = asyncio.create_task(_send(requests, writer))
         try:
@@ -57,7 +54,11 @@ async def _connected(pid: int, addresses: list[str], port: int) -> tuple[asyncio
     loop = asyncio.get_running_loop()
     problem = "nothing listens there"
     for address in addresses:
-        connection = await _socket_in(pid, socket.AF_INET6 if ":" in address else socket.AF_INET)
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        try:
+            connection = await in_network_of(pid, partial(socket.socket, family))
+        except OSError:  # a kernel without IPv6
+            continue
         connection.setblocking(False)
         try:
             async with asyncio.timeout(_CONNECT_TIMEOUT_S):
@@ -70,25 +71,6 @@ async def _connected(pid: int, addresses: list[str], port: int) -> tuple[asyncio
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return await asyncio.open_connection(sock=connection, limit=_CHUNK_BYTES)
     raise RefusedError(f"The task accepts no connection on port {port}: {problem}.")
-
-
-async def _socket_in(pid: int, family: socket.AddressFamily) -> socket.socket:
-    """A socket in the network namespace of a process."""
-
-    def make() -> socket.socket:
-        namespace = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
-        try:
-            if ctypes.CDLL(None, use_errno=True).setns(namespace, _CLONE_NEWNET):
-                raise OSError(ctypes.get_errno(), "setns")
-        finally:
-            os.close(namespace)
-        return socket.socket(family, socket.SOCK_STREAM)
-
-    with ThreadPoolExecutor(1) as thread:  # of its own: it stays in that namespace until it ends
-        try:
-            return await asyncio.get_running_loop().run_in_executor(thread, make)
-        except OSError as error:
-            raise UnavailableError("The task has just ended.") from error
 
 
 async def _send(requests: AsyncIterator[ForwardRequest], writer: asyncio.StreamWriter) -> None:

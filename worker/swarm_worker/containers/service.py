@@ -6,7 +6,7 @@ from typing import Any
 
 import grpc
 from google.protobuf.message_factory import GetMessageClass
-from swarm_api import containers_pb2, images_pb2
+from swarm_api import containers_pb2, images_pb2, trace_pb2
 from swarm_api.containers_pb2 import ReadLogsRequest, ReadLogsResponse
 
 from swarm_worker.containers.archives import ArchiveRpcs
@@ -17,6 +17,7 @@ from swarm_worker.containers.logs import LogRpcs
 from swarm_worker.containers.node_logs import read_node_log
 from swarm_worker.containers.ports import PortRpcs
 from swarm_worker.containers.processes import ProcessRpcs
+from swarm_worker.containers.trace import TraceRpcs
 from swarm_worker.containers.usage import UsageRpcs
 from swarm_worker.containers.volumes import VolumeRpcs
 from swarm_worker.engine.api import DockerApi
@@ -24,7 +25,11 @@ from swarm_worker.engine.http import EngineHttp
 from swarm_worker.errors import CallError
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, UnavailableError
 
-_SERVICES = (containers_pb2.DESCRIPTOR.services_by_name["Containers"], images_pb2.DESCRIPTOR.services_by_name["Images"])
+_SERVICES = (
+    containers_pb2.DESCRIPTOR.services_by_name["Containers"],
+    images_pb2.DESCRIPTOR.services_by_name["Images"],
+    trace_pb2.DESCRIPTOR.services_by_name["NetworkProbes"],
+)
 _RPCS = {method.name: method for service in _SERVICES for method in service.methods}
 _CODES = {NotFoundError: grpc.StatusCode.NOT_FOUND, UnavailableError: grpc.StatusCode.UNAVAILABLE}
 
@@ -34,8 +39,10 @@ def container_service(docker_host: str, tasks: Tasks, log_dir: Path) -> "Contain
     return ContainerService(EngineHttp(DockerApi(docker_host)), tasks, log_dir)
 
 
-class ContainerService(ArchiveRpcs, CommandRpcs, ImageRpcs, LogRpcs, PortRpcs, ProcessRpcs, UsageRpcs, VolumeRpcs):
-    """Every RPC of containers.proto and images.proto that a node answers."""
+class ContainerService(
+    ArchiveRpcs, CommandRpcs, ImageRpcs, LogRpcs, PortRpcs, ProcessRpcs, TraceRpcs, UsageRpcs, VolumeRpcs
+):
+    """Every RPC of containers.proto, images.proto and trace.proto that a node answers."""
 
     def __init__(self, engine: EngineHttp, tasks: Tasks, log_dir: Path) -> None:
         super().__init__(engine, tasks)

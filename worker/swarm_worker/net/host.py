@@ -6,6 +6,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from swarm_api.addresses import join_address
 from swarm_api.defaults import MAX_ROUTES
 from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX
 
@@ -25,18 +26,24 @@ def listening_ports(proc_net: Path = PROC_NET) -> set[PortKey]:
     found = set()
     for protocol in ("tcp", "udp"):
         for name in (protocol, f"{protocol}6"):
-            found |= {(protocol, port) for port in _ports(proc_net / name)}
+            found |= {(protocol, port) for _, port in _listeners(proc_net / name)}
     return found
 
 
-def _ports(table: Path) -> Iterator[int]:
+def tcp_listeners(proc_net: Path) -> list[str]:
+    """Where programs accept TCP connections, as HOST:PORT."""
+    return sorted({join_address(*one) for name in ("tcp", "tcp6") for one in _listeners(proc_net / name)})
+
+
+def _listeners(table: Path) -> Iterator[tuple[str, int]]:
     if not table.exists():  # without IPv6
         return
     with table.open() as lines:
         for line in itertools.islice(lines, 1, None):
             _, local, _, state, *_ = line.split(maxsplit=4)
             if state in (_TCP_LISTEN, _UDP_UNCONNECTED):
-                yield int(local.rpartition(":")[2], 16)
+                address, _, port = local.partition(":")
+                yield _address(address), int(port, 16)
             elif table.name.startswith("tcp") and state not in _TCP_HALF_OPEN:
                 return  # the kernel names those that listen first; the connections may be very many
 
@@ -72,4 +79,5 @@ def _subnet(line: str) -> ipaddress.IPv4Network | None:
 
 
 def _address(text: str) -> str:
-    return str(ipaddress.IPv4Address(int(text, 16).to_bytes(4, sys.byteorder)))
+    words = (int(text[at : at + 8], 16).to_bytes(4, sys.byteorder) for at in range(0, len(text), 8))
+    return str(ipaddress.ip_address(b"".join(words)))

@@ -305,11 +305,12 @@ class Overlays:
         """The device's entries. The caller keeps the set up to date with its own changes."""
         if spec.network_id not in self._entries:
             if self._dumped_entries is None:
-                self._dumped_entries = self._dump_entries()
+                self._dumped_entries = self.dump_entries()
             self._entries[spec.network_id] = self._dumped_entries.get(device, set())
         return self._entries[spec.network_id]
 
-    def _dump_entries(self) -> dict[int, set[Entry]]:
+    def dump_entries(self) -> dict[int, set[Entry]]:
+        """The entries that the kernel has now, by the index of their interface."""
         found: dict[int, set[Entry]] = {}
         for item in self._ip.fdb("dump"):
             mac, node = item.get_attr("NDA_LLADDR"), item.get_attr("NDA_DST")

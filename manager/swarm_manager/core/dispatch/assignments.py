@@ -254,8 +254,8 @@ def _services(view: View, network: Network) -> Iterator[Assignment]:
                 service_id=service_id,
                 network_id=network.id,
                 name=service.spec.annotations.name,
-                aliases=_aliases_of(service, network.id),
-                stack=_stack_of(service),
+                aliases=aliases_of(service, network.id),
+                stack=stack_of(service),
                 ports=[port for port in service.spec.endpoint.ports if port.name],
                 virtual_ip=next((v.address for v in service.endpoint.virtual_ips if v.network_id == network.id), ""),
                 session_affinity=service.spec.endpoint.session_affinity,
@@ -263,15 +263,15 @@ def _services(view: View, network: Network) -> Iterator[Assignment]:
             yield Assignment(key=f"service/{network.id}/{service_id}", service=item)
 
 
-def _stack_of(service: Service) -> str:
+def stack_of(service: Service) -> str:
     """The stack that both its label and its name say it is part of: a label alone takes no names from others."""
     stack = service.spec.annotations.labels.get(STACK_LABEL, "")
     return stack if service.spec.annotations.name.startswith(f"{stack}_") else ""
 
 
-def _aliases_of(service: Service, network_id: str) -> list[str]:
+def aliases_of(service: Service, network_id: str) -> list[str]:
     """A service's further names in a network: the one within its stack, and those its attachment gives it."""
-    name, stack = service.spec.annotations.name, _stack_of(service)
+    name, stack = service.spec.annotations.name, stack_of(service)
     names = {alias for a in service.spec.task.networks if a.target == network_id for alias in a.aliases}
     if stack:
         names.add(name.removeprefix(f"{stack}_"))

@@ -19,8 +19,9 @@ _FAILURES = frozenset({wire.SERVFAIL, wire.REFUSED, wire.NOTIMP})  # of the serv
 class Exchanges:
     """Queries to name servers on a port."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, timeout_s: float = _TIMEOUT_S) -> None:
         self._port = port
+        self._timeout_s = timeout_s
         self._silent_until: dict[str, float] = {}  # by server
 
     async def ask(self, servers: Sequence[str], query: wire.Query, *, tcp: bool) -> bytes | None:
@@ -31,7 +32,7 @@ class Exchanges:
         order = sorted(servers, key=lambda server: server in self._silent_until)
         asked: dict[asyncio.Task[bytes | None], str] = {}
         try:
-            async with asyncio.timeout(_SHORT_TIMEOUT_S if all_silent else _TIMEOUT_S):
+            async with asyncio.timeout(_SHORT_TIMEOUT_S if all_silent else self._timeout_s):
                 return await self._first(order * 2, asked, query, tcp=tcp)
         except TimeoutError:
             self._note_silence(servers)

@@ -7,10 +7,11 @@ its memory.  The tests decode every packet with dnspython.
 import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from ipaddress import ip_address
 from socket import inet_aton
 from typing import NamedTuple
 
-A, SOA, PTR, SRV, OPT, ANY = 1, 6, 12, 33, 41, 255
+A, SOA, PTR, AAAA, SRV, OPT, ANY = 1, 6, 12, 28, 33, 41, 255
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED = 0, 1, 2, 3, 4, 5
 
 _IN = 1
@@ -55,6 +56,15 @@ def parse(packet: bytes) -> Query:
     try:
         return _parse(packet)
     except (struct.error, IndexError, UnicodeDecodeError) as error:
+        raise MalformedPacketError(str(error)) from error
+
+
+def question(name: str, qtype: int) -> Query:
+    """A query for the records of a name. Raises MalformedPacketError if it cannot be one."""
+    header = _HEADER.pack(0, _RECURSION_DESIRED, 1, 0, 0, 0)
+    try:
+        return parse(header + _encoded(name.rstrip(".")) + _TYPE_CLASS.pack(qtype, _IN))
+    except ValueError as error:
         raise MalformedPacketError(str(error)) from error
 
 
@@ -116,12 +126,26 @@ def _records_of_answer(answer: bytes) -> Iterator[_Record]:
     return (record for record in _records(answer, at, sum(others)) if record.type != OPT)
 
 
+def addresses_in(answer: bytes) -> list[str]:
+    """The addresses among the answers to the question; none if the packet is malformed."""
+    try:
+        records = list(_records_of_answer(answer))[: _HEADER.unpack_from(answer)[3]]
+        # Between the beginning of the TTL and the data are its four bytes, and two of the length.
+        return [str(ip_address(answer[one.ttl_at + 6 : one.end])) for one in records if one.type in (A, AAAA)]
+    except (struct.error, IndexError, ValueError, MalformedPacketError):
+        return []
+
+
+def is_truncated(answer: bytes) -> bool:
+    """Whether records were left out, which TCP would bring."""
+    return bool(int.from_bytes(answer[2:4], "big") & _TRUNCATED)
+
+
 def lifetime_s(answer: bytes) -> int:
     """For how long an answer may be used again; 0: not at all."""
     try:
-        flags = int.from_bytes(answer[2:4], "big")
         records = list(_records_of_answer(answer))
-        if flags & _TRUNCATED or code(answer) not in (NOERROR, NXDOMAIN) or not records:
+        if is_truncated(answer) or code(answer) not in (NOERROR, NXDOMAIN) or not records:
             return 0
         # Without an answer, the last field of the SOA record says how long there will be none.
         none_s = [
