@@ -35,7 +35,7 @@ class Swarm:
 
     # -- life
 
-    def form(self) -> None:
+    def form(self, *init_flags: str) -> None:
         """Make the cluster: init on the first host, join the others; all hosts ready. Idempotent.
 
         A host that was a node before (its disk says so) gets its daemon started again instead.
@@ -43,7 +43,7 @@ class Swarm:
         in_parallel(self._start_known_daemon, self.hosts)
         first = self.hosts[0]
         if not self._is_node(first):
-            first.run(["swarm-cli", "init", "--advertise-addr", first.address])
+            first.run(["swarm-cli", "init", "--advertise-addr", first.address, *init_flags])
             self._start_at_boot(first)
         newcomers = [host for host in self.hosts[1:] if not self._is_node(host)]
         if newcomers:

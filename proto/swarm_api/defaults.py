@@ -28,6 +28,7 @@ ADDRESS_POOLS = ("10.128.0.0/11",)
 SUBNET_PREFIX_LENGTH = 24
 ENGINE_SLICE_PREFIX_LENGTH = 30  # the first addresses of a subnet, which are left to the engines
 ATTACHABLE_PREFIX_LENGTH = 28  # the part of an attachable network that each node gives to plain containers
+MIN_IPV6_MTU = 1280  # RFC 8200
 ENGINE_NETWORKS = frozenset({"host", "bridge", "none"})  # of the engine itself: a service may ask for one, alone
 PUBLISHED_PORTS = (30000, 32767)  # where unnamed published ports are taken from, as in SwarmKit
 

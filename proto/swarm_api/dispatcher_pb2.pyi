@@ -109,6 +109,8 @@ class NetworkAssignment(_message.Message):
     INGRESS_FIELD_NUMBER: _builtins.int
     VXLAN_PORT_FIELD_NUMBER: _builtins.int
     DRIVER_OPTS_FIELD_NUMBER: _builtins.int
+    IPV6_SUBNET_FIELD_NUMBER: _builtins.int
+    MACVLAN_FIELD_NUMBER: _builtins.int
     ENCRYPTED_FIELD_NUMBER: _builtins.int
     OVERLAY_KEY_FIELD_NUMBER: _builtins.int
     ATTACHABLE_FIELD_NUMBER: _builtins.int
@@ -123,6 +125,10 @@ class NetworkAssignment(_message.Message):
     internal: _builtins.bool
     ingress: _builtins.bool
     vxlan_port: _builtins.int
+    ipv6_subnet: _builtins.str
+    """CIDR; empty: it has IPv4 only"""
+    macvlan: _builtins.bool
+    """not an overlay: it has a name, a subnet and driver options, and `gateway` is a router"""
     encrypted: _builtins.bool
     """all of its traffic between nodes goes through WireGuard"""
     overlay_key: _builtins.bytes
@@ -145,6 +151,8 @@ class NetworkAssignment(_message.Message):
         ingress: _builtins.bool = ...,
         vxlan_port: _builtins.int = ...,
         driver_opts: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        ipv6_subnet: _builtins.str = ...,
+        macvlan: _builtins.bool = ...,
         encrypted: _builtins.bool = ...,
         overlay_key: _builtins.bytes = ...,
         attachable: _builtins.bool = ...,
@@ -152,7 +160,7 @@ class NetworkAssignment(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable", b"attachable", "attachable_range", b"attachable_range", "driver_opts", b"driver_opts", "encrypted", b"encrypted", "gateway", b"gateway", "ingress", b"ingress", "internal", b"internal", "name", b"name", "network_id", b"network_id", "overlay_key", b"overlay_key", "subnet", b"subnet", "vni", b"vni", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable", b"attachable", "attachable_range", b"attachable_range", "driver_opts", b"driver_opts", "encrypted", b"encrypted", "gateway", b"gateway", "ingress", b"ingress", "internal", b"internal", "ipv6_subnet", b"ipv6_subnet", "macvlan", b"macvlan", "name", b"name", "network_id", b"network_id", "overlay_key", b"overlay_key", "subnet", b"subnet", "vni", b"vni", "vxlan_port", b"vxlan_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

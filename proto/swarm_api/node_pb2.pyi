@@ -54,6 +54,7 @@ class InitRequest(_message.Message):
     AVAILABILITY_FIELD_NUMBER: _builtins.int
     AUTOLOCK_FIELD_NUMBER: _builtins.int
     OVERLAY_ENCRYPTION_FIELD_NUMBER: _builtins.int
+    IPV6_FIELD_NUMBER: _builtins.int
     advertise_address: _builtins.str
     """host:port of the API as other nodes reach it"""
     listen_address: _builtins.str
@@ -65,6 +66,8 @@ class InitRequest(_message.Message):
     availability: _types_pb2.NodeAvailability.ValueType
     autolock: _builtins.bool
     overlay_encryption: Global___OverlayEncryption.ValueType
+    ipv6: _builtins.bool
+    """the ingress network has IPv6, so published ports answer on the nodes' IPv6 addresses"""
     @_builtins.property
     def address_pools(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -79,10 +82,11 @@ class InitRequest(_message.Message):
         availability: _types_pb2.NodeAvailability.ValueType = ...,
         autolock: _builtins.bool = ...,
         overlay_encryption: Global___OverlayEncryption.ValueType = ...,
+        ipv6: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "advertise_address", b"advertise_address", "autolock", b"autolock", "availability", b"availability", "listen_address", b"listen_address", "name", b"name", "overlay_encryption", b"overlay_encryption", "subnet_prefix_length", b"subnet_prefix_length", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "advertise_address", b"advertise_address", "autolock", b"autolock", "availability", b"availability", "ipv6", b"ipv6", "listen_address", b"listen_address", "name", b"name", "overlay_encryption", b"overlay_encryption", "subnet_prefix_length", b"subnet_prefix_length", "vxlan_port", b"vxlan_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

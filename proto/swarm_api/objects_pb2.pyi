@@ -373,9 +373,12 @@ class NetworkAttachment(_message.Message):
     NETWORK_ID_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     ALIASES_FIELD_NUMBER: _builtins.int
+    IPV6_ADDRESS_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     address: _builtins.str
     """the task's address in it, without prefix length"""
+    ipv6_address: _builtins.str
+    """empty: the network has IPv4 only"""
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -384,10 +387,11 @@ class NetworkAttachment(_message.Message):
         network_id: _builtins.str = ...,
         address: _builtins.str = ...,
         aliases: _abc.Iterable[_builtins.str] | None = ...,
+        ipv6_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "network_id", b"network_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "ipv6_address", b"ipv6_address", "network_id", b"network_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1032,6 +1036,7 @@ class NetworkEndpoint(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     SERVING_FIELD_NUMBER: _builtins.int
+    IPV6_ADDRESS_FIELD_NUMBER: _builtins.int
     address: _builtins.str
     task_id: _builtins.str
     name: _builtins.str
@@ -1042,6 +1047,7 @@ class NetworkEndpoint(_message.Message):
     state: _types_pb2.TaskState.ValueType
     serving: _builtins.bool
     """running, healthy and wanted: it gets traffic"""
+    ipv6_address: _builtins.str
     def __init__(
         self,
         *,
@@ -1052,10 +1058,11 @@ class NetworkEndpoint(_message.Message):
         node: _builtins.str = ...,
         state: _types_pb2.TaskState.ValueType = ...,
         serving: _builtins.bool = ...,
+        ipv6_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "name", b"name", "node", b"node", "node_id", b"node_id", "serving", b"serving", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ipv6_address", b"ipv6_address", "name", b"name", "node", b"node", "node_id", b"node_id", "serving", b"serving", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1114,12 +1121,15 @@ class Network(_message.Message):
     PENDING_DELETE_FIELD_NUMBER: _builtins.int
     ATTACHABLE_RANGES_FIELD_NUMBER: _builtins.int
     UNUSED_SINCE_FIELD_NUMBER: _builtins.int
+    IPV6_SUBNET_FIELD_NUMBER: _builtins.int
     ENDPOINTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     subnet: _builtins.str
     """CIDR, chosen by the allocator"""
     vni: _builtins.int
     pending_delete: _builtins.bool
+    ipv6_subnet: _builtins.str
+    """CIDR; empty: the network has IPv4 only"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1152,11 +1162,12 @@ class Network(_message.Message):
         pending_delete: _builtins.bool = ...,
         attachable_ranges: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         unused_since: _timestamp_pb2.Timestamp | None = ...,
+        ipv6_subnet: _builtins.str = ...,
         endpoints: _abc.Iterable[Global___NetworkEndpoint] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec", "unused_since", b"unused_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable_ranges", b"attachable_ranges", "endpoints", b"endpoints", "gateways", b"gateways", "id", b"id", "meta", b"meta", "pending_delete", b"pending_delete", "spec", b"spec", "subnet", b"subnet", "unused_since", b"unused_since", "vni", b"vni"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable_ranges", b"attachable_ranges", "endpoints", b"endpoints", "gateways", b"gateways", "id", b"id", "ipv6_subnet", b"ipv6_subnet", "meta", b"meta", "pending_delete", b"pending_delete", "spec", b"spec", "subnet", b"subnet", "unused_since", b"unused_since", "vni", b"vni"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

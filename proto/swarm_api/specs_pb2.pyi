@@ -1025,17 +1025,20 @@ class NetworkSpec(_message.Message):
     IPAM_FIELD_NUMBER: _builtins.int
     IPV6_FIELD_NUMBER: _builtins.int
     driver: _builtins.str
-    """overlay (default)"""
+    """overlay (default) or macvlan"""
     internal: _builtins.bool
     attachable: _builtins.bool
     ingress: _builtins.bool
     ipv6: _builtins.bool
+    """in addition to IPv4"""
     @_builtins.property
     def annotations(self) -> _types_pb2.Annotations: ...
     @_builtins.property
     def driver_opts(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
-    def ipam(self) -> _containers.RepeatedCompositeFieldContainer[Global___IpamConfig]: ...
+    def ipam(self) -> _containers.RepeatedCompositeFieldContainer[Global___IpamConfig]:
+        """at most one for each IP version"""
+
     def __init__(
         self,
         *,

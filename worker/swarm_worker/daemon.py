@@ -54,18 +54,18 @@ def docker_engine(settings: Config, node: NodeFile) -> tuple[Runtime, Network]:
 
     from swarm_worker.engine.api import DockerApi
     from swarm_worker.engine.containers import DockerRuntime
-    from swarm_worker.engine.networks import DockerBridges
+    from swarm_worker.engine.networks import DockerNetworks
     from swarm_worker.net.network import NodeNetwork
 
     api = DockerApi(settings.docker_host)
-    bridges = DockerBridges(api)
+    networks = DockerNetworks(api)
     address, port = split_address(node.advertise_address)
     api_ports = {port, split_address(node.listen_address)[1] if node.listen_address else port}
     manager_ports = frozenset(api_ports | {port + RAFT_PORT_OFFSET for port in api_ports})
     network = NodeNetwork(
-        bridges, node.node_id, address, settings.state_dir, settings.run_dir, manager_ports=manager_ports
+        networks, node.node_id, address, settings.state_dir, settings.run_dir, manager_ports=manager_ports
     )
-    return DockerRuntime(api, bridges, node.node_id), network
+    return DockerRuntime(api, networks, node.node_id), network
 
 
 def _import_engine() -> None:

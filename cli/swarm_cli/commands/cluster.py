@@ -87,6 +87,7 @@ listen_option = click.option(
     help="Encrypt the traffic of overlay networks between nodes. auto: if this machine has wg, and WireGuard in its "
     "kernel.",
 )
+@click.option("--ipv6", is_flag=True, help="Publish ports on the nodes' IPv6 addresses, too.")
 @click.option("--autolock", is_flag=True, help="Require the unlock key when a manager starts.")
 @availability_option
 @config_option
@@ -99,6 +100,7 @@ def init(
     prefix_length: int,
     vxlan_port: int,
     overlay_encryption: str,
+    ipv6: bool,
     autolock: bool,
     availability: str,
     config_file: str | None,
@@ -121,6 +123,7 @@ def init(
         subnet_prefix_length=prefix_length,
         vxlan_port=vxlan_port,
         overlay_encryption=from_label(OverlayEncryption, overlay_encryption),
+        ipv6=ipv6,
         autolock=autolock,
         availability=from_label(NodeAvailability, availability),
     )

@@ -1,10 +1,11 @@
-"""`swarm-cli network`: overlay networks."""
+"""`swarm-cli network`: the networks of the cluster."""
 
 import click
 from swarm_api.addresses import AddressError, is_ipv6, split_address
 from swarm_api.control_pb2 import ListNetworksResponse
 from swarm_api.naming import MTU_OPTION
 from swarm_api.objects_pb2 import Network
+from swarm_api.spec.networks import OVERLAY, ipv4_config
 from swarm_api.specs_pb2 import IpamConfig, NetworkSpec
 from swarm_api.trace_pb2 import TraceStep
 
@@ -22,7 +23,7 @@ from swarm_cli.render.times import ago
 from swarm_cli.render.trace import print_step
 from swarm_cli.session import current
 
-_OPTION_HELP = f"Set a driver option: 'encrypted' or '{MTU_OPTION}=BYTES'."
+_OPTION_HELP = f"Set a driver option: 'encrypted' or '{MTU_OPTION}=BYTES'; for macvlan, 'parent=INTERFACE'."
 _COLUMNS = (
     Column("ID"),
     Column("NAME"),
@@ -55,8 +56,8 @@ def network_table(networks: list[Network]) -> Table:
         table.add(
             one.id[:12],
             one.spec.annotations.name,
-            one.spec.driver or "overlay",
-            one.subnet or "-",
+            one.spec.driver or OVERLAY,
+            ", ".join(filter(None, (one.subnet, one.ipv6_subnet))) or "-",
             str(one.vni) if one.vni else "-",
             "yes" if one.spec.internal else "no",
             "being removed" if one.pending_delete else ago(one.meta.created_at),
@@ -65,24 +66,27 @@ def network_table(networks: list[Network]) -> Table:
     return table
 
 
-# The hidden options are Docker's. The managers refuse them and say why.
 @network.command("create")
 @click.argument("name")
+@click.option("--driver", "-d", default=OVERLAY, show_default=True, help="Network driver: overlay or macvlan.")
 @click.option(
-    "--driver", "-d", default="overlay", show_default=True, help="Network driver; only 'overlay' is supported."
+    "--subnet",
+    "subnets",
+    multiple=True,
+    metavar="CIDR",
+    help="Subnet, such as 10.200.0.0/24; one for each IP version. Default: chosen by the cluster.",
 )
-@click.option("--subnet", help="Subnet in CIDR format, such as 10.200.0.0/24. Default: chosen by the cluster.")
-@click.option("--gateway", hidden=True, help="Not supported.")
-@click.option("--ip-range", help="Allocate container addresses from this part of the subnet.")
+@click.option("--gateway", metavar="ADDRESS", help="Router of a macvlan network.")
+@click.option("--ip-range", metavar="CIDR", help="Allocate container addresses from this part of the IPv4 subnet.")
 @click.option("--internal", is_flag=True, help="Restrict external access to the network.")
 @click.option("--attachable", is_flag=True, help="Let containers join that 'docker run' starts on a node.")
-@click.option("--ipv6", is_flag=True, hidden=True, help="Not supported.")
+@click.option("--ipv6", is_flag=True, help="Give containers and services IPv6 addresses, too.")
 @click.option("--opt", "-o", multiple=True, type=PAIR, metavar="KEY[=VALUE]", help=_OPTION_HELP)
 @click.option("--label", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Add a label.")
 def create(
     name: str,
     driver: str,
-    subnet: str | None,
+    subnets: tuple[str, ...],
     gateway: str | None,
     ip_range: str | None,
     internal: bool,
@@ -91,14 +95,15 @@ def create(
     opt: tuple[tuple[str, str], ...],
     label: tuple[tuple[str, str], ...],
 ) -> None:
-    """Create an overlay network and print its ID."""
-    if ip_range and not subnet:
-        raise click.UsageError("--ip-range needs --subnet")
+    """Create a network and print its ID."""
     spec = NetworkSpec(driver=driver, internal=internal, attachable=attachable, ipv6=ipv6, driver_opts=dict(opt))
     spec.annotations.name = name
     spec.annotations.labels.update(label)
-    if subnet or gateway:
-        spec.ipam.append(IpamConfig(subnet=subnet or "", gateway=gateway or "", ip_range=ip_range or ""))
+    spec.ipam.extend(IpamConfig(subnet=subnet) for subnet in subnets)
+    config = ipv4_config(spec)
+    if (ip_range or gateway) and not config.subnet:
+        raise click.UsageError(f"{'--ip-range' if ip_range else '--gateway'} needs --subnet with an IPv4 subnet")
+    config.gateway, config.ip_range = gateway or "", ip_range or ""
     echo(current().client.networks.create(spec).id)
 
 

@@ -17,13 +17,15 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import NETWORK
 from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import Network, NetworkEndpoint, Node, Task
+from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
+from swarm_api.spec.validation_network import ipv4_network
 from swarm_api.specs_pb2 import NetworkSpec
 
 from swarm_manager.control.permitted import described, find, sees
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.writes import check_spec
-from swarm_manager.core.allocate.subnets import in_tunnels, routed_subnets
+from swarm_manager.core.allocate.subnets import in_tunnels, ipv6_overlap, routed_subnets
 from swarm_manager.core.dispatch.assignments import is_serving
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -49,7 +51,7 @@ class NetworkRpcs(ResourceServicer):
         return GetNetworkResponse(network=network)
 
     async def CreateNetwork(self, request: CreateNetworkRequest) -> CreateNetworkResponse:
-        """Create an overlay network; a node sets it up when it runs the first task in it."""
+        """Create a network; a node sets it up when it runs the first task in it."""
         return await self._create(NETWORK, request, CreateNetworkResponse, new_network)
 
     async def RemoveNetwork(self, request: RemoveRequest) -> RemoveResponse:
@@ -61,6 +63,7 @@ def _endpoint(view: View, network: Network, task: Task, may_see: Callable[[Node]
     node = view.nodes.get(task.node_id)
     return NetworkEndpoint(
         address=next((a.address for a in task.networks if a.network_id == network.id), ""),
+        ipv6_address=next((a.ipv6_address for a in task.networks if a.network_id == network.id), ""),
         task_id=task.id,
         name=task_name(task),
         node_id=task.node_id,
@@ -77,16 +80,33 @@ def new_network(view: View, spec: NetworkSpec) -> Network:
     refuse_taken_name(view, NETWORK, name)
     if spec.ingress:
         raise BadRequestError("The cluster makes its ingress network by itself; there is only one.")
-    for wanted in spec.ipam:
-        if wanted.subnet:
-            _refuse_overlap(view, name, ipaddress.IPv4Network(wanted.subnet))
+    if ipv4_config(spec).subnet:
+        _refuse_overlap(view, spec)
+    if is_macvlan(spec):
+        _refuse_addresses_of_nodes(view, ipaddress.IPv4Network(ipv4_config(spec).ip_range))
+    for other in ipv6_overlap(view, ipv6_config(spec).subnet):
+        if not other.pending_delete:
+            raise RefusedError(
+                f"Subnet {ipv6_config(spec).subnet} of network {name} overlaps {other.ipv6_subnet} of "
+                f"{described(view, other)}; choose another, or name none and let the cluster choose."
+            )
     return Network(id=new_id(), spec=spec)
 
 
-def _refuse_overlap(view: View, name: str, wanted: ipaddress.IPv4Network) -> None:
+def _refuse_addresses_of_nodes(view: View, ip_range: ipaddress.IPv4Network) -> None:
+    for node in view.nodes.values():
+        if (address := ipv4_network(node.status.address)) is not None and address.subnet_of(ip_range):
+            raise RefusedError(
+                f"The address range {ip_range} contains the address of {described(view, node)}; choose a range that no "
+                "machine uses."
+            )
+
+
+def _refuse_overlap(view: View, spec: NetworkSpec) -> None:
+    name, wanted = spec.annotations.name, ipaddress.IPv4Network(ipv4_config(spec).subnet)
     taken: list[tuple[ipaddress.IPv4Network, Network | Node]] = [
         *((ipaddress.IPv4Network(n.subnet), n) for n in view.networks.values() if n.subnet and not n.pending_delete),
-        *routed_subnets(view).items(),
+        *(() if is_macvlan(spec) else routed_subnets(view).items()),
     ]
     for subnet, owner in taken:
         if subnet.overlaps(wanted):

@@ -9,7 +9,7 @@ from swarm_api.similar_names import did_you_mean
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 
 from swarm_manager.control.permitted import described, sees, visible
-from swarm_manager.core.orchestrate.task_template import overlay_attachments
+from swarm_manager.core.orchestrate.task_template import cluster_attachments
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import AlreadyExistsError, NotFoundError, RefusedError
 from swarm_manager.store.lookup import first_few
@@ -60,5 +60,5 @@ def data_references(container: ContainerSpec) -> Iterator[str]:
 
 def references(task: TaskSpec) -> Iterator[str]:
     """The ids of the networks, secrets and configs that a service uses."""
-    yield from (attachment.target for attachment in overlay_attachments(task))
+    yield from (attachment.target for attachment in cluster_attachments(task))
     yield from data_references(task.container)

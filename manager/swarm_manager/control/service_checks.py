@@ -9,6 +9,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.host_paths import folder_of, trespass
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.network_modes import is_network, shared_service
+from swarm_api.spec.networks import is_macvlan
 from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_common import cycle_problem, find_cycle
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec
@@ -19,7 +20,7 @@ from swarm_manager.control.references import references, refuse_taken_name, reso
 from swarm_manager.control.writes import check_spec
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
-from swarm_manager.core.orchestrate.task_template import overlay_attachments
+from swarm_manager.core.orchestrate.task_template import cluster_attachments
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import NotFoundError, RefusedError
@@ -114,7 +115,7 @@ def _refuse_other_name_or_mode(old: ServiceSpec, new: ServiceSpec) -> None:
 def _resolve_references(view: View, spec: ServiceSpec, existing: Service | None) -> None:
     user = f"Service {spec.annotations.name}"
     known = set() if existing is None else set(references(existing.spec.task))
-    for attachment in overlay_attachments(spec.task):
+    for attachment in cluster_attachments(spec.task):
         attachment.target = resolve(view, NETWORK, attachment.target, user, known).id
     for wanted_secret in spec.task.container.secrets:
         secret = resolve(view, SECRET, wanted_secret.secret_id or wanted_secret.secret_name, user, known)
@@ -128,10 +129,12 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
     """Refuse new privileges only: under a stricter policy, a service that has them can still be scaled."""
     name = spec.annotations.name
     policy, bind_roots = policy_of(view.cluster, name)
+    joined = (view.networks[attachment.target] for attachment in cluster_attachments(spec.task))
+    macvlans = {network.id: network.spec.annotations.name for network in joined if is_macvlan(network.spec)}
 
     def asked(policy: PrivilegePolicy.ValueType, roots: Sequence[str] = bind_roots) -> list[str]:
-        had = privileges(existing.spec.task, policy, roots) if existing is not None else []
-        return [text for text in privileges(spec.task, policy, roots) if text not in had]
+        had = privileges(existing.spec.task, policy, roots, macvlans) if existing is not None else []
+        return [text for text in privileges(spec.task, policy, roots, macvlans) if text not in had]
 
     if refused := asked(policy):
         shown = ", ".join(text if len(text) <= _SHOWN else f"{text[:_SHOWN]}..." for text in refused)

@@ -164,9 +164,9 @@ class Deployment:
         existing = self._existing(NETWORK, name)
         if existing is None:
             self._create(new_network(self._txn, spec))
-        elif effective(existing.spec) == effective(spec):
+        elif effective(existing) == spec:
             self._note(existing, StackChange.ACTION_UNCHANGED)
-        elif effective(_attachable(existing.spec)) == effective(spec):
+        elif _attachable(effective(existing)) == spec:
             changed = copy_of(existing)
             changed.spec.attachable = True
             self._changes.update(changed)

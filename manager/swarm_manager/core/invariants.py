@@ -11,6 +11,7 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import KINDS, Stored, is_leaving, name_of
 from swarm_api.objects_pb2 import Network, Task
+from swarm_api.spec.networks import is_macvlan
 from swarm_api.states import state_name
 from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
@@ -142,7 +143,7 @@ def _gateways(view: View) -> Iterator[str]:
         if is_assigned(task) and is_live(task) and task.node_id in view.nodes:
             for attachment in task.networks:
                 network = view.networks.get(attachment.network_id)
-                if network is not None and task.node_id not in network.gateways:
+                if network is not None and not is_macvlan(network.spec) and task.node_id not in network.gateways:
                     yield f"Task {task.id} is on node {task.node_id}, which has no gateway in network {network.id}."
 
 

@@ -32,6 +32,7 @@ from swarm_manager.ca import pki
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address
+from swarm_manager.core.allocate.allocator import new_ingress_network
 from swarm_manager.errors import StartError
 from swarm_manager.membership.members_file import save_members
 from swarm_manager.raft.config import Member
@@ -77,7 +78,9 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
     try:
         settings.remove_leftovers()
         with contextlib.closing(KeyFile(LocalDisk(settings.key_dir))) as key_file:
-            BootstrapFile(settings.bootstrap_file, key_file.create()).save(_bootstrap_entry(cluster, node))
+            BootstrapFile(settings.bootstrap_file, key_file.create()).save(
+                _bootstrap_entry(cluster, node, ipv6=request.ipv6)
+            )
         save_sole_manager(settings, file, credentials)
         file.save(settings.node_dir)
     except RaftError as error:
@@ -141,12 +144,15 @@ def _set_spec(cluster: Cluster, request: InitRequest) -> None:
         raise StartError(text)
 
 
-def _bootstrap_entry(cluster: Cluster, node: Node) -> ChangeSet:
+def _bootstrap_entry(cluster: Cluster, node: Node, *, ipv6: bool) -> ChangeSet:
     entry = change_set((), f"init-{cluster.id}")
     entry.changes.add(kind=ObjectKind.OBJECT_KIND_CLUSTER, id=cluster.id).object.cluster.CopyFrom(cluster)
     entry.changes.add(kind=ObjectKind.OBJECT_KIND_NODE, id=node.id).object.node.CopyFrom(node)
     user = new_admin(INITIAL_USER)
     entry.changes.add(kind=ObjectKind.OBJECT_KIND_USER, id=user.id).object.user.CopyFrom(user)
+    if ipv6:  # else the leader makes the usual one
+        ingress = new_ingress_network(ids.new_id(), ipv6=True)
+        entry.changes.add(kind=ObjectKind.OBJECT_KIND_NETWORK, id=ingress.id).object.network.CopyFrom(ingress)
     return entry
 
 

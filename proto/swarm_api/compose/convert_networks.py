@@ -8,7 +8,8 @@ from swarm_api.compose.names import Names
 from swarm_api.compose.section import Section, scalar_text, texts_by_key
 from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.spec.network_modes import is_network, sharing
-from swarm_api.spec.validation_network import DRIVER_OPTIONS
+from swarm_api.spec.networks import OVERLAY, is_ipv6_config, is_macvlan
+from swarm_api.spec.validation_network import driver_options
 from swarm_api.specs_pb2 import IpamConfig, NetworkSpec
 from swarm_api.types_pb2 import NetworkAttachmentConfig, PortConfig
 
@@ -20,15 +21,14 @@ def network_spec(name: str, section: Section) -> NetworkSpec:
     spec = NetworkSpec(driver=_driver(section))
     spec.annotations.name = name
     spec.annotations.labels.update(texts_by_key(section.take("labels")))
-    options = section.take("driver_opts", {})
-    for key in options:
-        if key not in DRIVER_OPTIONS:
-            section.warnings.add((*section.position, "driver_opts", key), "has no effect on overlay networks.")
-    spec.driver_opts.update({key: scalar_text(options[key]) for key in DRIVER_OPTIONS if key in options})
+    for key, value in section.take("driver_opts", {}).items():
+        if key in driver_options(spec):
+            spec.driver_opts[key] = scalar_text(value)
+        else:
+            section.warnings.add((*section.position, "driver_opts", key), f"has no effect on {spec.driver} networks.")
     spec.internal = bool(section.take("internal", False))
     spec.attachable = bool(section.take("attachable", False))
-    if section.take("enable_ipv6", False):
-        section.warnings.add((*section.position, "enable_ipv6"), "is not supported yet: the network has IPv4 only.")
+    spec.ipv6 = bool(section.take("enable_ipv6", False))
     if section.take("enable_ipv4", True) is False:
         section.warnings.add((*section.position, "enable_ipv4"), "is not supported yet: the network has IPv4.")
     ipam = section.section("ipam")
@@ -44,26 +44,29 @@ def network_spec(name: str, section: Section) -> NetworkSpec:
 
 
 def _add_subnet(spec: NetworkSpec, section: Section) -> None:
-    subnet = str(section.take("subnet", ""))
-    if ":" in subnet:
-        section.warnings.add((*section.position, "subnet"), "is not supported yet: the network has IPv4 only.")
+    config = IpamConfig(subnet=str(section.take("subnet", "")))
+    if is_ipv6_config(config) and not spec.ipv6:
+        section.warnings.add((*section.position, "subnet"), "has no effect without 'enable_ipv6: true'.")
         return
-    if section.take("gateway"):
+    if is_macvlan(spec):
+        config.gateway = section.take("gateway", "")
+    elif section.take("gateway"):
         section.warnings.add((*section.position, "gateway"), "has no effect: each node has a gateway of its own.")
-    config = IpamConfig(subnet=subnet, ip_range=section.take("ip_range", ""))
-    config.reserved.update({key: str(value) for key, value in section.take("aux_addresses", {}).items()})
+    if not is_ipv6_config(config):
+        config.ip_range = section.take("ip_range", "")
+        config.reserved.update({key: str(value) for key, value in section.take("aux_addresses", {}).items()})
     section.finish()
     if config != IpamConfig():
         spec.ipam.append(config)
 
 
 def _driver(section: Section) -> str:
-    driver = str(section.take("driver", "overlay"))
+    driver = str(section.take("driver", OVERLAY))
     if driver in _REPLACED_DRIVERS:
         section.warnings.add(
             (*section.position, "driver"), f"is {driver!r}: an overlay network, which spans the nodes, is used instead."
         )
-        return "overlay"
+        return OVERLAY
     return driver
 
 

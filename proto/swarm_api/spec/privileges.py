@@ -5,7 +5,7 @@ cluster, as Kubernetes' Pod Security Standard of that name does, but allows fold
 people who are not to have power over nodes at all.  `privileged` refuses nothing.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from swarm_api.spec.host_paths import trespass
 from swarm_api.specs_pb2 import ContainerSpec, PrivilegePolicy, TaskSpec
@@ -31,16 +31,25 @@ _NAMESPACES = {
 }
 
 
-def privileges(task: TaskSpec, policy: "PrivilegePolicy.ValueType", bind_roots: Iterable[str] = ()) -> list[str]:
+def privileges(
+    task: TaskSpec,
+    policy: "PrivilegePolicy.ValueType",
+    bind_roots: Iterable[str] = (),
+    macvlans: Mapping[str, str] | None = None,
+) -> list[str]:
     """What the container asks for and the policy does not allow, each as `KEY VALUE` with the key of compose files.
 
-    `bind_roots` are the only folders of nodes that `restricted` allows.
+    `bind_roots` are the only folders of nodes that `restricted` allows.  `macvlans` has the names of macvlan networks
+    by their ids: there a container can pose as any machine of the nodes' network.
     """
     if policy == PrivilegePolicy.PRIVILEGE_POLICY_PRIVILEGED:
         return []
     is_restricted = policy == PrivilegePolicy.PRIVILEGE_POLICY_RESTRICTED
-    namespaces = ["network_mode host" for attachment in task.networks if attachment.target == "host"]
-    return namespaces + list(_privileges(task.container, list(bind_roots) if is_restricted else None))
+    exposed = {"host": "network_mode host"} | {
+        key: f"networks {name} (macvlan)" for key, name in (macvlans or {}).items()
+    }
+    networks = [exposed[attachment.target] for attachment in task.networks if attachment.target in exposed]
+    return networks + list(_privileges(task.container, list(bind_roots) if is_restricted else None))
 
 
 def _privileges(spec: ContainerSpec, roots: list[str] | None) -> Iterator[str]:

@@ -2,13 +2,24 @@
 
 import ipaddress
 import itertools
+import re
 from collections.abc import Iterator
 
-from swarm_api.defaults import ATTACHABLE_PREFIX_LENGTH, ENGINE_NETWORKS
+from swarm_api.defaults import ATTACHABLE_PREFIX_LENGTH, ENGINE_NETWORKS, MIN_IPV6_MTU
+from swarm_api.dual_stack import EXTRA_BITS
 from swarm_api.naming import INGRESS_NETWORK, MTU_OPTION
 from swarm_api.objects_pb2 import Cluster, Network
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.network_modes import shared_service
+from swarm_api.spec.networks import (
+    MACVLAN,
+    OVERLAY,
+    PARENT_OPTION,
+    ipv4_config,
+    ipv6_config,
+    is_ipv6_config,
+    is_macvlan,
+)
 from swarm_api.specs_pb2 import ClusterSpec, IpamConfig, NetworkSpec, ServiceSpec
 from swarm_api.types_pb2 import PortConfig
 
@@ -24,8 +35,10 @@ _SPECIAL_RANGES = {
     ipaddress.IPv4Network("224.0.0.0/4"): "multicast",
     ipaddress.IPv4Network("240.0.0.0/4"): "future use",
 }
-#: The driver options that have an effect.
-DRIVER_OPTIONS = (MTU_OPTION, _ENCRYPTED)
+_SMALLEST_IPV6_PREFIX, _LARGEST_IPV6_PREFIX = 48, 120
+_IPV6_RANGES = (ipaddress.IPv6Network("fc00::/7"), ipaddress.IPv6Network("2000::/3"))  # unique local, and global
+_MACVLAN_MODE, _MACVLAN_MODES = "macvlan_mode", ("bridge", "private", "vepa")
+_INTERFACE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,14}")
 _SMALLEST_MTU, _LARGEST_MTU = 576, 65535
 
 
@@ -35,57 +48,101 @@ def is_encrypted(cluster: Cluster | None, network: Network) -> bool:
     As in Docker, the option needs no value.
     """
     if cluster is not None and cluster.spec.encrypted_overlays:
-        return True
+        return not is_macvlan(network.spec)
     return network.spec.driver_opts.get(_ENCRYPTED, _NOT) != _NOT
+
+
+def driver_options(spec: NetworkSpec) -> tuple[str, ...]:
+    """The options that have an effect with the network's driver."""
+    return (PARENT_OPTION, _MACVLAN_MODE) if is_macvlan(spec) else (MTU_OPTION, _ENCRYPTED)
 
 
 def network_problems(spec: NetworkSpec) -> Iterator[str]:
     """The problems of a network's spec, except for its name."""
-    if spec.driver not in ("", "overlay"):
+    driver = spec.driver or OVERLAY
+    if driver not in (OVERLAY, MACVLAN):
         yield (
-            f"The driver {spec.driver!r} is not supported, because networks of the cluster are overlays: leave it out, "
-            "or use the nodes' own network by 'network_mode: host' ('--network host')."
+            f"The driver {driver!r} is not supported: use {OVERLAY} or {MACVLAN}, or the nodes' own network by "
+            "'network_mode: host' ('--network host')."
         )
+        return
     if spec.annotations.name == INGRESS_NETWORK and not spec.ingress:
         yield f"The name {INGRESS_NETWORK} is reserved for the network of published ports."
     if spec.annotations.name in ENGINE_NETWORKS:
         yield f"The name {spec.annotations.name} is reserved: Docker has a network of that name on every node."
-    yield from _without_effect(spec)
-    mtu = spec.driver_opts.get(MTU_OPTION, "1500")
-    if not (mtu.isascii() and mtu.isdigit() and _SMALLEST_MTU <= int(mtu) <= _LARGEST_MTU):
-        yield f"The option {MTU_OPTION} is {mtu!r}; an MTU is from {_SMALLEST_MTU} to {_LARGEST_MTU} bytes."
-    if len(spec.ipam) > 1:
-        yield "The network has more than one subnet; give it one that is large enough."
-    if spec.driver_opts.get(_ENCRYPTED, "") not in ("", "true", _NOT):
-        yield f"The option {_ENCRYPTED} is {spec.driver_opts[_ENCRYPTED]!r}; it is true or false."
-    for config in spec.ipam[:1]:
-        yield from _ipam(config)
-        pool = ipv4_network(config.ip_range or config.subnet)
-        if spec.attachable and pool is not None and pool.prefixlen > _SMALLEST_ATTACHABLE:
-            yield (
-                f"{pool} is too small for an attachable network, in which each node needs a part for plain containers: "
-                f"use /{_SMALLEST_ATTACHABLE} or larger."
-            )
+    options = driver_options(spec)
+    for name in sorted(spec.driver_opts.keys() - options):
+        yield f"The driver option {name!r} has no effect on {driver} networks; use {' or '.join(options)}."
+    if len(spec.ipam) > len(set(map(is_ipv6_config, spec.ipam))):
+        yield "The network has more than one subnet of the same IP version; give it one that is large enough."
+    yield from _macvlan(spec) if is_macvlan(spec) else _overlay(spec)
+    yield from _ipam(ipv4_config(spec))
 
 
-def _without_effect(spec: NetworkSpec) -> Iterator[str]:
-    if spec.ipv6:
-        yield "IPv6 is not supported yet: networks have IPv4 addresses."
+def _overlay(spec: NetworkSpec) -> Iterator[str]:
     if any(config.gateway for config in spec.ipam):
         yield "The gateway of a network cannot be chosen: each node has one of its own, which the cluster assigns."
-    for name in spec.driver_opts:
-        if name not in DRIVER_OPTIONS:
-            yield f"The driver option {name!r} has no effect on overlay networks; use {' or '.join(DRIVER_OPTIONS)}."
+    mtu, smallest = spec.driver_opts.get(MTU_OPTION, "1500"), MIN_IPV6_MTU if spec.ipv6 else _SMALLEST_MTU
+    if not (re.fullmatch("[0-9]{1,5}", mtu) and smallest <= int(mtu) <= _LARGEST_MTU):
+        yield f"The option {MTU_OPTION} is {mtu!r}; an MTU is from {smallest} to {_LARGEST_MTU} bytes."
+    if spec.driver_opts.get(_ENCRYPTED, "") not in ("", "true", _NOT):
+        yield f"The option {_ENCRYPTED} is {spec.driver_opts[_ENCRYPTED]!r}; it is true or false."
+    config = ipv4_config(spec)
+    pool = ipv4_network(config.ip_range or config.subnet)
+    if spec.attachable and pool is not None and pool.prefixlen > _SMALLEST_ATTACHABLE:
+        yield (
+            f"{pool} is too small for an attachable network, in which each node needs a part for plain containers: "
+            f"use /{_SMALLEST_ATTACHABLE} or larger."
+        )
+    if ipv6_config(spec).subnet:
+        yield from _ipv6_subnet(spec)
 
 
-def effective(spec: NetworkSpec) -> NetworkSpec:
-    """The spec without the options that have no effect, which earlier versions accepted."""
+def _ipv6_subnet(spec: NetworkSpec) -> Iterator[str]:
+    config = ipv6_config(spec)
+    try:
+        subnet = ipaddress.IPv6Network(config.subnet)
+    except ValueError:
+        subnet = None
+    if subnet is None or subnet.network_address.scope_id or not any(map(subnet.subnet_of, _IPV6_RANGES)):
+        yield f"The subnet {config.subnet!r} is not a unique local or global IPv6 subnet such as fd00:1::/64."
+        return
+    if not spec.ipv6:
+        yield f"The subnet {subnet} needs IPv6: add '--ipv6' ('enable_ipv6: true')."
+    ipv4 = ipv4_network(ipv4_config(spec).subnet)
+    largest = ipv4.prefixlen + EXTRA_BITS if ipv4 is not None else _LARGEST_IPV6_PREFIX
+    if not _SMALLEST_IPV6_PREFIX <= subnet.prefixlen <= largest:
+        yield f"The subnet {subnet} has the wrong size: use /{_SMALLEST_IPV6_PREFIX} to /{largest}."
+    if config.ip_range or config.reserved:
+        yield f"The addresses in {subnet} follow the IPv4 addresses: set ranges and reserved addresses there."
+
+
+def _macvlan(spec: NetworkSpec) -> Iterator[str]:
+    if not _INTERFACE.fullmatch(spec.driver_opts.get(PARENT_OPTION, "")):
+        yield f"A macvlan network needs the nodes' interface as a driver option, such as {PARENT_OPTION}=eth0."
+    if (mode := spec.driver_opts.get(_MACVLAN_MODE, "bridge")) not in _MACVLAN_MODES:
+        yield f"The option {_MACVLAN_MODE} is {mode!r}; it is one of {', '.join(_MACVLAN_MODES)}."
+    config = ipv4_config(spec)
+    if not (config.subnet and config.gateway and config.ip_range):
+        yield (
+            "A macvlan network needs the subnet and the gateway of the network that the nodes are connected to, and a "
+            "range of addresses that nothing else there uses: set '--subnet', '--gateway' and '--ip-range' (in a "
+            "compose file, under 'ipam')."
+        )
+    has_ipv6 = spec.ipv6 or ipv6_config(spec).subnet
+    refused = {"be internal": spec.internal, "be attachable": spec.attachable, "have IPv6": has_ipv6}
+    yield from (f"A macvlan network cannot {what}; use an overlay network." for what, asked in refused.items() if asked)
+
+
+def effective(network: Network) -> NetworkSpec:
+    """The network's spec without the options that have no effect, which earlier versions accepted."""
     kept = NetworkSpec()
-    kept.CopyFrom(spec)
-    kept.ipv6 = False
-    for config in kept.ipam:
+    kept.CopyFrom(network.spec)
+    if network.subnet and not network.ipv6_subnet:
+        kept.ipv6 = False
+    for config in () if is_macvlan(kept) else kept.ipam:
         config.gateway = ""
-    for name in set(kept.driver_opts) - set(DRIVER_OPTIONS):
+    for name in kept.driver_opts.keys() - driver_options(kept):
         del kept.driver_opts[name]
     return kept
 

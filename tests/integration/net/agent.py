@@ -15,7 +15,7 @@ from typing import Any
 from swarm_api.dispatcher_pb2 import SessionMessage
 from swarm_api.objects_pb2 import Task
 from swarm_worker.engine.api import DockerApi
-from swarm_worker.engine.networks import DockerBridges
+from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.net.network import NodeNetwork
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.resolv_conf import resolv_conf
@@ -49,8 +49,8 @@ def do(network: NodeNetwork, call: dict[str, Any]) -> Any:
 
 def main() -> None:
     node_id, node_address = sys.argv[1:]
-    bridges = DockerBridges(DockerApi("unix:///var/run/docker.sock"))
-    network = NodeNetwork(bridges, node_id, node_address, STATE_DIR, RUN_DIR)
+    networks = DockerNetworks(DockerApi("unix:///var/run/docker.sock"))
+    network = NodeNetwork(networks, node_id, node_address, STATE_DIR, RUN_DIR)
     for line in sys.stdin:
         print(json.dumps(do(network, json.loads(line))), flush=True)
     network.close()

@@ -39,7 +39,10 @@ import socket, sys
 with socket.create_connection((sys.argv[1], int(sys.argv[2])), 2) as connection: print(connection.recv(100).decode())
 """
 
-PASS_OTHER_FIREWALLS = "from swarm_worker.net import forwarding; print(forwarding.pass_other_firewalls())"
+PASS_OTHER_FIREWALLS = (
+    "from swarm_worker.net.families import IPV4; "
+    "from swarm_worker.net import forwarding; print(forwarding.pass_other_firewalls(IPV4))"
+)
 
 
 def inside(namespace: str, *argv: str, stdin: str = "") -> str:

@@ -183,3 +183,19 @@ def test_changes_by_other_programs_are_repaired(cluster: Cluster) -> None:
         n1.invalidate()
         cluster.apply()
         assert n1.get("task.here", "http://web/") == [f"there {here.address}"], damage
+
+
+def test_leave_restores_the_kernel_settings_also_after_a_restart_of_the_worker(cluster: Cluster) -> None:
+    n1 = cluster.nodes[0]
+    cluster.world.net(RED)
+    cluster.apply()
+    setting = "net.bridge.bridge-nf-call-iptables"
+    n1.sh(f"sysctl {setting}=0")
+    n1.stop()
+    cluster.apply()
+    assert n1.sh(f"sysctl -n {setting}") == "1"
+    n1.stop()
+    cluster.world.nets.clear()
+    cluster.apply()
+    n1.leave()
+    assert n1.sh(f"sysctl -n {setting} net.ipv4.ip_forward").split() == ["0", "1"], "forwarding is the engine's"

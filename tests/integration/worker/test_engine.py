@@ -14,7 +14,8 @@ from swarm_api.objects_pb2 import Task, TaskStatus
 from swarm_api.types_pb2 import Mount, PortConfig, TaskState
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.containers import DockerRuntime
-from swarm_worker.engine.networks import DockerBridges
+from swarm_worker.engine.networks import DockerNetworks
+from swarm_worker.net.engine_networks import BRIDGE, EngineNetwork, Pool
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.files import TaskFiles
@@ -47,7 +48,7 @@ def node_id() -> str:
 @pytest.fixture
 def runtime(host: Host, node_id: str) -> Iterator[DockerRuntime]:
     api = DockerApi(f"unix://{host.engine.socket}")
-    made = DockerRuntime(api, DockerBridges(api), node_id)
+    made = DockerRuntime(api, DockerNetworks(api), node_id)
     yield made
     made.close()
 
@@ -57,8 +58,8 @@ class Worker:
 
     def __init__(self, host: Host, folder: Path, node_id: str) -> None:
         api = DockerApi(f"unix://{host.engine.socket}")
-        self.bridges = DockerBridges(api)
-        runtime = DockerRuntime(api, self.bridges, node_id, ping_timeout_s=2)
+        self.networks = DockerNetworks(api)
+        runtime = DockerRuntime(api, self.networks, node_id, ping_timeout_s=2)
         # A tmpfs that the host sees, too: one mounted now it would not see, its mounts being its own.
         self.run_dir = Path("/dev/shm") / node_id
         files = TaskFiles(self.run_dir)
@@ -316,21 +317,23 @@ def test_an_older_volume_opens_no_folder_that_is_out_of_bounds(runtime: DockerRu
 
 
 def test_a_bridge_network_is_created_found_and_removed(host: Host) -> None:
-    bridges = DockerBridges(DockerApi(f"unix://{host.engine.socket}"))
+    networks = DockerNetworks(DockerApi(f"unix://{host.engine.socket}"))
     network_id = new_id()
-    wanted = ("front", "10.99.0.0/24", "10.99.0.7", "10.99.0.0/29", f"sw-{network_id[:10]}", 1400, False, False, {})
-    made = bridges.ensure_bridge_network(network_id, *wanted)
-    assert bridges.ensure_bridge_network(network_id, *wanted) == made
-    again = DockerBridges(DockerApi(f"unix://{host.engine.socket}"))
+    wanted = EngineNetwork(network_id, "front", BRIDGE, {}, Pool("10.99.0.0/24", "10.99.0.7", "10.99.0.0/29"))
+    networks.ensure(wanted)
+    made = host.engine.request("GET", f"/networks/front.{network_id}")["Id"]
+    networks.ensure(wanted)
+    assert host.engine.request("GET", f"/networks/front.{network_id}")["Id"] == made
+    again = DockerNetworks(DockerApi(f"unix://{host.engine.socket}"))
     assert again.docker_names([network_id]) == {network_id: f"front.{network_id}"}
-    bridges.remove_bridge_network(network_id)
-    bridges.remove_bridge_network(network_id)
-    assert network_id not in bridges.list_bridge_networks()
+    networks.remove(network_id)
+    networks.remove(network_id)
+    assert network_id not in networks.network_ids()
 
 
 def test_without_an_engine_the_reason_and_the_remedy_are_given(tmp_path: Path) -> None:
     api = DockerApi(f"unix://{tmp_path}/docker.sock")
-    runtime = DockerRuntime(api, DockerBridges(api), "n1")
+    runtime = DockerRuntime(api, DockerNetworks(api), "n1")
     description = runtime.describe()
     assert "install or start it" in description.engine_error
     assert description.resources.nano_cpus > 0

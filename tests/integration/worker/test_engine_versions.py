@@ -7,13 +7,13 @@ from collections.abc import Iterator
 
 import pytest
 from swarm_api.ids import new_id
-from swarm_api.naming import bridge_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import Mount
 from swarm_worker.core.events import Phase
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.containers import DockerRuntime
-from swarm_worker.engine.networks import DockerBridges
+from swarm_worker.engine.networks import DockerNetworks
+from swarm_worker.net.engine_networks import BRIDGE, EngineNetwork, Interface, Pool
 from swarm_worker.net.plan import mac_of
 from swarm_worker.tasks.runtime import CreateOrder, RefusedError, UnavailableError
 
@@ -32,16 +32,16 @@ def host(request: pytest.FixtureRequest) -> Iterator[Host]:
 
 
 @pytest.fixture
-def bridges(host: Host) -> DockerBridges:
-    return DockerBridges(DockerApi(f"unix://{host.engine.socket}"))
+def networks(host: Host) -> DockerNetworks:
+    return DockerNetworks(DockerApi(f"unix://{host.engine.socket}"))
 
 
 @pytest.fixture
-def runtime(host: Host, bridges: DockerBridges) -> DockerRuntime:
-    return DockerRuntime(DockerApi(f"unix://{host.engine.socket}"), bridges, "n1")
+def runtime(host: Host, networks: DockerNetworks) -> DockerRuntime:
+    return DockerRuntime(DockerApi(f"unix://{host.engine.socket}"), networks, "n1")
 
 
-def joined(bridges: DockerBridges, *names: str) -> Task:
+def joined(networks: DockerNetworks, *names: str) -> Task:
     """A task in new networks with these names."""
     task = Task(id=new_id(), slot=1)
     task.service_annotations.name = "web"
@@ -49,16 +49,13 @@ def joined(bridges: DockerBridges, *names: str) -> Task:
     task.spec.container.command.extend(["sleep", "1000"])
     for name in names:
         network_id, net = new_id(), f"10.98.{len(task.networks) + 1}"
-        add_network(bridges, network_id, name, net)
+        add_network(networks, network_id, name, net)
         task.networks.add(network_id=network_id, address=f"{net}.9")
     return task
 
 
-def add_network(bridges: DockerBridges, network_id: str, name: str, net: str) -> None:
-    bridge = bridge_name(network_id)
-    bridges.ensure_bridge_network(
-        network_id, name, f"{net}.0/24", f"{net}.254", f"{net}.0/30", bridge, 1400, False, False, {}
-    )
+def add_network(networks: DockerNetworks, network_id: str, name: str, net: str) -> None:
+    networks.ensure(EngineNetwork(network_id, name, BRIDGE, {}, Pool(f"{net}.0/24", f"{net}.254", f"{net}.0/30")))
 
 
 def order_for(task: Task) -> CreateOrder:
@@ -66,59 +63,60 @@ def order_for(task: Task) -> CreateOrder:
     return CreateOrder(task, "cl", "n1", mac_addresses=macs)
 
 
-def leave(bridges: DockerBridges, runtime: DockerRuntime, task: Task, container_id: str) -> None:
+def leave(networks: DockerNetworks, runtime: DockerRuntime, task: Task, container_id: str) -> None:
     runtime.remove(container_id)
     for attachment in task.networks:
-        bridges.remove_bridge_network(attachment.network_id)
+        networks.remove(attachment.network_id)
 
 
 def test_addresses_in_all_networks_and_the_default_route(
-    host: Host, bridges: DockerBridges, runtime: DockerRuntime
+    host: Host, networks: DockerNetworks, runtime: DockerRuntime
 ) -> None:
     """Other nodes compute the MAC addresses, and find no container that has another one."""
-    task = joined(bridges, "middle", "alpha", "zeta")
+    task = joined(networks, "middle", "alpha", "zeta")
     order = order_for(task)
     made = runtime.create(order)
     assert runtime.start(made.id).phase is Phase.RUNNING
     inside = host.run(["docker", "exec", made.id, "sh", "-c", "cat /sys/class/net/eth*/address; ip route"]).stdout
     assert set(order.mac_addresses) <= set(inside.split()), inside
-    (attachment,) = bridges.attachments([])
-    assert attachment.addresses == {
-        joined.network_id: (joined.address, mac) for joined, mac in zip(task.networks, order.mac_addresses, strict=True)
+    (attachment,) = networks.attachments([])
+    assert attachment.interfaces == {
+        joined.network_id: Interface(joined.address, mac)
+        for joined, mac in zip(task.networks, order.mac_addresses, strict=True)
     }
     assert "default via 10.98.2.254 " in inside, "through the network whose name is the first"
-    leave(bridges, runtime, task, made.id)
+    leave(networks, runtime, task, made.id)
 
 
 def test_a_container_with_another_mac_address_is_refused(
-    host: Host, bridges: DockerBridges, runtime: DockerRuntime
+    host: Host, networks: DockerNetworks, runtime: DockerRuntime
 ) -> None:
-    task = joined(bridges, "front")
+    task = joined(networks, "front")
     config = {"NetworkMode": f"front.{task.networks[0].network_id}"}
     body = {"Image": IMAGE, "Cmd": ["sleep", "1000"], "MacAddress": "02:00:00:00:00:07", "HostConfig": config}
     container_id = host.engine.request("POST", "/v1.41/containers/create", body=body)["Id"]
     with pytest.raises(RefusedError, match=r"02:00:00:00:00:07 in the network front\..*other nodes could not reach it"):
         runtime.start(container_id)
     assert host.run(["docker", "ps", "-aq"]).stdout == ""
-    leave(bridges, runtime, task, container_id)
+    leave(networks, runtime, task, container_id)
 
 
 def test_a_network_may_be_replaced_before_the_container_starts(
-    host: Host, bridges: DockerBridges, runtime: DockerRuntime
+    host: Host, networks: DockerNetworks, runtime: DockerRuntime
 ) -> None:
-    task = joined(bridges, "front", "back")
+    task = joined(networks, "front", "back")
     made = runtime.create(order_for(task))
     network_id = task.networks[0].network_id
-    bridges.remove_bridge_network(network_id)
+    networks.remove(network_id)
     with pytest.raises(UnavailableError, match="not found"):
         runtime.start(made.id)
     died = f"docker events --since 60s --until 0s --filter event=die --filter container={made.id}".split()
     assert host.run(died).stdout == "", "it would count as a task that failed"
     with pytest.raises(UnavailableError, match="is not on this node"):
         runtime.create(order_for(task))
-    add_network(bridges, network_id, "front", "10.98.1")
+    add_network(networks, network_id, "front", "10.98.1")
     assert runtime.start(made.id).phase is Phase.RUNNING
-    leave(bridges, runtime, task, made.id)
+    leave(networks, runtime, task, made.id)
 
 
 def test_an_image_is_mounted_or_the_needed_version_is_named(host: Host, runtime: DockerRuntime) -> None:

@@ -122,10 +122,44 @@ def test_networks(cluster: ServedCluster, swarm: Run) -> None:
     swarm("service", "rm", "web")
     assert swarm("network", "create", "x", "--ip-range", "10.9.0.0/25").code == 2
     assert swarm("network", "rm", "net").out == "net\n"
-    refused = swarm("network", "create", "--ipv6", "x")
-    assert (refused.code, "IPv6 is not supported yet" in refused.err) == (1, True)
-    refused = swarm("network", "create", "--gateway", "10.9.0.1", "x")
+    refused = swarm("network", "create", "--subnet", "10.8.0.0/24", "--gateway", "10.8.0.1", "x")
     assert (refused.code, "gateway of a network cannot be chosen" in refused.err) == (1, True)
+
+
+def test_networks_with_ipv6(cluster: ServedCluster, swarm: Run) -> None:
+    assert swarm("network", "create", "--ipv6", "--subnet", "fd00:1::/64", "--subnet", "10.9.0.0/24", "six").code == 0
+    swarm("service", "create", "--name", "web", "--network", "six", "nginx:1")
+    assert "10.9.0.0/24, fd00:1::/64" in swarm("network", "ls").out
+    (endpoint,) = json.loads(swarm("network", "inspect", "six", "--format", "json").out)[0]["endpoints"]
+    assert (endpoint["address"], endpoint["ipv6_address"]) == ("10.9.0.5", "fd00:1::5")
+    assert "overlaps fd00:1::/64" in swarm("network", "create", "--ipv6", "--subnet", "fd00:1::/48", "x").err
+
+
+MACVLAN = "--subnet 192.168.1.0/24 --gateway 192.168.1.1 --ip-range 192.168.1.2/32 -o parent=eth0"
+
+
+@pytest.mark.parametrize(
+    ("flags", "words"),
+    [
+        ("", "parent=eth0"),
+        ("-o parent=eth0 --subnet 192.168.1.0/24", "a range of addresses that nothing else there uses"),
+        (f"{MACVLAN} --internal", "cannot be internal"),
+        (f"{MACVLAN} --ipv6", "cannot have IPv6"),
+        (f"{MACVLAN} -o encrypted", "no effect on macvlan networks"),
+        (f"{MACVLAN} -o macvlan_mode=passthru", "one of bridge, private, vepa"),
+    ],
+)
+def test_bad_macvlan_networks(flags: str, words: str, cluster: ServedCluster, swarm: Run) -> None:
+    refused = swarm("network", "create", "-d", "macvlan", *flags.split(), "lan")
+    assert (refused.code, words in refused.err) == (1, True)
+
+
+def test_a_macvlan_range_of_one_address_is_a_fixed_address(cluster: ServedCluster, swarm: Run) -> None:
+    swarm("cluster", "update", "--policy", "privileged")
+    assert swarm("network", "create", "-d", "macvlan", *MACVLAN.split(), "lan").code == 0
+    assert swarm("service", "create", "--name", "dns", "--network", "lan", "nginx:1").code == 0
+    (endpoint,) = json.loads(swarm("network", "inspect", "lan", "--format", "json").out)[0]["endpoints"]
+    assert endpoint["address"] == "192.168.1.2"
 
 
 @pytest.mark.parametrize("noun", ["secret", "config"])

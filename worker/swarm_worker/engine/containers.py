@@ -15,7 +15,7 @@ from swarm_worker.core.events import Container, Phase
 from swarm_worker.engine import parse, spec
 from swarm_worker.engine.api import LONG_TIMEOUT_S, PULL_IDLE_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.last_output import with_last_output
-from swarm_worker.engine.networks import DockerBridges
+from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.node_description import describe
 from swarm_worker.engine.watch import PING_TIMEOUT_S, EngineWatch
 from swarm_worker.net.host import LastingPorts
@@ -28,12 +28,12 @@ class DockerRuntime:
     """The containers of one node on one Docker engine. Its methods block and may be called from any thread."""
 
     def __init__(
-        self, api: DockerApi, bridges: DockerBridges, node_id: str, ping_timeout_s: int = PING_TIMEOUT_S
+        self, api: DockerApi, networks: DockerNetworks, node_id: str, ping_timeout_s: int = PING_TIMEOUT_S
     ) -> None:
         """`ping_timeout_s`: see `EngineWatch`."""
         self._api = api
         self._ping_timeout_s = ping_timeout_s
-        self._bridges = bridges
+        self._networks = networks
         self._node_id = node_id
         self._program_ports = LastingPorts()
         self._watch: EngineWatch | None = None
@@ -138,7 +138,7 @@ class DockerRuntime:
         """Refuse a container that other nodes cannot reach: they compute its MAC addresses, and do not ask for them."""
         for name, joined in parse.endpoints(inspected).items():
             expected = mac_of(joined["IPAddress"])
-            if self._bridges.is_ours(name) and joined["MacAddress"] != expected:
+            if self._networks.is_ours(name) and joined["MacAddress"] != expected:
                 self.remove(inspected["Id"])
                 raise RefusedError(
                     f"Docker gave the container the MAC address {joined['MacAddress']} in the network {name}, and not "
@@ -148,7 +148,7 @@ class DockerRuntime:
 
     def _docker_names(self, order: CreateOrder) -> dict[str, str]:
         wanted = [attachment.network_id for attachment in order.task.networks]
-        return self._bridges.docker_names(wanted) if wanted else {}
+        return self._networks.docker_names(wanted) if wanted else {}
 
     def _create(self, name: str, body: spec.Json) -> str:
         with self._api.call(LONG_TIMEOUT_S) as client:
@@ -175,6 +175,7 @@ class DockerRuntime:
                         container_id,
                         names[attachment.network_id],
                         ipv4_address=attachment.address or None,
+                        ipv6_address=attachment.ipv6_address or None,
                         mac_address=settings.get("MacAddress"),
                     )
         except RefusedError:

@@ -1,4 +1,4 @@
-"""The engine's bridge networks, one for each overlay network of this node: implements `net.bridges.BridgeDriver`."""
+"""The cluster's networks in Docker's engine: implements `net.engine_networks.NetworkDriver`."""
 
 import contextlib
 import threading
@@ -10,57 +10,44 @@ from swarm_api import naming
 
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
-from swarm_worker.net.bridges import Attachment
-from swarm_worker.net.errors import BridgeError
+from swarm_worker.net.engine_networks import BRIDGE, Attachment, EngineNetwork, Interface, Pool
+from swarm_worker.net.errors import DriverError
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, UnavailableError
 
 Json = dict[str, Any]
 
-_BRIDGE_NAME = "com.docker.network.bridge.name"
+#: From version 28 on the engine drops what reaches a container by a port that the engine did not publish itself, and
+#: with its nftables backend no other table can accept it. The table sw_forward protects the containers instead.
+_UNPROTECTED = {f"com.docker.network.bridge.gateway_mode_ipv{version}": "nat-unprotected" for version in (4, 6)}
+_UNPROTECTED_SINCE = (1, 48)
 
 
-class DockerBridges:
-    """Creates, finds and removes them. Every failure is a BridgeError."""
+class DockerNetworks:
+    """Creates, finds and removes them. Every failure is a DriverError."""
 
     def __init__(self, api: DockerApi) -> None:
         self._api = api
         self._names: dict[str, str] = {}  # network id -> the engine's name for it
         self._lock = threading.Lock()
 
-    def ensure_bridge_network(
-        self,
-        network_id: str,
-        name: str,
-        subnet: str,
-        gateway: str,
-        ip_range: str,
-        bridge_name: str,
-        mtu: int,
-        internal: bool,
-        attachable: bool,
-        labels: Mapping[str, str],
-    ) -> str:
-        """See `BridgeDriver.ensure_bridge_network`."""
-        options = {_BRIDGE_NAME: bridge_name, naming.MTU_OPTION: str(mtu)}
-        pool = docker.types.IPAMPool(subnet=subnet, gateway=gateway, iprange=ip_range or None)
+    def ensure(self, network: EngineNetwork) -> None:
+        """See `NetworkDriver.ensure`."""
+        # The user may have another network of this name.
+        docker_name = network.name if network.attachable else f"{network.name}.{network.network_id}"
         try:
-            found = self._find(network_id)
-            docker_name = name if attachable else f"{name}.{network_id}"  # the user may have another one of this name
-            if found and self._is_outdated(found, docker_name, pool):
+            found = self._find(network.network_id)
+            if found and self._is_outdated(found, docker_name, _ipam_pool(network.ipv4)):
                 self._remove(str(found["Id"]))
                 found = None
-            if attachable and not found:
-                self._refuse_taken_name(name)
-            marked = {**labels, naming.NETWORK_ID_LABEL: network_id}
-            docker_id = str(found["Id"]) if found else self._create(docker_name, pool, options, internal, marked)
+            if not found:
+                self._create(docker_name, network)
         except EngineError as problem:
-            raise BridgeError(str(problem)) from problem
+            raise DriverError(str(problem)) from problem
         with self._lock:
-            self._names[network_id] = str(found["Name"]) if found else docker_name
-        return docker_id
+            self._names[network.network_id] = str(found["Name"]) if found else docker_name
 
-    def remove_bridge_network(self, network_id: str) -> None:
-        """See `BridgeDriver.remove_bridge_network`."""
+    def remove(self, network_id: str) -> None:
+        """See `NetworkDriver.remove`."""
         found: Json | None = None
         try:
             found = self._find(network_id)
@@ -69,20 +56,20 @@ class DockerBridges:
         except EngineError as problem:
             if found and "active endpoints" in str(problem):
                 name = found["Name"]
-                raise BridgeError(
+                raise DriverError(
                     f"The network {name} was removed, but containers of this node are still in it: stop them ("
                     f"'docker ps --filter network={name}' lists them)."
                 ) from problem
-            raise BridgeError(str(problem)) from problem
+            raise DriverError(str(problem)) from problem
         with self._lock:
             self._names.pop(network_id, None)
 
-    def list_bridge_networks(self) -> list[str]:
-        """See `BridgeDriver.list_bridge_networks`."""
+    def network_ids(self) -> list[str]:
+        """See `NetworkDriver.network_ids`."""
         try:
             networks = self._list()
         except EngineError as problem:
-            raise BridgeError(str(problem)) from problem
+            raise DriverError(str(problem)) from problem
         found = {n["Labels"][naming.NETWORK_ID_LABEL]: str(n["Name"]) for n in networks}
         with self._lock:
             self._names = found
@@ -94,7 +81,7 @@ class DockerBridges:
             return docker_name in self._names.values()
 
     def attachments(self, known: Collection[str]) -> list[Attachment]:
-        """See `BridgeDriver.attachments`."""
+        """See `NetworkDriver.attachments`."""
         with self._lock:
             ours = {name: network_id for network_id, name in self._names.items()}
         try:
@@ -107,7 +94,7 @@ class DockerBridges:
                 with contextlib.suppress(NotFoundError), self._api.call(SHORT_TIMEOUT_S) as client:  # removed since
                     found.append(_attachment(client.inspect_container(summary["Id"]), ours))
         except EngineError as problem:
-            raise BridgeError(str(problem)) from problem
+            raise DriverError(str(problem)) from problem
         return found
 
     def docker_names(self, network_ids: list[str]) -> dict[str, str]:
@@ -118,7 +105,7 @@ class DockerBridges:
         with self._lock:
             known = dict(self._names)
         if any(network_id not in known for network_id in network_ids):
-            self.list_bridge_networks()
+            self.network_ids()
             with self._lock:
                 known = dict(self._names)
         missing = [network_id for network_id in network_ids if network_id not in known]
@@ -128,7 +115,8 @@ class DockerBridges:
 
     def _is_outdated(self, found: Json, docker_name: str, pool: docker.types.IPAMPool) -> bool:
         """Whether to replace a network. One that only became attachable stays until no container knows its old name."""
-        current = ((found.get("IPAM") or {}).get("Config") or [{}])[0]
+        pools = (found.get("IPAM") or {}).get("Config") or []
+        current: Json = next((one for one in pools if one.get("Subnet") == pool["Subnet"]), {})
         differing = {key for key, value in pool.items() if value and current.get(key) != value}
         if found["Name"] == docker_name or differing - {"IPRange"}:
             return bool(differing)
@@ -138,7 +126,7 @@ class DockerBridges:
     def _refuse_taken_name(self, name: str) -> None:
         with self._api.call(SHORT_TIMEOUT_S) as client:
             if any(network["Name"] == name for network in client.networks(names=[name])):
-                raise BridgeError(
+                raise DriverError(
                     f"Docker on this node has another network named {name}, so plain containers would join that one: "
                     f"remove it ('docker network rm {name}')."
                 )
@@ -148,36 +136,39 @@ class DockerBridges:
 
     def _list(self, label: str = naming.NETWORK_ID_LABEL) -> list[Json]:
         with self._api.call(SHORT_TIMEOUT_S) as client:
-            return list(client.networks(filters={"driver": "bridge", "label": label}))
+            return list(client.networks(filters={"label": label}))
 
-    def _create(
-        self,
-        docker_name: str,
-        pool: docker.types.IPAMPool,
-        options: Mapping[str, str],
-        internal: bool,
-        labels: Mapping[str, str],
-    ) -> str:
+    def _create(self, docker_name: str, network: EngineNetwork) -> None:
+        if network.attachable:
+            self._refuse_taken_name(docker_name)
+        pools = [_ipam_pool(pool) for pool in (network.ipv4, network.ipv6) if pool]
+        options = dict(network.options)
         with self._api.call(LONG_TIMEOUT_S) as client:
-            made = client.create_network(
+            if network.driver == BRIDGE and not network.internal and self._api.version >= _UNPROTECTED_SINCE:
+                options |= _UNPROTECTED
+            client.create_network(
                 docker_name,
-                driver="bridge",
-                options=dict(options),
-                ipam=docker.types.IPAMConfig(pool_configs=[pool]),
-                internal=internal,
-                labels=dict(labels),
+                driver=network.driver,
+                options=options,
+                ipam=docker.types.IPAMConfig(pool_configs=pools),
+                internal=network.internal,
+                enable_ipv6=network.ipv6 is not None,
+                labels={naming.NETWORK_ID_LABEL: network.network_id},
             )
-        return str(made["Id"])
 
     def _remove(self, docker_id: str) -> None:
         with contextlib.suppress(NotFoundError), self._api.call(LONG_TIMEOUT_S) as client:
             client.remove_network(docker_id)
 
 
+def _ipam_pool(pool: Pool) -> docker.types.IPAMPool:
+    return docker.types.IPAMPool(subnet=pool.subnet, gateway=pool.gateway, iprange=pool.ip_range or None)
+
+
 def _attachment(inspected: Json, network_ids: Mapping[str, str]) -> Attachment:
-    addresses = {
-        network_ids[name]: (str(joined["IPAddress"]), str(joined["MacAddress"]))
+    interfaces = {
+        network_ids[name]: Interface(joined["IPAddress"], joined["MacAddress"], joined.get("GlobalIPv6Address") or "")
         for name, joined in parse.endpoints(inspected).items()
         if name in network_ids
     }
-    return Attachment(str(inspected["Id"]), int(inspected["State"]["Pid"]), addresses)
+    return Attachment(str(inspected["Id"]), int(inspected["State"]["Pid"]), interfaces)

@@ -81,7 +81,9 @@ def connects_later(version: ApiVersion) -> bool:
 def endpoint(order: CreateOrder, index: int, version: ApiVersion) -> Json:
     """The engine's settings of the task's attachment to its network number `index`."""
     attachment = order.task.networks[index]
-    settings: Json = {"IPAMConfig": {"IPv4Address": attachment.address}} if attachment.address else {}
+    settings = _without_empty(
+        IPAMConfig=_without_empty(IPv4Address=attachment.address, IPv6Address=attachment.ipv6_address)
+    )
     mac = order.mac_addresses[index] if index < len(order.mac_addresses) else ""
     if mac and version >= (1, 44):
         settings["MacAddress"] = mac

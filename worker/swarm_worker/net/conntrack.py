@@ -7,33 +7,37 @@ refused at once if no endpoint is left.
 
 import re
 from collections.abc import Collection, Iterable, Sequence
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import ip_address, ip_network
 
 from swarm_worker.net.commands import run
+from swarm_worker.net.families import Family
 
 _OK_OR_NOTHING_DELETED = (0, 1)
 _MAX_SINGLE_DELETES = 4
 _REPLY_SOURCE = re.compile(r"\bsrc=(\S+)")
 
 
-def forget(addresses: Collection[str]) -> None:
+def forget(family: Family, addresses: Collection[str]) -> None:
     """Delete the entries of connections to these endpoints. Raises CommandError."""
     if len(addresses) > _MAX_SINGLE_DELETES:  # most have no connection: one listing is cheaper than a command for each
-        addresses = _endpoints(["conntrack", "-L"]) & set(addresses)
+        addresses = _endpoints(["conntrack", "-f", family.name, "-L"]) & set(addresses)
     for address in addresses:
-        run(["conntrack", "-D", "--reply-src", address], accept=_OK_OR_NOTHING_DELETED)
+        run(["conntrack", "-f", family.name, "-D", "--reply-src", address], accept=_OK_OR_NOTHING_DELETED)
 
 
-def forget_port(protocol: str, port: int) -> None:
+def forget_port(family: Family, protocol: str, port: int) -> None:
     """Delete the entries of a published port, for UDP clients that kept sending while it had no endpoint."""
-    run(["conntrack", "-D", "-p", protocol, "--orig-port-dst", str(port)], accept=_OK_OR_NOTHING_DELETED)
+    run(
+        ["conntrack", "-f", family.name, "-D", "-p", protocol, "--orig-port-dst", str(port)],
+        accept=_OK_OR_NOTHING_DELETED,
+    )
 
 
-def orphans(subnets: Iterable[str], known: frozenset[str]) -> set[str]:
+def orphans(family: Family, subnets: Iterable[str], known: frozenset[str]) -> set[str]:
     """Addresses in these subnets that tracked connections lead to, but that no endpoint has. Raises CommandError."""
-    networks = [IPv4Network(subnet) for subnet in subnets]
-    endpoints = _endpoints(["conntrack", "-L", "--dst-nat"]) if networks else set()
-    return {address for address in endpoints - known if any(IPv4Address(address) in network for network in networks)}
+    networks = [ip_network(subnet) for subnet in subnets]
+    endpoints = _endpoints(["conntrack", "-f", family.name, "-L", "--dst-nat"]) if networks else set()
+    return {address for address in endpoints - known if any(ip_address(address) in network for network in networks)}
 
 
 def _endpoints(command: Sequence[str]) -> set[str]:

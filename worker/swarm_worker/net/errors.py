@@ -1,7 +1,7 @@
 """The exceptions of the node's networking. The text is one sentence: what failed, why, what to do.
 
     NetworkError
-        BridgeError     the engine could not create, list or remove a bridge network (raised by the BridgeDriver)
+        DriverError     the engine could not create, list or remove a network (raised by the NetworkDriver)
         KernelError     the kernel refused a device, an entry or a setting
         CommandError    nft, conntrack, iptables, modprobe, wg or wireguard-go failed or is missing
         KeyFileError    the key for encrypted networks cannot be read, or is not the one that other nodes know
@@ -17,7 +17,7 @@ class NetworkError(Exception):
     """Part of the node's networking could not be applied."""
 
 
-class BridgeError(NetworkError):
+class DriverError(NetworkError):
     """The engine refused, or did not answer."""
 
 

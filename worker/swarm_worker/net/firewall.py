@@ -6,6 +6,7 @@
     sw_vip      virtual_ips.py    virtual IP -> endpoint
     sw_ing      ingress.py        published port -> endpoint
 
+The last three exist once for each IP version that a network of the node has.
 They work without the engine's own rules, which an operator or another program may remove.
 """
 
@@ -14,8 +15,9 @@ from functools import partial
 from swarm_api.defaults import VXLAN_PORT
 
 from swarm_worker.net import forwarding, guard, ingress, virtual_ips
-from swarm_worker.net.bridges import BridgeDriver
+from swarm_worker.net.engine_networks import NetworkDriver
 from swarm_worker.net.errors import CommandError
+from swarm_worker.net.families import FAMILIES, Family
 from swarm_worker.net.nftables import Table
 from swarm_worker.net.plan import NetworkPlan
 from swarm_worker.net.port_guard import PortGuard
@@ -25,18 +27,12 @@ from swarm_worker.net.steps import Steps
 class Firewall:
     """Keeps the tables equal to the plan. For one thread at a time."""
 
-    def __init__(self, driver: BridgeDriver, manager_ports: frozenset[int]) -> None:
+    def __init__(self, driver: NetworkDriver, manager_ports: frozenset[int]) -> None:
         self._manager_ports = manager_ports
         self._overlay_port = VXLAN_PORT
         self._guard = Table(guard.TABLE)
         self._port_guard = PortGuard(driver)
-        self._tables = (
-            (Table(forwarding.TABLE), forwarding.forwarding),
-            (Table(virtual_ips.TABLE), virtual_ips.virtual_ips),
-            (Table(ingress.TABLE), ingress.ports),
-        )
-        self._networks: frozenset[str] = frozenset()
-        self._engine_had_rules = False
+        self._routing = {family: _Routing(family) for family in FAMILIES}
 
     def is_current(self, plan: NetworkPlan) -> bool:
         """Whether no container came or went since the last apply(). Costs little."""
@@ -52,25 +48,44 @@ class Firewall:
 
     def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> None:
         """Write all other rules; with `full`, also those that another program changed."""
-        if not plan.networks:
-            steps.run(self._remove)
-            return
-        for table, rules_of in self._tables:
-            steps.run(table.apply, rules_of(plan))
-            if full:
-                steps.run(table.verify)
-        networks = frozenset(plan.networks)
-        if full or networks != self._networks:  # the engine sorts its chains again when it creates a network
-            steps.run(self._pass_other_firewalls)
-            self._networks = networks
-        steps.run(partial(self._port_guard.update, full=full))
+        for family, routing in self._routing.items():
+            routing.apply(plan.of_family(family), steps, full=full)
+        steps.run(partial(self._port_guard.update, full=full) if plan.networks else self._port_guard.remove)
 
     def leave(self) -> None:
         """Remove the guard, when the node has no VXLAN device any more. Raises CommandError."""
         self._guard.remove()
 
+
+class _Routing:
+    """The rules that forward and redirect the packets of one IP version."""
+
+    def __init__(self, family: Family) -> None:
+        self._family = family
+        self._tables = (
+            (Table(forwarding.TABLE, family.nft), forwarding.forwarding),
+            (Table(virtual_ips.TABLE, family.nft), virtual_ips.virtual_ips),
+            (Table(ingress.TABLE, family.nft), ingress.ports),
+        )
+        self._networks: frozenset[str] | None = None  # None: those of an earlier worker, perhaps
+        self._engine_had_rules = False
+
+    def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> None:
+        networks = frozenset(plan.networks)
+        if not networks:
+            if networks != self._networks:
+                steps.run(self._remove)
+            return
+        for table, rules_of in self._tables:
+            steps.run(table.apply, rules_of(plan))
+            if full:
+                steps.run(table.verify)
+        if full or networks != self._networks:  # the engine sorts its chains again when it creates a network
+            steps.run(self._pass_other_firewalls)
+            self._networks = networks
+
     def _pass_other_firewalls(self) -> None:
-        engine_has_rules = forwarding.pass_other_firewalls()
+        engine_has_rules = forwarding.pass_other_firewalls(self._family)
         if self._engine_had_rules and not engine_has_rules:
             raise CommandError(
                 "Another program removed Docker's firewall rules, so ports in host mode do not answer: restart the "
@@ -80,8 +95,6 @@ class Firewall:
 
     def _remove(self) -> None:
         for table, _ in self._tables:
-            if table.exists():
-                table.remove()
-        self._port_guard.remove()
-        forwarding.leave_other_firewalls()
+            table.remove()
+        forwarding.leave_other_firewalls(self._family)
         self._networks = frozenset()

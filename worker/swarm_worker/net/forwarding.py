@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from swarm_api.naming import BRIDGE_PREFIX
 
 from swarm_worker.net.commands import is_installed, run
+from swarm_worker.net.families import IPV4, IPV6, Family
 from swarm_worker.net.ingress import MARK
 from swarm_worker.net.nftables import Rules, elements
 from swarm_worker.net.plan import NetworkPlan
@@ -21,6 +22,13 @@ TABLE = "sw_forward"
 _FIRST = f"-m connmark --mark {MARK}/0xffff -j ACCEPT"
 _LAST = (f"-i {BRIDGE_PREFIX}+ -j ACCEPT", f"-o {BRIDGE_PREFIX}+ -j ACCEPT")
 _ENGINES_DROPS = ("-j DOCKER-ISOLATION", "-j DOCKER-FORWARD")
+#: They would name the MAC address of a plain container, which other nodes reach only through its gateway.
+_NO_REDIRECTS = (
+    "  chain output {",
+    "    type filter hook output priority -10;",
+    f'    oifname "{BRIDGE_PREFIX}*" icmpv6 type nd-redirect drop',
+    "  }",
+)
 _ANY_RESULT = range(256)
 
 
@@ -32,22 +40,25 @@ class Forwarding(Rules):
     internal: frozenset[str]  # those of them that lead nowhere else
     subnets: frozenset[str]  # of the others
     lookups: tuple[tuple[str, str, str], ...] = ()  # (addresses of plain containers, their subnet, its gateway here)
+    family: Family = IPV4
 
     def full(self) -> str:
+        ip, address_type = self.family.nft, self.family.address_type
         within = frozenset(f'"{bridge}" . "{bridge}"' for bridge in self.bridges)
         internal = frozenset(f'"{bridge}"' for bridge in self.internal)
         return "\n".join(
             [
-                f"table ip {TABLE}",
-                f"delete table ip {TABLE}",
-                f"table ip {TABLE} {{",
+                f"table {ip} {TABLE}",
+                f"delete table {ip} {TABLE}",
+                f"table {ip} {TABLE} {{",
                 f"  set within {{ type ifname . ifname;{elements(within)} }}",
                 f"  set internal {{ type ifname;{elements(internal)} }}",
-                f"  set subnets {{ type ipv4_addr; flags interval;{elements(self.subnets)} }}",
+                f"  set subnets {{ type {address_type}; flags interval;{elements(self.subnets)} }}",
                 "  chain prerouting {",
                 "    type nat hook prerouting priority -110;",
                 *(
-                    f"    ip saddr {plain} ip daddr != {subnet} meta l4proto {{ tcp, udp }} th dport 53 dnat to {here}"
+                    f"    {ip} saddr {plain} {ip} daddr != {subnet} "
+                    f"meta l4proto {{ tcp, udp }} th dport 53 dnat to {here}"
                     for plain, subnet, here in self.lookups
                 ),
                 "  }",
@@ -55,11 +66,13 @@ class Forwarding(Rules):
                 "    type filter hook forward priority -10;",
                 "    iifname . oifname @within accept",
                 "    iifname @internal drop",
+                f'    oifname "{BRIDGE_PREFIX}*" ct state {{ invalid, untracked }} drop',
                 f'    oifname "{BRIDGE_PREFIX}*" ct state new ct status & dnat == 0 drop',
                 "  }",
+                *(_NO_REDIRECTS if self.family is IPV6 else ()),
                 "  chain postrouting {",
                 "    type nat hook postrouting priority 95;",
-                f'    ip saddr @subnets oifname != "{BRIDGE_PREFIX}*" masquerade',
+                f'    {ip} saddr @subnets oifname != "{BRIDGE_PREFIX}*" masquerade',
                 "  }",
                 "}",
                 "",
@@ -78,30 +91,31 @@ def forwarding(plan: NetworkPlan) -> Forwarding:
         internal=frozenset(network.bridge for network in networks if network.internal),
         subnets=frozenset(network.subnet for network in networks if not network.internal),
         lookups=tuple((n.attachable_range, n.subnet, n.gateway) for n in networks if n.attachable_range),
+        family=plan.family,
     )
 
 
-def pass_other_firewalls() -> bool:
+def pass_other_firewalls(family: Family) -> bool:
     """Have our rules in the chain FORWARD, the first one before those by which Docker separates networks.
 
     Returns whether Docker has rules there.  Raises CommandError.
     """
-    rules = run(["iptables", "-w", "-S", "FORWARD"]).splitlines()
+    rules = run([family.iptables, "-w", "-S", "FORWARD"]).splitlines()
     first = f"-A FORWARD {_FIRST}"
     before = rules[: rules.index(first)] if first in rules else None
     if before is None or any(drop in rule for rule in before for drop in _ENGINES_DROPS):
         if before is not None:
-            run(["iptables", "-w", "-D", "FORWARD", *_FIRST.split()])
-        run(["iptables", "-w", "-I", "FORWARD", *_FIRST.split()])
+            run([family.iptables, "-w", "-D", "FORWARD", *_FIRST.split()])
+        run([family.iptables, "-w", "-I", "FORWARD", *_FIRST.split()])
     for last in _LAST:
         if f"-A FORWARD {last}" not in rules:
-            run(["iptables", "-w", "-A", "FORWARD", *last.split()])
+            run([family.iptables, "-w", "-A", "FORWARD", *last.split()])
     return any("DOCKER" in rule for rule in rules)
 
 
-def leave_other_firewalls() -> None:
+def leave_other_firewalls(family: Family) -> None:
     """Remove our rules from the chain FORWARD. Raises CommandError when iptables cannot be run."""
-    if not is_installed("iptables"):  # a manager without an engine needs none
+    if not is_installed(family.iptables):  # a manager without an engine needs none
         return
     for rule in (_FIRST, *_LAST):
-        run(["iptables", "-w", "-D", "FORWARD", *rule.split()], accept=_ANY_RESULT)
+        run([family.iptables, "-w", "-D", "FORWARD", *rule.split()], accept=_ANY_RESULT)

@@ -30,7 +30,7 @@ from swarm_worker.net.nftables import Rules, element_command, elements
 from swarm_worker.net.plan import ALL_TUNNELS, NetworkPlan, tunnel_subnet
 
 TABLE = "sw_guard"
-_element = partial(element_command, TABLE)
+_element = partial(element_command, f"ip {TABLE}")
 _VXLAN_ID = "@th,96,24"  # in a packet: 24 bits after the UDP header and the first half of VXLAN's
 MAX_CONNECTIONS = 200  # to a node's manager, from one address
 

@@ -16,6 +16,7 @@ PortKey = tuple[str, int]  # protocol, port
 
 _TCP_LISTEN, _TCP_HALF_OPEN, _UDP_UNCONNECTED = "0A", ("03", "0C"), "07"  # states in /proc/net/tcp and udp
 _ROUTE_UP, _ROUTE_GATEWAY, _ROUTE_REJECT = 0x1, 0x2, 0x200  # flags in /proc/net/route
+_ROUTE_ADVERTISED = 0x40000  # RTF_ADDRCONF, in /proc/net/ipv6_route
 _MAX_ROUTES_READ = 4096  # a router has a million
 #: Routes to more than this are no claim to an address: half of the Internet through a VPN, a company's 10.0.0.0/8.
 _WIDEST_CONNECTED, _WIDEST_ROUTED = 8, 16
@@ -66,6 +67,13 @@ def routed_subnets(proc_net: Path = PROC_NET) -> list[str]:
         found = {subnet for line in itertools.islice(lines, 1, _MAX_ROUTES_READ) if (subnet := _subnet(line))}
     largest = sorted(found, key=lambda subnet: (subnet.prefixlen, subnet))[:MAX_ROUTES]
     return [str(subnet) for subnet in sorted(largest)]
+
+
+def autoconfigured_interfaces(proc_net: Path = PROC_NET) -> set[str]:
+    """The interfaces with an IPv6 route that the kernel learned from a router's advertisement."""
+    with (proc_net / "ipv6_route").open() as lines:
+        routes = (line.split()[-2:] for line in itertools.islice(lines, _MAX_ROUTES_READ))
+        return {interface for flags, interface in routes if int(flags, 16) & _ROUTE_ADVERTISED}
 
 
 def _subnet(line: str) -> ipaddress.IPv4Network | None:

@@ -17,12 +17,12 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from swarm_worker.net.families import IPV4, IPV6, Family
 from swarm_worker.net.host import PROC_NET, PortKey, listening_ports
 from swarm_worker.net.nftables import Rules, Targets, changed_items, element_command, elements
 from swarm_worker.net.plan import NetworkPlan, PublishedPort
 
 TABLE = "sw_ing"
-_element = partial(element_command, TABLE)
 MARK = "0x7377"  # of connections to published ports
 _LOCAL_MARK = "0x17377"  # of those whose endpoint, on this node, sees the client's address
 
@@ -36,24 +36,28 @@ class Ports(Rules):
     loopback: frozenset[PortKey]  # ports that only programs on this node reach
     subnets: frozenset[str]  # of all overlay networks
     bridges: frozenset[str]  # that may route 127.0.0.0/8
+    family: Family = IPV4
 
     def full(self) -> str:
+        ip, address_type = self.family.nft, self.family.address_type
         ports = {_key(key): f"goto {_chain(key)}" for key in self.targets}
         return "\n".join(
             [
-                f"table ip {TABLE}",
-                f"delete table ip {TABLE}",
-                f"table ip {TABLE} {{",
-                f"  set overlays {{ type ipv4_addr; flags interval;{elements(self.subnets)} }}",
+                f"table {ip} {TABLE}",
+                f"delete table {ip} {TABLE}",
+                f"table {ip} {TABLE} {{",
+                f"  set overlays {{ type {address_type}; flags interval;{elements(self.subnets)} }}",
                 f"  set bridges {{ type ifname;{elements(frozenset(map(_quoted, self.bridges)))} }}",
                 *(f"  chain {_chain(key)} {{ {'; '.join(self._rules(key))}; }}" for key in sorted(self.targets)),
                 f"  map ports {{ type inet_proto . inet_service : verdict;{elements(ports)} }}",
                 "  chain select {",
-                "    ip daddr != @overlays meta l4proto . th dport vmap @ports",
+                # The kernel cannot route these to a container. A refusal makes clients of `localhost` try IPv4.
+                *(["    ip6 daddr { ::1, fe80::/10 } return"] if self.family is IPV6 else []),
+                f"    {ip} daddr != @overlays meta l4proto . th dport vmap @ports",
                 "  }",
                 "  chain raw {",
                 "    type filter hook prerouting priority -300;",
-                "    iifname @bridges ip daddr 127.0.0.0/8 drop",
+                f"    iifname @bridges {ip} daddr {self.family.loopback} drop",
                 "  }",
                 "  chain prerouting {",
                 "    type nat hook prerouting priority -105;",
@@ -66,8 +70,8 @@ class Ports(Rules):
                 "  chain postrouting {",
                 "    type nat hook postrouting priority 90;",
                 f"    ct mark {MARK} ct status dnat masquerade",
-                f"    ct mark {_LOCAL_MARK} ct status dnat ip saddr 127.0.0.0/8 masquerade",
-                f"    ct mark {_LOCAL_MARK} ct status dnat ip saddr @overlays masquerade",
+                f"    ct mark {_LOCAL_MARK} ct status dnat {ip} saddr {self.family.loopback} masquerade",
+                f"    ct mark {_LOCAL_MARK} ct status dnat {ip} saddr @overlays masquerade",
                 "  }",
                 "}",
                 "",
@@ -76,29 +80,33 @@ class Ports(Rules):
 
     def change(self, old: Rules) -> str:
         assert isinstance(old, Ports)
+        ip = self.family.nft
+        element = partial(element_command, f"{ip} {TABLE}")
         closed = [key for key in old.targets if key not in self.targets]
         opened = [key for key in self.targets if key not in old.targets]
-        lines = [_element("delete", "ports", _key(key)) for key in closed]  # before the chains that they refer to
-        lines += [f"flush chain ip {TABLE} {_chain(key)}" for key in closed]
-        lines += [f"delete chain ip {TABLE} {_chain(key)}" for key in closed]
-        lines += [_element("delete", "overlays", subnet) for subnet in sorted(old.subnets - self.subnets)]
-        lines += [_element("delete", "bridges", _quoted(name)) for name in sorted(old.bridges - self.bridges)]
+        lines = [element("delete", "ports", _key(key)) for key in closed]  # before the chains that they refer to
+        lines += [f"flush chain {ip} {TABLE} {_chain(key)}" for key in closed]
+        lines += [f"delete chain {ip} {TABLE} {_chain(key)}" for key in closed]
+        lines += [element("delete", "overlays", subnet) for subnet in sorted(old.subnets - self.subnets)]
+        lines += [element("delete", "bridges", _quoted(name)) for name in sorted(old.bridges - self.bridges)]
         changed = changed_items(old.targets, self.targets)
         other_rules = (self.local ^ old.local) | (self.loopback ^ old.loopback)
         changed |= {key: self.targets[key] for key in other_rules if key in self.targets}
         for key in changed:
-            lines.append(f"{'flush' if key in old.targets else 'add'} chain ip {TABLE} {_chain(key)}")
-            lines += [f"add rule ip {TABLE} {_chain(key)} {rule}" for rule in self._rules(key)]
-        lines += [_element("add", "overlays", subnet) for subnet in sorted(self.subnets - old.subnets)]
-        lines += [_element("add", "bridges", _quoted(name)) for name in sorted(self.bridges - old.bridges)]
-        lines += [_element("add", "ports", f"{_key(key)} : goto {_chain(key)}") for key in opened]
+            lines.append(f"{'flush' if key in old.targets else 'add'} chain {ip} {TABLE} {_chain(key)}")
+            lines += [f"add rule {ip} {TABLE} {_chain(key)} {rule}" for rule in self._rules(key)]
+        lines += [element("add", "overlays", subnet) for subnet in sorted(self.subnets - old.subnets)]
+        lines += [element("add", "bridges", _quoted(name)) for name in sorted(self.bridges - old.bridges)]
+        lines += [element("add", "ports", f"{_key(key)} : goto {_chain(key)}") for key in opened]
         return "".join(f"{line}\n" for line in lines)
 
     def _rules(self, key: PortKey) -> list[str]:
         """The rules of a port's chain."""
-        only_loopback = ["ip daddr != 127.0.0.0/8 return"] if key in self.loopback else []
+        ip = self.family.nft
+        only_loopback = [f"{ip} daddr != {self.family.loopback} return"] if key in self.loopback else []
         mark = _LOCAL_MARK if key in self.local else MARK
-        return [*only_loopback, f"ct mark set {mark}", _dnat(key, self.targets[key])]
+        dnat = f"meta l4proto {key[0]} dnat {ip} to {self.targets[key].choice(self.family)}"
+        return [*only_loopback, f"ct mark set {mark}", dnat]
 
 
 def ports(plan: NetworkPlan) -> Ports:
@@ -114,7 +122,7 @@ def ports(plan: NetworkPlan) -> Ports:
     bridges = frozenset(network.bridge for network in plan.networks.values() if network.ingress)
     local = frozenset((port.protocol, port.published_port) for port in plan.ports if port.local)
     loopback = frozenset((port.protocol, port.published_port) for port in plan.ports if port.loopback)
-    return Ports(targets, local & targets.keys(), loopback & targets.keys(), subnets, bridges)
+    return Ports(targets, local & targets.keys(), loopback & targets.keys(), subnets, bridges, plan.family)
 
 
 def port_conflicts(published: Iterable[PublishedPort], proc_net: Path = PROC_NET) -> list[str]:
@@ -137,10 +145,6 @@ def _chain(key: PortKey) -> str:
 
 def _key(key: PortKey) -> str:
     return f"{key[0]} . {key[1]}"
-
-
-def _dnat(key: PortKey, targets: Targets) -> str:
-    return f"meta l4proto {key[0]} dnat ip to {targets.choice()}"
 
 
 def _quoted(name: str) -> str:

@@ -20,26 +20,28 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
-from ipaddress import IPv4Network
+from ipaddress import ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from swarm_api import naming
-from swarm_api.defaults import API_PORT, RAFT_PORT_OFFSET
+from swarm_api.defaults import API_PORT, MIN_IPV6_MTU, RAFT_PORT_OFFSET
 from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.node_paths import NodePaths
 from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.spec.networks import PARENT_OPTION
 
 from swarm_worker.net import conntrack, ingress, sysctl
-from swarm_worker.net.bridges import BridgeDriver, Bridges
 from swarm_worker.net.dns.names import zones_of
 from swarm_worker.net.dns.process import ResolverProcess
 from swarm_worker.net.dns.zones import is_in
-from swarm_worker.net.errors import BridgeError, KeyFileError, NetworkError, Problem
+from swarm_worker.net.engine_networks import EngineNetwork, EngineNetworks, NetworkDriver
+from swarm_worker.net.errors import KeyFileError, NetworkError, Problem
+from swarm_worker.net.families import FAMILIES, Family
 from swarm_worker.net.firewall import Firewall
 from swarm_worker.net.firewall_watch import FirewallWatch
 from swarm_worker.net.overlay_keys import OverlayKeys
-from swarm_worker.net.plan import NetworkPlan, mac_of, make_plan, tunnel_address
+from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, mac_of, make_plan, tunnel_address
 from swarm_worker.net.steps import Steps
 from swarm_worker.net.tunnels import tunnels_of
 from swarm_worker.net.wireguard_support import missing_support
@@ -47,8 +49,6 @@ from swarm_worker.net.wireguard_support import missing_support
 if TYPE_CHECKING:
     from swarm_worker.net.overlay import Overlays, OverlaySpec, Underlay
     from swarm_worker.net.wireguard import WireGuard
-
-__all__ = ["BridgeDriver", "BridgeError", "NodeNetwork", "Problem"]
 
 RECONCILE_INTERVAL_S = 60.0
 MIN_RETRY_DELAY_S = 2.0  # after a failure; doubled up to RECONCILE_INTERVAL_S
@@ -59,7 +59,7 @@ class NodeNetwork:
 
     def __init__(
         self,
-        driver: BridgeDriver,
+        driver: NetworkDriver,
         node_id: str,
         node_address: str,
         state_dir: Path,
@@ -83,7 +83,8 @@ class NodeNetwork:
         self._keys = OverlayKeys(NodePaths(state_dir).overlay_key_file)
         self._wireguard: WireGuard | None = None
         self._wireguard_log = state_dir / "log" / "wireguard.log"
-        self._bridges = Bridges(driver)
+        self._engine_networks = EngineNetworks(driver)
+        self._settings = sysctl.MachineSettings(run_dir / "sysctls.json")
         self._resolver = ResolverProcess(run_dir, state_dir / "log" / "resolver.log", resolv_conf)
         self._lock = threading.Lock()
         self._plan: NetworkPlan | None = None
@@ -157,6 +158,7 @@ class NodeNetwork:
         with self._lock:
             if not _has_overlay_devices():
                 steps.run(self._firewall.leave)
+                steps.run(self._settings.restore)
         return steps.problems
 
     def close(self) -> None:
@@ -170,12 +172,20 @@ class NodeNetwork:
         steps = Steps()
         with self._open_overlays(plan) as overlays:
             if full:
-                self._forget_applied(plan, overlays, steps)
+                self._forget_applied(overlays)
             guarded = steps.run(partial(self._firewall.close_overlays, plan, full=full))
             connected = self._connect(plan, overlays, steps) if overlays and guarded else []
+            for macvlan in plan.macvlans:
+                steps.run(self._ensure_macvlan, macvlan, network_id=macvlan.network_id)
+            made = {network.network_id for network in plan.macvlans} | {spec.network_id for spec, _ in connected}
+            self._ready = frozenset(filter(self._engine_networks.is_current, made))
             self._firewall.apply(plan, steps, full=full)
+            for family in FAMILIES:
+                if made.intersection(plan.of_family(family).networks):
+                    steps.run(self._settings.ensure, family)
             steps.run(self._publish_names, plan)
-            steps.run(self._drop_stale_connections, plan)
+            for family in FAMILIES:
+                steps.run(_drop_stale_connections, self._plan, plan, family)
             if overlays:
                 for spec, underlay in connected:
                     steps.run(overlays.prune, spec, underlay, network_id=spec.network_id)
@@ -212,21 +222,17 @@ class NodeNetwork:
             self._reconcile_at = now + RECONCILE_INTERVAL_S
             self._retry_delay_s = MIN_RETRY_DELAY_S
 
-    def _forget_applied(self, plan: NetworkPlan, overlays: "Overlays | None", steps: Steps) -> None:
-        """Assume nothing about the engine's bridges and the kernel's devices and settings."""
+    def _forget_applied(self, overlays: "Overlays | None") -> None:
+        """Assume nothing about the engine's bridges and the kernel's devices."""
         if overlays:
             overlays.forget()
         if self._wireguard:
             self._wireguard.forget()
-        self._bridges.forget()
-        if plan.networks:
-            steps.run(sysctl.ensure_bridge_filtering)
-            steps.run(sysctl.ensure_forwarding)
+        self._engine_networks.forget()
 
     def _connect(self, plan: NetworkPlan, overlays: "Overlays", steps: Steps) -> "list[tuple[OverlaySpec, Underlay]]":
         """Create or update bridges, devices and entries; return the networks for which all of that succeeded."""
         if not plan.networks:
-            self._ready = frozenset()
             return []
         from swarm_worker.net.netlink import exists
         from swarm_worker.net.overlay import OverlaySpec
@@ -236,26 +242,44 @@ class NodeNetwork:
             return []
         tunnels_error = self._open_tunnels(plan, underlay)
         connected = []
-        ready = set()
         for network in plan.networks.values():
             if network.encrypted and tunnels_error:
                 steps.note(tunnels_error, network.network_id)
                 continue
             carrier = underlay.tunnel(tunnel_address(network.gateway)) if network.encrypted else underlay
             spec = OverlaySpec.of(network, plan, carrier)
-            bridged = steps.run(self._bridges.ensure, network, spec.mtu, network_id=network.network_id)
+            bridged = steps.run(self._ensure_bridge, network, spec.mtu, network_id=network.network_id)
             if not bridged and not exists(spec.bridge):
                 continue  # while the engine is down, a bridge that exists is connected all the same
             if steps.run(overlays.ensure, spec, carrier, network_id=network.network_id):
                 connected.append((spec, carrier))
-                if bridged:
-                    ready.add(network.network_id)
                 if network.ingress:
                     steps.run(sysctl.ensure_localhost_routing, network.bridge)
                 if any(port.local for port in plan.ports):
                     steps.run(sysctl.ensure_answers_by_any_bridge, network.bridge)
-        self._ready = frozenset(ready)
         return connected
+
+    def _ensure_bridge(self, network: NetworkView, mtu: int) -> None:
+        if network.ipv6_subnet:
+            if mtu < MIN_IPV6_MTU:
+                raise NetworkError(
+                    f"The network {network.name} has IPv6, which needs packets of {MIN_IPV6_MTU} bytes, and only {mtu} "
+                    "fit: raise the MTU of the nodes' network, or create the network without IPv6."
+                )
+            sysctl.prepare_ipv6()
+        self._engine_networks.ensure(EngineNetwork.of_overlay(network, mtu))
+        if network.ipv6_subnet:
+            sysctl.ensure_ipv6_bridge(network.bridge)
+
+    def _ensure_macvlan(self, network: MacvlanView) -> None:
+        parent = network.options.get(PARENT_OPTION, "")
+        interface = parent.partition(".")[0]  # the engine makes VLAN interfaces, such as eth0.10
+        if not any(name in (parent, interface) for _, name in socket.if_nameindex()):
+            raise NetworkError(
+                f"This node has no interface {interface} for the network {network.name}: add a constraint that keeps "
+                "its services on nodes that have one."
+            )
+        self._engine_networks.ensure(EngineNetwork.of_macvlan(network))
 
     def _open_tunnels(self, plan: NetworkPlan, underlay: "Underlay") -> NetworkError | None:
         """Open the tunnels for encrypted networks; why that is impossible, or None."""
@@ -276,28 +300,11 @@ class NodeNetwork:
             gateway, reason = min(errors.items())
             raise NetworkError(f"The resolver cannot listen on {gateway}:53: {reason}.")
 
-    def _drop_stale_connections(self, plan: NetworkPlan) -> None:
-        """Drop tracked connections to endpoints that are gone, and to UDP ports that had no endpoint until now."""
-        known = frozenset(e.address for network in plan.networks.values() for e in network.endpoints)
-        if self._plan is None:
-            plain = [IPv4Network(n.attachable_range) for n in plan.networks.values() if n.attachable_range]
-            orphans = conntrack.orphans((network.subnet for network in plan.networks.values()), known)
-            conntrack.forget([orphan for orphan in orphans if not is_in(orphan, plain)])
-            return
-        before = {
-            e.address for key, network in self._plan.networks.items() for e in network.endpoints if key in plan.networks
-        }
-        conntrack.forget(sorted(before - known))
-        served_before = {(port.protocol, port.published_port) for port in self._plan.ports if port.targets}
-        for port in plan.ports:
-            if port.protocol == "udp" and port.targets and ("udp", port.published_port) not in served_before:
-                conntrack.forget_port("udp", port.published_port)
-
     def _remove_networks(self, plan: NetworkPlan, overlays: "Overlays | None", steps: Steps, *, full: bool) -> None:
         """Remove the networks that are no longer assigned; one with containers stays until these are gone."""
-        before = self._plan.networks.keys() if self._plan else set()
-        gone = (before | self._leaving) - plan.networks.keys()
-        existing = steps.get(self._bridges.network_ids) if full or gone else []
+        before = self._plan.network_ids if self._plan else frozenset()
+        gone = (before | self._leaving) - plan.network_ids
+        existing = steps.get(self._engine_networks.network_ids) if full or gone else []
         if existing is None:  # the engine does not answer
             self._leaving = frozenset(gone)
             return
@@ -306,17 +313,36 @@ class NodeNetwork:
             return
         kept = {network.device for network in plan.networks.values()}
         for network_id in existing:
-            if network_id in plan.networks:
+            if network_id in plan.network_ids:
                 continue
-            if not steps.run(self._bridges.remove, network_id, network_id=network_id):
+            if not steps.run(self._engine_networks.remove, network_id, network_id=network_id):
                 kept.add(naming.vxlan_name(network_id))
                 self._leaving |= {network_id}
         if overlays is None:
             return
         for device in sorted((steps.get(overlays.devices) or set()) - kept):
             steps.run(overlays.remove, device)
-        for network_id in before - plan.networks.keys():
+        for network_id in before - plan.network_ids:
             overlays.forget(network_id)
+
+
+def _drop_stale_connections(old: NetworkPlan | None, new: NetworkPlan, family: Family) -> None:
+    """Drop tracked connections to endpoints that are gone, and to UDP ports that had no endpoint until now."""
+    plan = new.of_family(family)
+    known = frozenset(e.address for network in plan.networks.values() for e in network.endpoints)
+    if old is None:
+        parts = (part for n in new.networks.values() for part in (n.attachable_range, n.ipv6(n.attachable_range)))
+        plain = [ip_network(part) for part in parts if part]
+        orphans = conntrack.orphans(family, (network.subnet for network in plan.networks.values()), known)
+        conntrack.forget(family, [orphan for orphan in orphans if not is_in(orphan, plain)])
+        return
+    before = old.of_family(family)
+    had = {e.address for key, network in before.networks.items() for e in network.endpoints if key in plan.networks}
+    conntrack.forget(family, sorted(had - known))
+    served_before = {(port.protocol, port.published_port) for port in before.ports if port.targets}
+    for port in plan.ports:
+        if port.protocol == "udp" and port.targets and ("udp", port.published_port) not in served_before:
+            conntrack.forget_port(family, "udp", port.published_port)
 
 
 def _without_range(plan: NetworkPlan) -> Iterator[str]:

@@ -14,6 +14,7 @@ from typing import Protocol, TypeVar
 
 from swarm_worker.net.commands import run
 from swarm_worker.net.errors import CommandError
+from swarm_worker.net.families import Family
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -58,7 +59,8 @@ class Table:
 
     def remove(self) -> None:
         """Remove the table, if it exists. Raises CommandError."""
-        run(["nft", "-f", "-"], f"table {self._family} {self.name}\ndelete table {self._family} {self.name}\n")
+        if self.exists():
+            run(["nft", "delete", "table", self._family, self.name])
         self._rules = self._listing = None
 
     def exists(self) -> bool:
@@ -88,8 +90,8 @@ def elements(items: Mapping[str, str] | frozenset[str]) -> str:
 
 
 def element_command(table: str, verb: str, name: str, element: str) -> str:
-    """The command that adds (`add`) or deletes (`delete`) an element of a set or map."""
-    return f"{verb} element ip {table} {name} {{ {element} }}"
+    """The command that adds (`add`) or deletes (`delete`) an element of a set or map; `table`: `ip sw_vip`."""
+    return f"{verb} element {table} {name} {{ {element} }}"
 
 
 @dataclass(frozen=True)
@@ -99,11 +101,11 @@ class Targets:
     addresses: tuple[str, ...]  # or "address . port"; not empty
     affinity: bool = False
 
-    def choice(self) -> str:
+    def choice(self, family: Family) -> str:
         """The expression that gives a new connection its target."""
         if self.affinity:
             numbered = ", ".join(f"{slot} : {target}" for slot, target in enumerate(_slots(self.addresses)))
-            return f"jhash ip saddr mod {_SLOTS} seed {_SEED} map {{ {numbered} }}"
+            return f"jhash {family.nft} saddr mod {_SLOTS} seed {_SEED} map {{ {numbered} }}"
         numbered = ", ".join(f"{number} : {target}" for number, target in enumerate(self.addresses))
         return f"numgen inc mod {len(self.addresses)} map {{ {numbered} }}"
 

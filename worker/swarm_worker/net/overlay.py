@@ -13,6 +13,8 @@ containers, in attachable networks: their addresses have the MAC of their node's
 Virtual IPs of services are /32 addresses on every node's bridge: the bridge answers ARP requests for them, and
 virtual_ips.py redirects what arrives.
 
+In a network with IPv6, each NEIGHBOUR and each virtual IP has its IPv6 counterpart; the MACs are the same.
+
 A network that has been applied is not checked again until its spec changes or forget() is called.  At start, at regular
 intervals and after every error everything is read back from the kernel, because a power loss, the engine or an operator
 may have removed any of it.  Dumps are expensive in Python, so one of each type serves all networks.
@@ -23,6 +25,7 @@ import socket
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from swarm_api import naming
@@ -35,6 +38,9 @@ _VXLAN_OVERHEAD_BYTES = 50
 _WIREGUARD_OVERHEAD_BYTES = 60  # in IPv4
 _ON_DEVICE, _ON_BRIDGE = 2, 4  # NTF_SELF, NTF_MASTER
 _STATIC, _PERMANENT = 0x40, 0x80  # NUD_NOARP, NUD_PERMANENT
+#: An IPv6 virtual IP works at once (IFA_F_NODAD), and is deprecated: the node never uses it as a source address.
+_IPV6_VIRTUAL_IP = {"prefixlen": 128, "flags": 2, "preferred_lft": 0}
+_HOST_PREFIX_LENGTHS = {socket.AF_INET: 32, socket.AF_INET6: 128}
 
 
 @dataclass(frozen=True)
@@ -53,10 +59,12 @@ class OverlaySpec:
     local: frozenset[str] = frozenset()  # serving endpoints on this node
     peers: Mapping[str, str] = field(default_factory=dict)  # overlay address -> underlay address of its node
     routed: Mapping[str, str] = field(default_factory=dict)  # overlay address -> the gateway that forwards to it
+    ipv6: Mapping[str, str] = field(default_factory=dict)  # the counterparts of the addresses in `peers` and `routed`
 
     @staticmethod
     def of(network: NetworkView, plan: NetworkPlan, underlay: "Underlay") -> "OverlaySpec":
         """The kernel's part of a network's plan."""
+        peers, routed, virtual_ips = network.peers(plan.node_id), network.plain_containers(), network.virtual_ips()
         return OverlaySpec(
             network_id=network.network_id,
             bridge=network.bridge,
@@ -66,10 +74,11 @@ class OverlaySpec:
             gateway=network.gateway,
             mtu=min(network.mtu or underlay.overlay_mtu, underlay.overlay_mtu),
             device_mtu=min(network.mtu or underlay.device_mtu, underlay.device_mtu),
-            virtual_ips=network.virtual_ips(),
+            virtual_ips=virtual_ips.union(filter(None, map(network.ipv6, virtual_ips))),
             local=frozenset(e.address for e in network.endpoints if e.node_id == plan.node_id and e.serving),
-            peers=network.peers(plan.node_id),
-            routed=network.plain_containers(),
+            peers=peers,
+            routed=routed,
+            ipv6={address: network.ipv6(address) for address in (*peers, *routed)} if network.ipv6_subnet else {},
         )
 
 
@@ -127,9 +136,16 @@ def entries_of(spec: OverlaySpec) -> set[Entry]:
     """The entries that lead to what is on other nodes."""
     entries = {Entry(Kind.NEIGHBOUR, mac_of(gateway), address) for address, gateway in spec.routed.items()}
     for address, node in spec.peers.items():
-        mac = mac_of(address)
-        entries |= {Entry(Kind.NEIGHBOUR, mac, address), Entry(Kind.REMOTE, mac, node), Entry(Kind.PORT, mac)}
+        entries |= _entries_of_peer(address, node)
+    for address, ipv6_address in spec.ipv6.items():
+        entries.add(Entry(Kind.NEIGHBOUR, mac_of(spec.routed.get(address, address)), ipv6_address))
     return entries
+
+
+@lru_cache(maxsize=2**14)  # a change of one endpoint compares the entries of all
+def _entries_of_peer(address: str, node: str) -> frozenset[Entry]:
+    mac = mac_of(address)
+    return frozenset({Entry(Kind.NEIGHBOUR, mac, address), Entry(Kind.REMOTE, mac, node), Entry(Kind.PORT, mac)})
 
 
 class Overlays:
@@ -215,7 +231,7 @@ class Overlays:
             present = self._virtual_ips(bridge)
             for address in present - spec.virtual_ips:
                 with ignoring_not_found():
-                    self._ip.addr("del", index=bridge, address=address, prefixlen=32)
+                    self._ip.addr("del", index=bridge, address=address)
                 present.discard(address)
         self._applied[spec.network_id] = (spec, underlay)
 
@@ -271,7 +287,7 @@ class Overlays:
             self._ip.link("set", index=index, address=mac_of(spec.gateway))
         present = self._virtual_ips(index)
         for address in spec.virtual_ips - present:
-            self._ip.addr("replace", index=index, address=address, prefixlen=32)
+            self._ip.addr("replace", index=index, address=address, **(_IPV6_VIRTUAL_IP if ":" in address else {}))
             present.add(address)
         if spec.local:
             for port in self._ip.get_links(master=index):
@@ -289,9 +305,9 @@ class Overlays:
     def _virtual_ips(self, bridge: int) -> set[str]:
         if self._dumped_addresses is None:
             self._dumped_addresses = {}
-            for entry in self._ip.get_addr(family=socket.AF_INET):
-                if entry["prefixlen"] == 32:
-                    self._dumped_addresses.setdefault(entry["index"], set()).add(entry.get_attr("IFA_LOCAL"))
+            for entry in self._ip.get_addr():
+                if entry["prefixlen"] == _HOST_PREFIX_LENGTHS.get(entry["family"]):
+                    self._dumped_addresses.setdefault(entry["index"], set()).add(entry.get_attr("IFA_ADDRESS"))
         return self._dumped_addresses.setdefault(bridge, set())
 
     def _link(self, interface: str | int) -> Any:
@@ -318,7 +334,7 @@ class Overlays:
                 found.setdefault(item["ifindex"], set()).add(Entry(Kind.REMOTE, mac, node))
             elif item["state"] == _STATIC and item.get_attr("NDA_MASTER"):
                 found.setdefault(item["ifindex"], set()).add(Entry(Kind.PORT, mac))
-        for item in self._ip.get_neighbours(family=socket.AF_INET):
+        for item in self._ip.get_neighbours(family=socket.AF_UNSPEC):
             if item["state"] == _PERMANENT:
                 entry = Entry(Kind.NEIGHBOUR, item.get_attr("NDA_LLADDR"), item.get_attr("NDA_DST"))
                 found.setdefault(item["ifindex"], set()).add(entry)

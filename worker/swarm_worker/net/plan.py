@@ -4,24 +4,28 @@ The plan is a value: comparing two plans tells whether anything changed.  Everyt
 of assignments give equal plans in whatever order they come.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address, IPv4Network, IPv6Network
+from typing import NamedTuple
 
 from swarm_api import naming
 from swarm_api.defaults import ENGINE_SLICE_PREFIX_LENGTH, WIREGUARD_PORT
 from swarm_api.dispatcher_pb2 import Assignment, EndpointAssignment, NetworkAssignment, PortAssignment
+from swarm_api.dual_stack import DualStack
 from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import EndpointSpec, PortConfig
+
+from swarm_worker.net.families import IPV4, IPV6, Family
 
 _PROTOCOLS = {PortConfig.PROTOCOL_TCP: "tcp", PortConfig.PROTOCOL_UDP: "udp", PortConfig.PROTOCOL_SCTP: "sctp"}
 ALL_TUNNELS = "240.0.0.0/4"  # the range of tunnel_address()
 _FIRST_TUNNEL = 0xF0000000
 
 
-@dataclass(frozen=True, order=True)
-class EndpointView:
+class EndpointView(NamedTuple):
     """A task's address in a network, on any node."""
 
     service_id: str
@@ -106,6 +110,7 @@ class NetworkView:
     services: tuple[ServiceView, ...] = ()
     attachable: bool = False  # plain containers may join it
     attachable_range: str = ""  # the part of the subnet (CIDR) that this node gives to them
+    ipv6_subnet: str = ""  # empty: it has IPv4 only
 
     @property
     def bridge(self) -> str:
@@ -114,6 +119,23 @@ class NetworkView:
     @property
     def device(self) -> str:
         return naming.vxlan_name(self.network_id)
+
+    def ipv6(self, address: str) -> str:
+        """The IPv6 counterpart of an address or a range (CIDR) in this network; empty if it has IPv4 only."""
+        return _ipv6(self.subnet, self.ipv6_subnet, address) if self.ipv6_subnet else ""
+
+    def in_ipv6(self) -> "NetworkView":
+        """The network's endpoints and services with their IPv6 addresses."""
+        return replace(
+            self,
+            subnet=self.ipv6_subnet,
+            gateway=self.ipv6(self.gateway),
+            endpoints=tuple(endpoint._replace(address=self.ipv6(endpoint.address)) for endpoint in self.endpoints),
+            services=tuple(replace(service, virtual_ip=self.ipv6(service.virtual_ip)) for service in self.services),
+            gateways=(),
+            attachable_range="",
+            ipv6_subnet="",
+        )
 
     def peers(self, node_id: str) -> dict[str, str]:
         """Overlay address -> address that VXLAN packets for it are sent to, for all that are not on `node_id`.
@@ -167,14 +189,46 @@ class NetworkView:
 
 
 @dataclass(frozen=True)
+class MacvlanView:
+    """A network that the node is connected to, and that containers join directly. The engine does all of it."""
+
+    network_id: str
+    name: str
+    subnet: str
+    router: str
+    options: Mapping[str, str]  # of Docker's driver
+
+
+@dataclass(frozen=True)
 class NetworkPlan:
     """The wanted state of a node's networking."""
 
     node_id: str
-    networks: Mapping[str, NetworkView] = field(default_factory=dict)
+    networks: Mapping[str, NetworkView] = field(default_factory=dict)  # the overlays
     ports: tuple[PublishedPort, ...] = ()
     refused: tuple[str, ...] = ()  # a sentence for each invalid assignment
     tasks: tuple[TaskView, ...] = ()  # of this node, in its networks
+    macvlans: tuple[MacvlanView, ...] = ()
+    family: Family = IPV4  # of the addresses in `networks` and `ports`
+
+    @property
+    def network_ids(self) -> frozenset[str]:
+        """The ids of all networks that the engine should have."""
+        return frozenset(self.networks) | {macvlan.network_id for macvlan in self.macvlans}
+
+    def of_family(self, family: Family) -> "NetworkPlan":
+        """The networks and ports that have this IP version, with its addresses."""
+        return self if family is IPV4 else self._in_ipv6
+
+    @cached_property
+    def _in_ipv6(self) -> "NetworkPlan":
+        networks = {key: network.in_ipv6() for key, network in self.networks.items() if network.ipv6_subnet}
+        ports = tuple(
+            replace(port, targets=tuple(map(self.networks[port.network_id].ipv6, port.targets)))
+            for port in self.ports
+            if port.network_id in networks and not port.loopback
+        )
+        return NetworkPlan(self.node_id, networks, ports, family=IPV6)
 
 
 def make_plan(
@@ -185,16 +239,18 @@ def make_plan(
     No service gets the cluster's own ports (`manager_ports` and the overlay's), whatever the managers assign: nodes
     would lose the managers, and with them the way to remove the service.
     """
-    items = list(assignments)
+    items: dict[str | None, list[Assignment]] = defaultdict(list)
+    for assignment in assignments:
+        items[assignment.WhichOneof("item")].append(assignment)
     builders: dict[str, _NetworkBuilder] = {}
     refused: list[str] = []
-    for assignment in sorted(items, key=lambda item: item.WhichOneof("item") != "network"):  # networks first
+    for assignment in (*items["network"], *items["gateway"], *items["endpoint"], *items["service"]):
         try:
             _add(builders, assignment)
         except ValueError as error:
             refused.append(f"The assignment {assignment.key} is invalid: {error}.")
     networks = {network_id: builder.view() for network_id, builder in sorted(builders.items())}
-    published = (item.port for item in items if item.WhichOneof("item") == "port" and item.port.port.published_port)
+    published = (item.port for item in items["port"] if item.port.port.published_port)
     ingress = (item for item in published if item.port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS)
     ports = tuple(sorted(_port(networks, item, node_id) for item in ingress))
     own = {("tcp", port) for port in manager_ports} | {("udp", network.vxlan_port) for network in networks.values()}
@@ -205,10 +261,16 @@ def make_plan(
         if (port.protocol, port.published_port) in own
     ]
     ports = tuple(port for port in ports if (port.protocol, port.published_port) not in own)
-    tasks = tuple(sorted(_task(networks, item.task) for item in items if item.task.networks))
-    return NetworkPlan(node_id, networks, ports, tuple(sorted(refused)), tasks)
+    tasks = tuple(sorted(_task(networks, item.task) for item in items["task"] if item.task.networks))
+    macvlans = tuple(
+        MacvlanView(network.network_id, network.name, network.subnet, network.gateway, dict(network.driver_opts))
+        for item in sorted(items["network"], key=lambda item: item.key)
+        if (network := item.network).macvlan
+    )
+    return NetworkPlan(node_id, networks, ports, tuple(sorted(refused)), tasks, macvlans)
 
 
+@lru_cache(maxsize=2**14)
 def mac_of(address: str) -> str:
     """The MAC address of the container or gateway with this overlay address. Every node computes the same one."""
     return "02:42:" + ":".join(f"{octet:02x}" for octet in IPv4Address(address).packed)
@@ -249,6 +311,9 @@ class _NetworkBuilder:
         self.network = network
         self.subnet = str(IPv4Network(network.subnet))
         self.gateway = _address(network.gateway)
+        self.ipv6_subnet = str(IPv6Network(network.ipv6_subnet)) if network.ipv6_subnet else ""
+        if self.ipv6_subnet:
+            DualStack(self.subnet, self.ipv6_subnet)  # raises ValueError for subnets that do not go together
         self.mtu = int(network.driver_opts[naming.MTU_OPTION]) if naming.MTU_OPTION in network.driver_opts else None
         self.gateways: list[GatewayView] = []
         self.endpoints: list[EndpointView] = []
@@ -262,6 +327,7 @@ class _NetworkBuilder:
             vni=network.vni,
             vxlan_port=network.vxlan_port,
             subnet=self.subnet,
+            ipv6_subnet=self.ipv6_subnet,
             gateway=self.gateway,
             internal=network.internal,
             ingress=network.ingress,
@@ -279,7 +345,7 @@ class _NetworkBuilder:
 def _add(builders: dict[str, _NetworkBuilder], assignment: Assignment) -> None:
     """Add a network, or a gateway, endpoint or service to its network if this node takes part in it."""
     match assignment.WhichOneof("item"):
-        case "network":
+        case "network" if not assignment.network.macvlan:
             builders[assignment.network.network_id] = _NetworkBuilder(assignment.network)
         case "gateway" if assignment.gateway.network_id in builders:
             gateway = assignment.gateway
@@ -339,6 +405,11 @@ def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: st
 @lru_cache(maxsize=2**14)  # every apply reads every address again
 def _address(text: str) -> str:
     return str(IPv4Address(text))
+
+
+@lru_cache(maxsize=2**14)
+def _ipv6(subnet: str, ipv6_subnet: str, address: str) -> str:
+    return DualStack(subnet, ipv6_subnet).ipv6(address)
 
 
 def _range_in(subnet: str, text: str) -> str:

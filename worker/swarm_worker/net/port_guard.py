@@ -5,8 +5,9 @@ The engine knows a container's addresses and process; the kernel knows which por
 namespace of that process.  What a container says of itself is not used.  A port is free until it is bound, some
 milliseconds after its container started, so that no first packet is lost.
 
-Overlay networks have nothing but IPv4 and ARP.  Other frames are dropped, because some hold the same in a way that the
-rules do not see and receivers accept, such as a VLAN tag with the id 0.
+Overlay networks have nothing but IP and ARP.  Other frames are dropped, because some hold the same in a way that the
+rules do not see and receivers accept, such as a VLAN tag with the id 0.  In IPv6 a container advertises only its own
+addresses to its neighbours, and sends nothing that routers send.
 
 VXLAN devices are free, too: each node guards its own containers.
 """
@@ -14,14 +15,17 @@ VXLAN devices are free, too: each node guards its own containers.
 import socket
 from collections.abc import Mapping
 from dataclasses import dataclass
+from ipaddress import IPv6Address
 from typing import NamedTuple
 
 from swarm_api import naming
 
-from swarm_worker.net.bridges import Attachment, BridgeDriver
+from swarm_worker.net.engine_networks import Attachment, NetworkDriver
 from swarm_worker.net.nftables import Rules, Table, elements
 
 TABLE = "sw_ports"
+_FROM_ROUTERS = "nd-router-advert, nd-redirect, mld-listener-query"
+_ADVERTISED_ADDRESS = "@th,64,128"  # nft has a name for it from 1.0.9 only
 
 
 class Sender(NamedTuple):
@@ -30,6 +34,10 @@ class Sender(NamedTuple):
     port: str  # the bridge's interface that leads to it
     mac: str
     address: str
+
+    @property
+    def is_ipv6(self) -> bool:
+        return ":" in self.address
 
 
 @dataclass(frozen=True)
@@ -49,12 +57,18 @@ class Senders(Rules):
                 "    type filter hook prerouting priority -300;",
                 "    iifname @ports jump port",
                 "  }",
+                "  chain advertisements {",
+                *(f"    {rule}" for rule in self._advertisements()),
+                "  }",
                 "  chain port {",
-                "    ether type != { ip, arp } drop",
+                "    ether type != { ip, ip6, arp } drop",
                 "    iifname . ether saddr != @macs drop",
                 "    ether type ip iifname . ip saddr != @addresses drop",
                 "    ether type arp iifname . arp saddr ether != @macs drop",
                 "    ether type arp arp saddr ip != 0.0.0.0 iifname . arp saddr ip != @addresses drop",
+                "    ether type ip6 iifname . ip6 saddr != @ipv6_addresses drop",
+                f"    icmpv6 type {{ {_FROM_ROUTERS} }} drop",
+                "    icmpv6 type nd-neighbor-advert goto advertisements",
                 "  }",
                 "}",
                 "",
@@ -63,12 +77,18 @@ class Senders(Rules):
 
     def change(self, old: Rules) -> str:
         assert isinstance(old, Senders)
+        if self._advertisements() != old._advertisements():
+            return self.full()
         lines = []
         for name in _SETS:
             gone, new = old._set(name) - self._set(name), self._set(name) - old._set(name)
             lines += [f"delete element bridge {TABLE} {name} {{ {', '.join(sorted(gone))} }}"] if gone else []
             lines += [f"add element bridge {TABLE} {name} {{ {', '.join(sorted(new))} }}"] if new else []
         return "".join(f"{line}\n" for line in lines)
+
+    def _advertisements(self) -> list[str]:
+        own = sorted((sender.port, int(IPv6Address(sender.address))) for sender in self.senders if sender.is_ipv6)
+        return [*(f'iifname "{port}" {_ADVERTISED_ADDRESS} {address:#x} accept' for port, address in own), "drop"]
 
     def _set(self, name: str) -> frozenset[str]:
         match name:
@@ -77,16 +97,22 @@ class Senders(Rules):
             case "macs":
                 return frozenset(f'"{sender.port}" . {sender.mac}' for sender in self.senders)
             case _:
-                return frozenset(f'"{sender.port}" . {sender.address}' for sender in self.senders)
+                senders = (sender for sender in self.senders if sender.is_ipv6 == (name == "ipv6_addresses"))
+                return frozenset(f'"{sender.port}" . {sender.address}' for sender in senders)
 
 
-_SETS = {"macs": "ifname . ether_addr", "addresses": "ifname . ipv4_addr", "ports": "ifname"}
+_SETS = {
+    "macs": "ifname . ether_addr",
+    "addresses": "ifname . ipv4_addr",
+    "ipv6_addresses": "ifname . ipv6_addr",
+    "ports": "ifname",
+}
 
 
 class PortGuard:
     """Keeps the table equal to the containers that run."""
 
-    def __init__(self, driver: BridgeDriver) -> None:
+    def __init__(self, driver: NetworkDriver) -> None:
         self._driver = driver
         self._table = Table(TABLE, "bridge")
         self._senders: dict[str, frozenset[Sender]] = {}  # by container
@@ -128,19 +154,25 @@ class PortGuard:
         """Remove the table, if it exists. Raises CommandError."""
         self._senders.clear()
         self._bound_interfaces = frozenset()
-        if self._table.exists():
-            self._table.remove()
+        self._table.remove()
 
 
 def _senders(container: Attachment, namespace: int | None, ports: Mapping[tuple[str, int], str]) -> frozenset[Sender]:
     """Every port may send under all addresses of its container: an answer may take another way than the question."""
     if namespace is None:
         return frozenset()
-    own = {network_id: ports.get((naming.bridge_name(network_id), namespace)) for network_id in container.addresses}
-    addresses = [address for address, _ in container.addresses.values()]
-    return frozenset(
-        Sender(port, container.addresses[network_id][1], address)
-        for network_id, port in own.items()
-        for address in addresses
-        if port
-    )
+    addresses = [
+        address for one in container.interfaces.values() for address in (one.address, one.ipv6_address) if address
+    ]
+    senders: set[Sender] = set()
+    for network_id, interface in container.interfaces.items():
+        if port := ports.get((naming.bridge_name(network_id), namespace)):
+            link_local = [_link_local(interface.mac)] if interface.ipv6_address else []
+            senders.update(Sender(port, interface.mac, address) for address in (*addresses, *link_local))
+    return frozenset(senders)
+
+
+def _link_local(mac: str) -> str:
+    """The IPv6 address that the kernel gives to an interface, and under which it probes neighbours (RFC 4291, A)."""
+    octets = bytes.fromhex(mac.replace(":", ""))
+    return str(IPv6Address(b"\xfe\x80" + bytes(6) + bytes([octets[0] ^ 2]) + octets[1:3] + b"\xff\xfe" + octets[3:]))

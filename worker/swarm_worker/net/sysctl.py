@@ -1,33 +1,73 @@
 """The kernel settings that overlay networks, virtual IPs and published ports need."""
 
+import json
 from pathlib import Path
+
+from swarm_api.atomic_file import write_private
 
 from swarm_worker.net.commands import run
 from swarm_worker.net.errors import CommandError, KernelError
+from swarm_worker.net.families import IPV4, Family
+from swarm_worker.net.host import autoconfigured_interfaces
 
 _PROC = Path("/proc/sys/net")
-_BRIDGE_FILTER = "bridge/bridge-nf-call-iptables"
-_FORWARDING = "ipv4/ip_forward"
 
 
-def ensure_bridge_filtering() -> None:
-    """Let nftables see bridged packets, as virtual IPs need: client and endpoint may be on the same bridge.
+class MachineSettings:
+    """The settings that concern the whole machine. What they were before is kept in a file, for `restore`."""
 
-    Raises KernelError when the kernel does not support it.
+    def __init__(self, file: Path) -> None:
+        """`file` must vanish with a reboot, as the settings do."""
+        self._file = file
+
+    def ensure(self, family: Family) -> None:
+        """Forward packets, and let nftables see bridged ones: a virtual IP's client and endpoint may share a bridge.
+
+        Call it after the engine has made a network: what the engine sets for itself must not be restored.  Raises
+        KernelError.
+        """
+        forwarding = "ipv4/ip_forward" if family is IPV4 else "ipv6/conf/all/forwarding"
+        self._enable(forwarding, "published ports")
+        bridge_filter = f"bridge/bridge-nf-call-{family.iptables}"
+        if not (_PROC / bridge_filter).exists():
+            try:
+                run(["modprobe", "br_netfilter"])
+            except CommandError as error:
+                raise KernelError(
+                    f"Virtual addresses do not work: the kernel has no br_netfilter module ({error})"
+                ) from error
+        self._enable(bridge_filter, "virtual addresses of services")
+
+    def restore(self) -> None:
+        """Undo what `ensure` changed, also in earlier processes. Raises KernelError."""
+        for name, value in self._originals().items():
+            _ensure(name, value, "the machine's other programs")
+        self._file.unlink(missing_ok=True)
+
+    def _enable(self, name: str, purpose: str) -> None:
+        if (before := _ensure(name, "1", purpose)) != "1":
+            self._file.parent.mkdir(parents=True, exist_ok=True)
+            write_private(self._file, json.dumps({name: before} | self._originals()).encode(), durable=False)
+
+    def _originals(self) -> dict[str, str]:
+        return json.loads(self._file.read_bytes()) if self._file.exists() else {}
+
+
+def prepare_ipv6() -> None:
+    """Keep the machine's own IPv6 routes. Call it before the engine makes a network with IPv6. Raises KernelError.
+
+    The engine turns forwarding on for good, and the kernel then forgets the routers that it learned from their
+    advertisements, unless `accept_ra` is 2.
     """
-    if not (_PROC / _BRIDGE_FILTER).exists():
-        try:
-            run(["modprobe", "br_netfilter"])
-        except CommandError as error:
-            raise KernelError(
-                f"Virtual addresses do not work: the kernel has no br_netfilter module ({error})"
-            ) from error
-    _ensure(_BRIDGE_FILTER, "1", "virtual addresses of services")
+    if not (_PROC / "ipv6").exists():
+        raise KernelError("The network has IPv6, which this node's kernel lacks: boot it without 'ipv6.disable=1'.")
+    for interface in autoconfigured_interfaces():
+        _ensure(f"ipv6/conf/{interface}/accept_ra", "2", "the node's own IPv6 routes")
 
 
-def ensure_forwarding() -> None:
-    """Let the node forward packets, as published ports need. Raises KernelError."""
-    _ensure(_FORWARDING, "1", "published ports")
+def ensure_ipv6_bridge(bridge: str) -> None:
+    """Use the bridge's addresses at once: the managers made them unique."""
+    _ensure(f"ipv6/conf/{bridge}/accept_dad", "0", "networks with IPv6")
 
 
 def ensure_localhost_routing(bridge: str) -> None:
@@ -43,10 +83,11 @@ def ensure_answers_by_any_bridge(bridge: str) -> None:
     _ensure(f"ipv4/conf/{bridge}/rp_filter", "2", "published ports that keep the client's address")
 
 
-def _ensure(name: str, value: str, purpose: str) -> None:
+def _ensure(name: str, value: str, purpose: str) -> str:
+    """Set it; return what it was."""
     path = _PROC / name
     try:
-        if path.read_text().strip() != value:
+        if (before := path.read_text().strip()) != value:
             path.write_text(value)
         now = path.read_text().strip()
     except OSError as error:
@@ -55,3 +96,4 @@ def _ensure(name: str, value: str, purpose: str) -> None:
         ) from error
     if now != value:
         raise KernelError(f"The kernel setting {path} stays {now}, but {purpose} need {value}.")
+    return before

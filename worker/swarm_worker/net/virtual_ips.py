@@ -14,11 +14,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from swarm_worker.net.families import IPV4, IPV6, Family
 from swarm_worker.net.nftables import Rules, Targets, changed_items, element_command, elements, stale_keys
 from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_vip"
-_element = partial(element_command, TABLE)
 
 
 @dataclass(frozen=True)
@@ -28,34 +28,41 @@ class VirtualIps(Rules):
     addresses: frozenset[str]
     services: Mapping[tuple[str, str], Targets]  # (bridge, virtual IP) -> serving endpoints
     hairpins: Mapping[str, str]  # serving endpoint on this node -> this node's gateway address
+    family: Family = IPV4
 
     def full(self) -> str:
+        ip, address_type = self.family.nft, self.family.address_type
         hairpins = {_pair(address): gateway for address, gateway in self.hairpins.items()}
         services = {_key(key): f"jump {_chain(key[1])}" for key in self.services}
         return "\n".join(
             [
-                f"table ip {TABLE}",  # so that the next line succeeds if there is no table yet
-                f"delete table ip {TABLE}",
-                f"table ip {TABLE} {{",
-                f"  set addresses {{ type ipv4_addr;{elements(self.addresses)} }}",
-                f"  map hairpins {{ type ipv4_addr . ipv4_addr : ipv4_addr;{elements(hairpins)} }}",
+                f"table {ip} {TABLE}",  # so that the next line succeeds if there is no table yet
+                f"delete table {ip} {TABLE}",
+                f"table {ip} {TABLE} {{",
+                f"  set addresses {{ type {address_type};{elements(self.addresses)} }}",
+                f"  map hairpins {{ type {address_type} . {address_type} : {address_type};{elements(hairpins)} }}",
                 *(
-                    f"  chain {_chain(vip)} {{ {_dnat(targets)}; }}"
+                    f"  chain {_chain(vip)} {{ dnat to {targets.choice(self.family)}; }}"
                     for (_, vip), targets in sorted(self.services.items())
                 ),
-                f"  map services {{ type ifname . ipv4_addr : verdict;{elements(services)} }}",
+                f"  map services {{ type ifname . {address_type} : verdict;{elements(services)} }}",
                 "  chain prerouting {",
                 "    type nat hook prerouting priority -110;",
-                "    iifname . ip daddr vmap @services",
+                f"    iifname . {ip} daddr vmap @services",
                 "  }",
                 "  chain postrouting {",
                 "    type nat hook postrouting priority 90;",
-                "    ct status dnat snat ip to ip saddr . ip daddr map @hairpins",
+                f"    ct status dnat snat {ip} to {ip} saddr . {ip} daddr map @hairpins",
                 "  }",
                 "  chain input {",
                 "    type filter hook input priority -10;",
-                "    ip daddr @addresses meta l4proto tcp reject with tcp reset",
-                "    ip daddr @addresses reject",
+                *(
+                    ["    icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"]
+                    if self.family is IPV6
+                    else []
+                ),
+                f"    {ip} daddr @addresses meta l4proto tcp reject with tcp reset",
+                f"    {ip} daddr @addresses reject",
                 "  }",
                 "}",
                 "",
@@ -64,20 +71,22 @@ class VirtualIps(Rules):
 
     def change(self, old: Rules) -> str:
         assert isinstance(old, VirtualIps)
+        ip = self.family.nft
+        element = partial(element_command, f"{ip} {TABLE}")
         removed = [key for key in old.services if key not in self.services]
         added = [key for key in self.services if key not in old.services]
         new_hairpins = changed_items(old.hairpins, self.hairpins).items()
-        lines = [_element("delete", "services", _key(key)) for key in removed]  # before the chains that they refer to
-        lines += [f"flush chain ip {TABLE} {_chain(key[1])}" for key in removed]
-        lines += [f"delete chain ip {TABLE} {_chain(key[1])}" for key in removed]
-        lines += [_element("delete", "addresses", address) for address in sorted(old.addresses - self.addresses)]
-        lines += [_element("delete", "hairpins", _pair(key)) for key in stale_keys(old.hairpins, self.hairpins)]
+        lines = [element("delete", "services", _key(key)) for key in removed]  # before the chains that they refer to
+        lines += [f"flush chain {ip} {TABLE} {_chain(key[1])}" for key in removed]
+        lines += [f"delete chain {ip} {TABLE} {_chain(key[1])}" for key in removed]
+        lines += [element("delete", "addresses", address) for address in sorted(old.addresses - self.addresses)]
+        lines += [element("delete", "hairpins", _pair(key)) for key in stale_keys(old.hairpins, self.hairpins)]
         for key, targets in changed_items(old.services, self.services).items():
-            lines.append(f"{'flush' if key in old.services else 'add'} chain ip {TABLE} {_chain(key[1])}")
-            lines.append(f"add rule ip {TABLE} {_chain(key[1])} {_dnat(targets)}")
-        lines += [_element("add", "addresses", address) for address in sorted(self.addresses - old.addresses)]
-        lines += [_element("add", "hairpins", f"{_pair(address)} : {gateway}") for address, gateway in new_hairpins]
-        lines += [_element("add", "services", f"{_key(key)} : jump {_chain(key[1])}") for key in added]
+            lines.append(f"{'flush' if key in old.services else 'add'} chain {ip} {TABLE} {_chain(key[1])}")
+            lines.append(f"add rule {ip} {TABLE} {_chain(key[1])} dnat to {targets.choice(self.family)}")
+        lines += [element("add", "addresses", address) for address in sorted(self.addresses - old.addresses)]
+        lines += [element("add", "hairpins", f"{_pair(address)} : {gateway}") for address, gateway in new_hairpins]
+        lines += [element("add", "services", f"{_key(key)} : jump {_chain(key[1])}") for key in added]
         return "".join(f"{line}\n" for line in lines)
 
 
@@ -94,15 +103,11 @@ def virtual_ips(plan: NetworkPlan) -> VirtualIps:
                 services[network.bridge, service.virtual_ip] = Targets(targets, service.affinity)
         local = (e.address for e in network.endpoints if e.node_id == plan.node_id and e.serving)
         hairpins.update(dict.fromkeys(local, network.gateway))
-    return VirtualIps(frozenset(addresses), services, hairpins)
+    return VirtualIps(frozenset(addresses), services, hairpins, plan.family)
 
 
 def _chain(virtual_ip: str) -> str:
-    return f"vip_{virtual_ip.replace('.', '_')}"
-
-
-def _dnat(targets: Targets) -> str:
-    return f"dnat to {targets.choice()}"
+    return f"vip_{virtual_ip.replace('.', '_').replace(':', '_')}"
 
 
 def _key(key: tuple[str, str]) -> str:

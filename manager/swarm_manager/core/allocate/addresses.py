@@ -10,6 +10,7 @@ from functools import lru_cache
 
 from swarm_api.defaults import ATTACHABLE_PREFIX_LENGTH, ENGINE_SLICE_PREFIX_LENGTH
 from swarm_api.objects_pb2 import Network
+from swarm_api.spec.networks import ipv4_config, is_macvlan
 
 from swarm_manager.core.state.snapshot import View
 
@@ -38,11 +39,16 @@ def usable_range(network: Network) -> range:
 
     The upper half of an attachable network is left to plain containers.
     """
-    return _usable(network.subnet, _pool(network), is_halved=network.spec.attachable)
+    if network.spec.attachable:
+        return _usable(network.subnet, _pool(network), is_halved=True)
+    return pool_range(network)
 
 
 def pool_range(network: Network) -> range:
     """The addresses that may be in use: those of a network that was not always attachable are from all of its range."""
+    if is_macvlan(network.spec):  # engines take no addresses there
+        subnet, pool = ipaddress.IPv4Network(network.subnet), ipaddress.IPv4Network(_pool(network))
+        return range(int(max(pool[0], subnet[1])), int(min(pool[-1], subnet[-2])) + 1)
     return _usable(network.subnet, _pool(network), is_halved=False)
 
 
@@ -55,7 +61,7 @@ def attachable_ranges(network: Network) -> Iterator[ipaddress.IPv4Network]:
 
 
 def _pool(network: Network) -> str:
-    return (network.spec.ipam[0].ip_range if network.spec.ipam else "") or network.subnet
+    return ipv4_config(network.spec).ip_range or network.subnet
 
 
 @lru_cache(maxsize=1024)

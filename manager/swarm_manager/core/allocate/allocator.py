@@ -7,6 +7,7 @@ later plan, after something was freed; a task that waits for it says so in its s
 from collections.abc import Iterator
 
 from swarm_api.defaults import PUBLISHED_PORTS
+from swarm_api.dual_stack import DualStack
 from swarm_api.naming import INGRESS_NETWORK
 from swarm_api.objects_pb2 import (
     OBJECT_KIND_NETWORK,
@@ -19,12 +20,13 @@ from swarm_api.objects_pb2 import (
     TaskStatus,
     VirtualIp,
 )
+from swarm_api.spec.networks import OVERLAY, ipv4_config, is_macvlan
 from swarm_api.types_pb2 import TASK_STATE_PENDING, EndpointSpec, PortConfig
 
 from swarm_manager.core.allocate.addresses import free_address
 from swarm_manager.core.allocate.gateways import kept_for_gateways, release_idle_gateways
 from swarm_manager.core.allocate.port_ledger import cluster_ports, ports_in_use
-from swarm_manager.core.allocate.subnets import free_subnet, free_vni
+from swarm_manager.core.allocate.subnets import free_subnet, free_vni, ipv6_subnet_for
 from swarm_manager.core.state.objects import copy_of, port_key
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -39,12 +41,15 @@ _REST_NS = 10 * SECOND_NS
 
 
 def allocate_network(txn: PlanningTransaction, network: Network) -> Network:
-    """The network with a subnet and a VXLAN id, if they are available."""
+    """The network with its subnets and a VXLAN id, if they are available."""
     if (network.subnet and network.vni) or network.pending_delete:
         return network
     new = copy_of(network)
     new.subnet = network.subnet or free_subnet(txn, network) or ""
-    new.vni = network.vni or free_vni(txn) or 0
+    if new.subnet and not network.subnet:
+        new.ipv6_subnet = ipv6_subnet_for(network)
+    if not is_macvlan(network.spec):
+        new.vni = network.vni or free_vni(txn) or 0
     if new != network:
         txn.put(OBJECT_KIND_NETWORK, new)
     return new
@@ -76,12 +81,13 @@ def has_ingress_ports(service: Service) -> bool:
     return any(port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS for port in service.spec.endpoint.ports)
 
 
-def new_ingress_network(network_id: str) -> Network:
+def new_ingress_network(network_id: str, *, ipv6: bool = False) -> Network:
     """The ingress network, before a subnet is allocated to it."""
     network = Network(id=network_id)
     network.spec.annotations.name = INGRESS_NETWORK
-    network.spec.driver = "overlay"
+    network.spec.driver = OVERLAY
     network.spec.ingress = True
+    network.spec.ipv6 = ipv6
     return network
 
 
@@ -140,7 +146,7 @@ def _virtual_ips(txn: PlanningTransaction, service: Service) -> list[VirtualIp]:
     virtual_ips = []
     for network_id in sorted({a.target for a in service.spec.task.networks}):
         network = txn.networks.get(network_id)
-        if network is None or network.spec.ingress:
+        if network is None or network.spec.ingress or is_macvlan(network.spec):
             continue
         if address := existing.get(network_id) or _rested_address(txn, network, _KEPT_FOR_TASKS):
             virtual_ips.append(VirtualIp(network_id=network_id, address=address))
@@ -165,6 +171,8 @@ def allocate_task(txn: PlanningTransaction, task: Task, full: set[str]) -> Task 
                 txn.set_waiting(task, TaskStatus.WAITING_FOR_ADDRESS, reason)
                 return None
             attachment.address = address
+            if (network := txn.networks[attachment.network_id]).ipv6_subnet:
+                attachment.ipv6_address = DualStack(network.subnet, network.ipv6_subnet).ipv6(address)
     new.status.state = TASK_STATE_PENDING
     new.status.message = ""
     new.status.waiting_for = TaskStatus.WAITING_FOR_NODE
@@ -189,7 +197,7 @@ def _address_or_reason(txn: PlanningTransaction, task: Task, network_id: str, fu
     if network_id not in full and (address := _address_for_task(txn, network, task)) is not None:
         return address, ""
     full.add(network_id)
-    return "", f"Network {name} is full: no address of {network.subnet} is free."
+    return "", f"Network {name} is full: no address of {ipv4_config(network.spec).ip_range or network.subnet} is free."
 
 
 def _address_for_task(txn: PlanningTransaction, network: Network, task: Task) -> str | None:

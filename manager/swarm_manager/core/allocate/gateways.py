@@ -2,7 +2,7 @@
 
 A network with more free addresses than the cluster has nodes never runs short.  In a smaller one, tasks leave some
 addresses free (`kept_for_gateways`), and the scheduler places a task only on a node that has a gateway or can get one
-(`GatewayRoom`).  `allocate_gateways` then assigns them, in the same plan.
+(`GatewayRoom`).  `allocate_gateways` then assigns them, in the same plan.  Macvlan networks have none.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -10,6 +10,7 @@ from ipaddress import IPv4Network
 
 from swarm_api.defaults import ATTACHABLE_PREFIX_LENGTH
 from swarm_api.objects_pb2 import OBJECT_KIND_NETWORK, Network, NetworkAttachment, Task
+from swarm_api.spec.networks import is_macvlan
 
 from swarm_manager.core.allocate.addresses import (
     address_number,
@@ -60,7 +61,7 @@ def _allocate_ranges(txn: PlanningTransaction, network: Network) -> None:
 
 def _allocate_gateways(txn: PlanningTransaction, network_id: str, node_ids: Collection[str]) -> None:
     network = txn.networks.get(network_id)
-    if network is None or not network.subnet:
+    if network is None or not network.subnet or is_macvlan(network.spec):
         return
     removed = [node_id for node_id in network.gateways if node_id not in txn.nodes]
     missing = sorted(n for n in node_ids if n not in network.gateways and n in txn.nodes)
@@ -90,7 +91,7 @@ def kept_for_gateways(view: View, network: Network, task: Task) -> int:
     for nodes that the scheduler may choose.
     """
     missing = len(view.nodes) - len(network.gateways)
-    if missing <= 0 or free_count(view, network) > len(view.nodes):
+    if missing <= 0 or is_macvlan(network.spec) or free_count(view, network) > len(view.nodes):
         return 0
     waiting = (other for other in view.tasks_in_network(network.id).values() if not is_assigned(other))
     bound = {other.node_id for other in waiting if _has_address(other, network)}
@@ -115,7 +116,7 @@ class GatewayRoom:
     def test(self, network_id: str) -> Callable[[str], bool] | None:
         """Whether a node, by its id, can have a task in the network; None if all nodes can."""
         network = self._view.networks.get(network_id)
-        if network is None:
+        if network is None or is_macvlan(network.spec):
             return None
         if network_id not in self._left:
             free = free_count(self._view, network)

@@ -1,11 +1,14 @@
 """Subnets and VXLAN ids for networks. Subnets come from the cluster's address pools and do not overlap."""
 
 import contextlib
+import hashlib
 import ipaddress
 from collections.abc import Iterator
 
 from swarm_api.defaults import ADDRESS_POOLS, SUBNET_PREFIX_LENGTH
+from swarm_api.dual_stack import EXTRA_BITS
 from swarm_api.objects_pb2 import Network, Node
+from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
 from swarm_api.specs_pb2 import ClusterSpec
 from swarm_api.types_pb2 import NodeState
 
@@ -32,14 +35,30 @@ def free_subnet(view: View, network: Network) -> str | None:
     None if that is not free. Subnets that contain the address of a node are not used.  Those that nodes reach without
     the cluster's networks are used when no other is left: only workers say so, and one may lie.
     """
-    taken = sorted(_taken(view, network.id))
-    requested = network.spec.ipam[0].subnet if network.spec.ipam else ""
+    if ipv6_overlap(view, ipv6_config(network.spec).subnet):
+        return None
+    taken = sorted(_taken(view, network))
+    requested = ipv4_config(network.spec).subnet
     if requested:
         subnet = ipaddress.IPv4Network(requested, strict=False)
         first, end = _span(subnet)
         return str(subnet) if all(stop <= first or end <= start for start, stop in taken) else None
     routed = (_span(subnet) for subnet in routed_subnets(view))
     return _from_pools(view, network, sorted([*taken, *routed])) or _from_pools(view, network, taken)
+
+
+def ipv6_subnet_for(network: Network) -> str:
+    """The IPv6 subnet that the spec asks for, else a unique local /64 (RFC 4193); empty for a network without IPv6."""
+    if not network.spec.ipv6:
+        return ""
+    random_bits = hashlib.sha256(network.id.encode()).digest()[:7]
+    return str(ipaddress.IPv6Network(ipv6_config(network.spec).subnet or (b"\xfd" + random_bits + bytes(8), 64)))
+
+
+def ipv6_overlap(view: View, subnet: str) -> list[Network]:
+    """The networks whose IPv6 subnets overlap this one, which may be empty."""
+    others = (network for network in view.networks.values() if subnet and network.ipv6_subnet)
+    return [n for n in others if ipaddress.IPv6Network(n.ipv6_subnet).overlaps(ipaddress.IPv6Network(subnet))]
 
 
 def in_tunnels(subnet: ipaddress.IPv4Network) -> ipaddress.IPv4Network:
@@ -64,6 +83,8 @@ def _from_pools(view: View, network: Network, taken: list[tuple[int, int]]) -> s
         if extra := _INGRESS_EXTRA_BITS * network.spec.ingress + _ATTACHABLE_EXTRA_BITS * network.spec.attachable:
             shortest = max(prefix_length - extra, pool.prefixlen + _LARGE_POOL_BITS)
             prefix_length = min(prefix_length, shortest)
+        if ipv6_subnet := ipv6_config(network.spec).subnet:  # each IPv4 address needs its counterpart
+            prefix_length = max(prefix_length, ipaddress.IPv6Network(ipv6_subnet).prefixlen - EXTRA_BITS)
         if (found := _first_gap(pool, prefix_length, taken)) is not None:
             return found
     return None
@@ -74,12 +95,14 @@ def _span(network: ipaddress.IPv4Network) -> tuple[int, int]:
     return first, first + network.num_addresses
 
 
-def _taken(view: View, except_id: str) -> Iterator[tuple[int, int]]:
+def _taken(view: View, new: Network) -> Iterator[tuple[int, int]]:
     """The address ranges of the other networks, also where only tunnels mix them up, and the addresses of the nodes."""
     for network in view.networks.values():
-        if network.subnet and network.id != except_id:
+        if network.subnet and network.id != new.id:
             start, stop = _span(in_tunnels(ipaddress.IPv4Network(network.subnet, strict=False)))
             yield from ((first + start, first + stop) for first in range(0, 2**32, _TUNNEL_ADDRESSES))
+    if is_macvlan(new.spec):  # the nodes are in it
+        return
     for node in view.nodes.values():
         with contextlib.suppress(ValueError):  # a host name, or no address yet
             number = int(ipaddress.IPv4Address(node.status.address))

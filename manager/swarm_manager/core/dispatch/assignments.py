@@ -25,6 +25,7 @@ from swarm_api.dispatcher_pb2 import (
 )
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Network, Service, Task, TaskStatus
+from swarm_api.spec.networks import ipv4_config, is_macvlan
 from swarm_api.spec.templates import TemplateError, Values, expand, values_of
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.types_pb2 import (
@@ -79,7 +80,9 @@ class Assignments:
         shared = {}
         for network_id in sorted(network_ids):
             network = view.networks.get(network_id)
-            if network is not None and node_id in network.gateways:
+            if network is not None and is_macvlan(network.spec):
+                own[f"network/{network_id}"] = _macvlan(network)
+            elif network is not None and node_id in network.gateways:
                 own[f"network/{network_id}"] = _network(view, network, node_id)
                 shared[network_id] = self._shared_by_all(network)
         return NodeAssignments(own, shared, keyed_tasks, frozenset(_gateway_key(n, node_id) for n in shared))
@@ -143,6 +146,7 @@ def _network(view: View, network: Network, node_id: str) -> Assignment:
         name=network.spec.annotations.name,
         vni=network.vni,
         subnet=network.subnet,
+        ipv6_subnet=network.ipv6_subnet,
         gateway=network.gateways[node_id],
         internal=network.spec.internal,
         ingress=network.spec.ingress,
@@ -153,6 +157,18 @@ def _network(view: View, network: Network, node_id: str) -> Assignment:
         item.encrypted, item.overlay_key = True, view.nodes[node_id].description.overlay_key
     if network.spec.attachable:
         item.attachable, item.attachable_range = True, network.attachable_ranges.get(node_id, "")
+    return Assignment(key=f"network/{network.id}", network=item)
+
+
+def _macvlan(network: Network) -> Assignment:
+    item = NetworkAssignment(
+        network_id=network.id,
+        name=network.spec.annotations.name,
+        macvlan=True,
+        subnet=network.subnet,
+        gateway=ipv4_config(network.spec).gateway,
+        driver_opts=network.spec.driver_opts,
+    )
     return Assignment(key=f"network/{network.id}", network=item)
 
 

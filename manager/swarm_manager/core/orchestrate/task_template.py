@@ -59,15 +59,15 @@ def outdated_test(view: View, service: Service) -> Callable[[Task], bool]:
     return is_outdated
 
 
-def overlay_attachments(task: TaskSpec) -> list[NetworkAttachmentConfig]:
+def cluster_attachments(task: TaskSpec) -> list[NetworkAttachmentConfig]:
     """The attachments to the cluster's networks."""
     return [attachment for attachment in task.networks if is_network(attachment.target)]
 
 
 def _attachments(view: View, service: Service) -> list[NetworkAttachment]:
     """The networks that the service's tasks join, without addresses: those in the spec, and ingress for its ports."""
-    overlays = overlay_attachments(service.spec.task)
-    wanted = {a.target: NetworkAttachment(network_id=a.target, aliases=a.aliases) for a in overlays}
+    named = cluster_attachments(service.spec.task)
+    wanted = {a.target: NetworkAttachment(network_id=a.target, aliases=a.aliases) for a in named}
     ingress = view.ingress_network()
     if ingress is not None and has_ingress_ports(service):
         wanted.setdefault(ingress.id, NetworkAttachment(network_id=ingress.id))

@@ -362,8 +362,9 @@ networks:
         True,
         {"com.docker.network.driver.mtu": "1400"},
     )
-    assert (list(front.ipam), list(back.ipam)) == ([], [IpamConfig(subnet="10.9.0.0/24")])
-    without_effect = ("bridge.name", "enable_ipv6", "ipam.config[0].subnet", "ipam.config[0].gateway")
+    assert (list(front.ipam), list(back.ipam)) == ([IpamConfig(subnet="fd00::/64")], [IpamConfig(subnet="10.9.0.0/24")])
+    assert (front.ipv6, back.ipv6) == (True, False)
+    without_effect = ("bridge.name", "ipam.config[0].gateway")
     assert len(project.warnings) == len(without_effect)
     for key, warning in zip(without_effect, project.warnings, strict=True):
         assert key in warning

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from swarm_worker.net import commands, conntrack, forwarding, guard, ingress, virtual_ips
+from swarm_worker.net.families import IPV4
 from swarm_worker.net.nftables import Targets
 from swarm_worker.net.port_guard import Sender, Senders
 
@@ -146,7 +147,9 @@ def test_an_encrypted_network_admits_its_tunnel_addresses_only() -> None:
 
 def test_affinity_moves_few_clients_when_an_endpoint_goes() -> None:
     three, two = (Targets(tuple(f"10.0.0.{last}" for last in range(1, 1 + count)), affinity=True) for count in (3, 2))
-    before, after = ([item.split(" : ")[1] for item in targets.choice()[:-2].split(", ")] for targets in (three, two))
+    before, after = (
+        [item.split(" : ")[1] for item in targets.choice(IPV4)[:-2].split(", ")] for targets in (three, two)
+    )
     assert [now for old, now in zip(before, after, strict=True) if old != now == "10.0.0.3"] == []
     assert all(old == now for old, now in zip(before, after, strict=True) if old != "10.0.0.3")
     assert min(before.count(f"10.0.0.{last}") for last in (1, 2, 3)) > 256 / 3 / 2
@@ -181,5 +184,5 @@ def test_a_node_without_networks_needs_neither_iptables_nor_conntrack(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(commands.ENVIRONMENT, "PATH", str(tmp_path))
-    forwarding.leave_other_firewalls()
-    assert conntrack.orphans((), frozenset()) == set()
+    forwarding.leave_other_firewalls(IPV4)
+    assert conntrack.orphans(IPV4, (), frozenset()) == set()

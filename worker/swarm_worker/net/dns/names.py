@@ -34,7 +34,15 @@ def _zone(network: NetworkView) -> NetworkZone:
         if endpoint.service_id in names
     }
     owners |= {service.virtual_ip: service.name for service in services if service.virtual_ip}
-    return NetworkZone(network.gateway, network.subnet, network.internal, services, owners, network.attachable_range)
+    return NetworkZone(
+        network.gateway,
+        network.subnet,
+        network.internal,
+        services,
+        owners,
+        network.attachable_range,
+        network.ipv6_subnet,
+    )
 
 
 def _service(network: NetworkView, service: ServiceView) -> Service:

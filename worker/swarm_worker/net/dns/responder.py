@@ -17,7 +17,9 @@ class Responder:
     def __init__(self, upstream: Upstream) -> None:
         self.zones = Zones({}, {})
         self._upstream = upstream
-        self._turn = count()
+        self._turns = {
+            qtype: count() for qtype in (wire.A, wire.AAAA, wire.ANY)
+        }  # clients ask for both versions at once
 
     def answer_now(self, query: wire.Query, gateway: str, client: str, *, tcp: bool) -> bytes | None:
         """The answer to a query that `client` sent to `gateway`; None when it takes `answer_later`."""
@@ -62,9 +64,11 @@ class Responder:
         limit_bytes = wire.MAX_MESSAGE_SIZE_BYTES if tcp else query.udp_size_bytes
         if found.verdict is Verdict.PORTS and query.qtype in (wire.SRV, wire.ANY):
             return wire.ports(query, found.ports, _TTL_S, limit_bytes)
-        if found.verdict is Verdict.ANSWER and query.qtype in (wire.A, wire.ANY):
+        if found.verdict is Verdict.ANSWER and query.qtype in self._turns:
             # Clients use the first address: each answer begins with another one.
-            start = next(self._turn) % max(len(found.addresses), 1)
+            start = next(self._turns[query.qtype]) % max(len(found.addresses), 1)
             rotated = [*found.addresses[start:], *found.addresses[:start]]
+            if query.qtype == wire.AAAA:
+                rotated = list(map(found.dual_stack.ipv6, rotated)) if found.dual_stack else []
             return wire.addresses(query, rotated, _TTL_S, limit_bytes)
-        return wire.status(query, wire.NOERROR)  # the name exists, but has no record of this type (AAAA)
+        return wire.status(query, wire.NOERROR)  # the name exists, but has no record of this type

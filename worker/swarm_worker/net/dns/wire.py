@@ -1,4 +1,4 @@
-"""The part of the DNS wire format (RFC 1035, 6891) that the resolver needs: one question in, A, PTR or SRV answers out.
+"""The part of the DNS wire format (RFC 1035, 6891) that the resolver needs: one question in, its answers out.
 
 Not dnspython's codec, because the resolver runs on every node next to the containers: importing dnspython alone doubles
 its memory.  The tests decode every packet with dnspython.
@@ -8,7 +8,7 @@ import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
-from socket import inet_aton
+from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
 A, SOA, PTR, AAAA, SRV, OPT, ANY = 1, 6, 12, 28, 33, 41, 255
@@ -176,8 +176,9 @@ def code(answer: bytes) -> int:
 
 
 def addresses(query: Query, found: Sequence[str], ttl_s: int, limit_bytes: int) -> bytes:
-    """Answer with A records; those beyond `limit_bytes` are left out, and the TC bit is set."""
-    records = [_RECORD.pack(_QUESTION_NAME, A, _IN, ttl_s, 4) + inet_aton(address) for address in found]
+    """Answer with A or AAAA records, as asked; those beyond `limit_bytes` are left out, and the TC bit is set."""
+    kind, family, size_bytes = (AAAA, AF_INET6, 16) if query.qtype == AAAA else (A, AF_INET, 4)
+    records = [_RECORD.pack(_QUESTION_NAME, kind, _IN, ttl_s, size_bytes) + inet_pton(family, one) for one in found]
     return _message(query, NOERROR, records, limit_bytes)
 
 

@@ -9,15 +9,19 @@ A container lists two resolvers: its own node's, and another node's in case the 
 the client's own resolver gives.
 """
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from enum import Enum, auto
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 from typing import Any
+
+from swarm_api.dual_stack import DualStack
 
 from swarm_worker.net.dns.service_names import Scope, Service, ServiceNames
 
 _REVERSE_SUFFIX = ".in-addr.arpa"
+_IPV6_REVERSE = re.compile(r"((?:[0-9a-f]\.){32})ip6\.arpa")
 
 
 @dataclass(frozen=True)
@@ -38,6 +42,7 @@ class NetworkZone:
     services: Sequence[Service] = ()
     owners: Mapping[str, str] = field(default_factory=dict)  # address -> name of the task or service that has it
     attachable_range: str = ""  # the addresses (CIDR) of this node's plain containers
+    ipv6_subnet: str = ""  # empty: it has IPv4 only
 
 
 class Verdict(Enum):
@@ -59,6 +64,7 @@ class Lookup:
     ports: Sequence[tuple[str, int]] = ()
     name_servers: Sequence[str] | None = None  # for FOREIGN; None: the node's
     is_certain: bool = False
+    dual_stack: DualStack | None = None  # for ANSWER: of the addresses' network, if that has IPv6
 
 
 class Zones:
@@ -70,6 +76,9 @@ class Zones:
         self._names = {key: ServiceNames(zone.services) for key, zone in networks.items()}
         self._by_gateway = {zone.gateway: key for key, zone in networks.items()}
         self._subnets = {key: IPv4Network(zone.subnet) for key, zone in networks.items()}
+        self._dual_stacks = {
+            key: DualStack(zone.subnet, zone.ipv6_subnet) for key, zone in networks.items() if zone.ipv6_subnet
+        }
 
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> "Zones":
@@ -100,6 +109,7 @@ class Zones:
         if not (is_node or (client and asked in client.networks) or IPv4Address(address) in self._subnets[asked]):
             return Lookup(Verdict.REFUSED)
         networks = [key for key in client.networks if key in self.networks] if client else [asked]
+        name = self._in_ipv4(name)
         is_reverse = name.endswith(_REVERSE_SUFFIX)
         # Without all of the client's networks, a name of another stack could be one that its own stack has elsewhere.
         scopes = Scope if client or is_node else (Scope.OWN_STACK, Scope.FULL_NAME)
@@ -108,6 +118,15 @@ class Zones:
         if found is None:
             found = self._not_found(networks, client, name)
         return replace(found, is_certain=True) if client or is_node else found
+
+    def _in_ipv4(self, name: str) -> str:
+        """For the reverse lookup of an IPv6 address in our networks, that of its IPv4 counterpart; else the name."""
+        if reverse := _IPV6_REVERSE.fullmatch(name):
+            address = IPv6Address(int(reverse[1].replace(".", "")[::-1], 16))
+            for subnets in self._dual_stacks.values():
+                if counterpart := subnets.ipv4(address):
+                    return IPv4Address(counterpart).reverse_pointer
+        return name
 
     def _plain_container(self, network: str, address: str) -> Client | None:
         """The client, if the address is one that this node's engine gives to plain containers."""
@@ -123,7 +142,12 @@ class Zones:
                     return Lookup(Verdict.PORTS, ports=ports, is_certain=scope is Scope.OWN_STACK)
                 addresses = self._names[network].find(name, stack, scope)
                 if addresses is not None:
-                    return Lookup(Verdict.ANSWER, addresses, is_certain=scope is Scope.OWN_STACK)
+                    return Lookup(
+                        Verdict.ANSWER,
+                        addresses,
+                        is_certain=scope is Scope.OWN_STACK,
+                        dual_stack=self._dual_stacks.get(network),
+                    )
         return None
 
     def _owner(self, networks: Sequence[str], name: str) -> Lookup | None:
@@ -154,9 +178,9 @@ def _address_in(name: str) -> str:
     return ".".join(reversed(name.removesuffix(_REVERSE_SUFFIX).split(".")))
 
 
-def is_in(address: str, subnets: Iterable[IPv4Network]) -> bool:
+def is_in(address: str, subnets: Iterable[IPv4Network | IPv6Network]) -> bool:
     """Whether a text is an address in one of the subnets."""
     try:
-        return any(IPv4Address(address) in subnet for subnet in subnets)
+        return any(ip_address(address) in subnet for subnet in subnets)
     except ValueError:
         return False

@@ -1,0 +1,19 @@
+"""IPv4 and IPv6, and what the kernel's tools call each."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Family:
+    """An IP version."""
+
+    name: str  # for conntrack and sysctl
+    nft: str  # the family of a table, and the header in a rule
+    address_type: str  # of nftables' sets
+    iptables: str  # the command
+    loopback: str  # CIDR
+
+
+IPV4 = Family("ipv4", "ip", "ipv4_addr", "iptables", "127.0.0.0/8")
+IPV6 = Family("ipv6", "ip6", "ipv6_addr", "ip6tables", "::1/128")
+FAMILIES = (IPV4, IPV6)
