@@ -22,6 +22,7 @@ from testbed.host import Host
 
 HOSTS = 5
 IMAGE = "busybox:local"
+TOOLS_IMAGE = "tools:local"  # nginx, iperf3, wrk
 
 
 @dataclass(frozen=True)
@@ -44,14 +45,14 @@ def parser(module_doc: str | None, **counts: int) -> argparse.ArgumentParser:
 
 
 @contextlib.contextmanager
-def hosts_up(name: str, count: int = HOSTS) -> Iterator[Arena]:
+def hosts_up(name: str, count: int = HOSTS, *, image: str = IMAGE, engine: str | None = None) -> Iterator[Arena]:
     """Fresh hosts with engines and the image; nothing of them is left afterwards."""
     requirements.add_sbin_to_path()
     with Testbed(name) as testbed:
         testbed.down()  # what an interrupted run left
-        hosts = testbed.up(count, SWARM_MODE_OPTIONS)
-        images.load(hosts, [IMAGE])
-        yield Arena(testbed, hosts, str(hosts[0].engine.request("GET", f"/images/{IMAGE}/json")["Id"]))
+        hosts = testbed.up(count, SWARM_MODE_OPTIONS, engine=engine)
+        images.load(hosts, [image])
+        yield Arena(testbed, hosts, str(hosts[0].engine.request("GET", f"/images/{image}/json")["Id"]))
 
 
 @contextlib.contextmanager

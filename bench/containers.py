@@ -19,6 +19,7 @@ from urllib.parse import quote
 
 from testbed.engine import EngineError
 from testbed.host import Host
+from testbed.process import wait_until
 
 
 @dataclass(frozen=True, order=True)
@@ -153,3 +154,18 @@ def count_running(hosts: Iterable[Host], label: str) -> dict[str, int]:
 def count_all(hosts: Iterable[Host], label: str) -> int:
     """How many containers with the label there are, running or not."""
     return sum(len(host.engine.containers(everything=True, label=label)) for host in hosts)
+
+
+def running_container(host: Host, label: str) -> str:
+    """The id of a container with this label on the host, as soon as one runs."""
+
+    def found() -> list[str]:
+        return [one["Id"] for one in host.engine.containers(label=label) if one["State"] == "running"]
+
+    wait_until(lambda: bool(found()), f"a container with {label} on {host.name}", 60, 0.1)
+    return found()[0]
+
+
+def network_of(host: Host, container: str) -> list[str]:
+    """The words that run a program of the host in a container's network."""
+    return ["nsenter", "-t", str(host.engine.request("GET", f"/containers/{container}/json")["State"]["Pid"]), "-n"]

@@ -17,20 +17,17 @@ from collections import Counter
 from collections.abc import Sequence
 
 from swarm_api.enums import label
-from swarm_api.objects_pb2 import UpdateStatus
 from swarm_api.types_pb2 import UpdateConfig
 
 from bench.arena import HOSTS, hosts_up, parser
 from bench.figures import Check, Figure, Limit, Report
 from bench.raftswarm import Raftswarm
 from bench.serving import ServingWatch
-from bench.website import PORT, next_version, wait_running, website
+from bench.website import PORT, update, wait_running, website
 from testbed.load import Fared, Load
-from testbed.process import wait_until
 
 SERVICE = "rolling"
 SETTLE_S = 3.0
-UPDATE_S = 240.0
 ORDERS = {"stop first": UpdateConfig.ORDER_STOP_FIRST, "start first": UpdateConfig.ORDER_START_FIRST}
 LIMITS = (Limit("worst", 0),)
 
@@ -61,12 +58,7 @@ def _update(
     with watch, Load(side.hosts, PORT, pace) as load, side.client() as client:
         time.sleep(SETTLE_S)
         began = time.monotonic()
-        client.services.edit(SERVICE, lambda spec: next_version(spec, order, parallelism))
-
-        def completed() -> bool:
-            return client.services.get(SERVICE).update_status.state == UpdateStatus.STATE_COMPLETED
-
-        wait_until(completed, "the end of the update", UPDATE_S, 0.1)
+        update(side, SERVICE, order, parallelism)
         took_s = time.monotonic() - began
         time.sleep(SETTLE_S)
         fared = load.stop()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarm_api.client.client import replicated
+from swarm_api.objects_pb2 import UpdateStatus
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import UpdateConfig
 
@@ -10,6 +11,7 @@ from bench.raftswarm import Raftswarm
 from testbed.process import wait_until
 
 PORT = 8080
+UPDATE_S = 240.0
 READY_AFTER_S = 1
 HEALTH_INTERVAL_S = 3.0  # each check starts a process: twenty tasks' are felt on two cores
 _SERVE = f"mkdir -p /www && echo here > /www/index.html && sleep {READY_AFTER_S} && exec httpd -f -p 80 -h /www"
@@ -36,6 +38,17 @@ def next_version(spec: ServiceSpec, order: UpdateConfig.Order.ValueType, paralle
     spec.update.parallelism = parallelism
     spec.update.order = order
     spec.update.monitor.FromSeconds(1)
+
+
+def update(side: Raftswarm, name: str, order: UpdateConfig.Order.ValueType, parallelism: int) -> None:
+    """Bring out the next version, and wait until the update is completed."""
+    with side.client() as client:
+        client.services.edit(name, lambda spec: next_version(spec, order, parallelism))
+
+        def completed() -> bool:
+            return client.services.get(name).update_status.state == UpdateStatus.STATE_COMPLETED
+
+        wait_until(completed, "the end of the update", UPDATE_S, 0.1)
 
 
 def wait_running(side: Raftswarm, name: str, count: int, timeout_s: float) -> None:

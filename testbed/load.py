@@ -31,6 +31,7 @@ class Fared:
     requests: int = 0
     late: int = 0
     slowest_s: float = 0.0
+    last_disturbed_s: float = 0.0  # since 1970: when the last request began that failed or was late
     failures: list[tuple[float, str]] = field(default_factory=list)
 
     def note(self, began_s: float, took_s: float, failure: str) -> None:
@@ -38,6 +39,8 @@ class Fared:
         self.requests += 1
         self.late += took_s > _LATE_S
         self.slowest_s = max(self.slowest_s, took_s)
+        if failure or took_s > _LATE_S:
+            self.last_disturbed_s = max(self.last_disturbed_s, began_s)
         if failure:
             self.failures.append((began_s, failure))
 
@@ -45,7 +48,12 @@ class Fared:
 class Load:
     """Clients on some hosts, at work from `with` on."""
 
-    def __init__(self, hosts: Sequence[Host], port: int, requests_a_second: float) -> None:
+    def __init__(
+        self, hosts: Sequence[Host], port: int, requests_a_second: float, address: str = "", prefix: Sequence[str] = ()
+    ) -> None:
+        """Clients ask `address` in place of their own host; `prefix` is a command that runs them, such as nsenter."""
+        self._address = address
+        self._prefix = prefix
         self._hosts = hosts
         self._port = port
         self._pace = requests_a_second
@@ -53,7 +61,8 @@ class Load:
 
     def __enter__(self) -> Self:
         for host in self._hosts:
-            argv = [sys.executable, str(Path(__file__)), host.address, str(self._port), str(self._pace)]
+            address = self._address or host.address
+            argv = [*self._prefix, sys.executable, str(Path(__file__)), address, str(self._port), str(self._pace)]
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
             self._clients.append(
                 subprocess.Popen(host.exec_argv(argv), env=host.environment(), text=True, **pipes)  # type: ignore[call-overload]

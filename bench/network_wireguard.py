@@ -8,13 +8,12 @@ Where the kernel has no WireGuard, both go through wireguard-go. They take turns
 from __future__ import annotations
 
 import subprocess
-import sys
-from collections.abc import Sequence
+from argparse import Namespace
 
 from swarm_api.naming import WIREGUARD_DEVICE
 from swarm_worker.net import guard
 
-from bench.arena import parser
+from bench.containers import network_of
 from bench.figures import Figure, Limit, Report
 from testbed import requirements
 from testbed.cluster import Testbed
@@ -41,9 +40,7 @@ print({MEGABYTES} / (time.monotonic() - started))
 """
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    options = parser(__doc__, rounds=5).parse_args(argv)
-    report = Report("encryption")
+def measure(options: Namespace, report: Report) -> None:
     ours: list[float] = []
     peer: list[float] = []
     requirements.add_sbin_to_path()
@@ -58,8 +55,6 @@ def main(argv: Sequence[str] | None = None) -> int:
             node.stop()
     limit = Limit("ratio", least=0.9)
     report.figures.append(Figure("between containers, encrypted", "MB/s", ours, peer, "WireGuard alone", [limit]))
-    report.print()
-    return 1 if report.failed else 0
 
 
 def _containers(testbed: Testbed, nodes: list[Node]) -> list[list[str]]:
@@ -73,9 +68,7 @@ def _containers(testbed: Testbed, nodes: list[Node]) -> list[list[str]]:
     cluster.apply()
     for node in nodes:  # the guard admits nothing but overlay networks to the tunnel
         node.sh(f"nft insert rule ip {guard.TABLE} prerouting iifname {WIREGUARD_DEVICE} meta l4proto tcp accept")
-    names = [node.idle(end) for node, end in zip(nodes, ends, strict=True)]
-    pids = [node.sh(f"docker inspect -f '{{{{.State.Pid}}}}' {name}") for node, name in zip(nodes, names, strict=True)]
-    return [["nsenter", "-t", pid, "-n"] for pid in pids]
+    return [network_of(node.host, node.idle(end)) for node, end in zip(nodes, ends, strict=True)]
 
 
 def _megabytes_a_second(sender: Host, receiver: Host, here: list[str], there: list[str], device: str) -> float:
@@ -88,7 +81,3 @@ def _megabytes_a_second(sender: Host, receiver: Host, here: list[str], there: li
         speed = float(sender.run([*here, "python3", "-c", _SEND, address]).stdout)
         receiving.wait(30)
     return speed
-
-
-if __name__ == "__main__":
-    sys.exit(main())
