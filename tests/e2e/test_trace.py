@@ -19,7 +19,7 @@ from testbed.process import wait_until
 from testbed.swarm import Swarm
 
 PAGE = Path(__file__).parents[2] / "docs" / "networking.md"
-SERVE = "httpd -p 127.0.0.1:81; exec httpd -f -p 80"
+SERVE = "httpd -p 127.0.0.1:81; httpd -p 0.0.0.0:82; exec httpd -f -p 80"
 ALL_STAGES = ["name", "network", "vip", "endpoint", "tunnel", "address", "rules", "port"]
 SERVICES = {
     "app": "--constraint node.hostname==n1 --network front --network safe",
@@ -35,7 +35,7 @@ SERVICES = {
 def swarm(testbed: Testbed) -> Swarm:
     cluster = Swarm(testbed.renew(2, TEST_IMAGES), managers=1)
     cluster.form()
-    for network in ("front", "back", "safe --opt encrypted"):
+    for network in ("front --ipv6", "back", "safe --opt encrypted"):
         cluster.cli("network", "create", *network.split())
     for name, options in SERVICES.items():
         cluster.cli("service", "create", "-d", "--name", name, *options.split(), "busybox:local", "sh", "-c", SERVE)
@@ -80,17 +80,25 @@ def dropping(host: Host, hook: str, packets: str) -> Iterator[None]:
         host.run(["nft", "delete table inet other"])
 
 
-def address_of_web(swarm: Swarm) -> str:
+def address_of_web(swarm: Swarm, field: str = "address") -> str:
     (network,) = swarm.ask("network", "inspect", "front")
     (web,) = (endpoint for endpoint in network["endpoints"] if endpoint["name"] == "web.1")
     assert (web["node"], web["serving"]) == ("n2", True)
-    return str(web["address"])
+    return str(web[field])
 
 
 def test_a_way_that_works_has_all_stages(swarm: Swarm) -> None:
     assert stages(expect(swarm, "web:80", "^tunnel ok VXLAN .* n1 and n2 .* 1450 bytes")) == ALL_STAGES
     assert stages(expect(swarm, "vault:80", "^tunnel ok WireGuard")) == ALL_STAGES
     assert stages(expect(swarm, address_of_web(swarm), "^rules ok")) == ["network", *ALL_STAGES[3:-1]]
+
+
+def test_ipv6(swarm: Swarm) -> None:
+    address = address_of_web(swarm, "ipv6_address")
+    assert stages(expect(swarm, "web:80 --ipv6", f"^vip ok .* to {address}")) == ALL_STAGES
+    expect(swarm, f"[{address}]:82", r"^port broken .* only on 0.0.0.0:82.* listen on \[::\]:82")
+    expect(swarm, address, "^tunnel ok .* 1450 bytes")
+    expect(swarm, "vault --ipv6", "^network broken vault is in network safe, which has no IPv6")
 
 
 @pytest.mark.parametrize(
@@ -102,7 +110,7 @@ def test_a_way_that_works_has_all_stages(swarm: Swarm) -> None:
         ("apart:80", "^network broken .* --network-add back app"),
         ("wbe:80", "^name broken .* did you mean 'web'"),
         ("sick:80", "^endpoint broken No healthy task .* sick.1 on n. is starting"),
-        ("web:8080", "^port broken Nothing listens on port 8080 in web.1 on n2, only on 80, 81\\."),
+        ("web:8080", "^port broken Nothing listens on port 8080 in web.1 on n2, only on 80, 81, 82\\."),
         ("web:81", "^port broken web.1 on n2 listens only on 127.0.0.1:81"),
     ],
 )

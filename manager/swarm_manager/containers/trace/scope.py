@@ -5,11 +5,15 @@ any address outside of the cluster: the trace says how it answers, which the con
 """
 
 from dataclasses import dataclass
+from ipaddress import IPv6Address
 
+from swarm_api.addresses import is_ipv6
 from swarm_api.defaults import VXLAN_PORT, WIREGUARD_PORT
+from swarm_api.dual_stack import DualStack
 from swarm_api.kinds import SERVICE
 from swarm_api.naming import task_name
-from swarm_api.objects_pb2 import Network, Service, Task
+from swarm_api.objects_pb2 import Network, NetworkAttachment, Service, Task
+from swarm_api.spec.networks import is_macvlan
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.trace_pb2 import PathEnd
 
@@ -96,7 +100,7 @@ class Scope:
 
     def is_joined(self, network: Network) -> bool:
         """Whether the source is in this network."""
-        return bool(self._ipv4_address(self.source, network))
+        return bool(self._attachment(self.source, network).address)
 
     def is_encrypted(self, network: Network) -> bool:
         """Whether the network's tunnels run in WireGuard."""
@@ -111,9 +115,12 @@ class Scope:
     def owner(self, address: str) -> Owner | None:
         """What has this address in an overlay network other than ingress."""
         for network in self._view.networks.values():
-            if not network.vni or network.spec.ingress:
+            if is_macvlan(network.spec) or network.spec.ingress:
                 continue
-            holder_id = self._view.used_addresses(network.id).get(address, "").partition("/")[2]
+            allocated = address
+            if is_ipv6(address) and network.ipv6_subnet:
+                allocated = DualStack(network.subnet, network.ipv6_subnet).ipv4(IPv6Address(address))
+            holder_id = self._view.used_addresses(network.id).get(allocated, "").partition("/")[2]
             if (task := self._view.tasks.get(holder_id)) and self._sees(task):
                 return Owner(network, task)
             if (service := self._view.services.get(holder_id)) and self._open(service):
@@ -122,21 +129,22 @@ class Scope:
 
     def address(self, task: Task, network: Network) -> str:
         """A task's address in a network; empty if it has none."""
-        return self._ipv4_address(task, network)
+        attachment = self._attachment(task, network)
+        return attachment.ipv6_address if self.ipv6 else attachment.address
 
     def end(self, task: Task, network: Network) -> PathEnd:
         """A task with a node, as an end of a path."""
         return PathEnd(
             task_id=task.id,
             address=self.address(task, network),
-            ipv4_address=self._ipv4_address(task, network),
+            ipv4_address=self._attachment(task, network).address,
             gateway=network.gateways.get(task.node_id, ""),
             node_address=self._view.nodes[task.node_id].status.address,
         )
 
-    def _ipv4_address(self, task: Task, network: Network) -> str:
+    def _attachment(self, task: Task, network: Network) -> NetworkAttachment:
         attachments = self._view.tasks.get(task.shares_network_of, task).networks
-        return next((a.address for a in attachments if a.network_id == network.id), "")
+        return next((a for a in attachments if a.network_id == network.id), NetworkAttachment())
 
 
 def _names(service: Service) -> set[str]:

@@ -86,6 +86,10 @@ def _of_unanswered_service(scope: Scope, name: str, services: Sequence[Service])
     names = sorted(service.spec.annotations.name for service in services)
     if len(services) > 1:
         return broken(NAME, f"{name} could mean {first_few(names)}, and has no address.", "Use the full name.")
+    shared = list(filter(scope.is_joined, scope.networks(services[0])))
+    if scope.ipv6 and not any(network.ipv6_subnet for network in shared):
+        remedy = "Use IPv4, or a network that was created with --ipv6."
+        return broken(NETWORK, f"{name} is in {scope.network(shared[0])}, which has no IPv6.", remedy)
     if is_broken(endpoints := of_endpoints(scope, names[0], scope.tasks(services[0]))):
         return endpoints
     return broken(
