@@ -149,6 +149,7 @@ class NodeDescription(_message.Message):
     ROUTES_FIELD_NUMBER: _builtins.int
     LEAVING_NETWORKS_FIELD_NUMBER: _builtins.int
     NETWORK_PROBLEMS_FIELD_NUMBER: _builtins.int
+    NETWORK_FAULTS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_error: _builtins.str
     """Why the node cannot run tasks (no engine, no permission for its socket, ...); empty: it can."""
@@ -183,6 +184,8 @@ class NodeDescription(_message.Message):
     def network_problems(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """what is wrong with the node's networking, a sentence for each network"""
 
+    @_builtins.property
+    def network_faults(self) -> Global___NetworkFaults: ...
     def __init__(
         self,
         *,
@@ -200,14 +203,43 @@ class NodeDescription(_message.Message):
         routes: _abc.Iterable[_builtins.str] | None = ...,
         leaving_networks: _abc.Iterable[_builtins.str] | None = ...,
         network_problems: _abc.Iterable[_builtins.str] | None = ...,
+        network_faults: Global___NetworkFaults | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "leaving_networks", b"leaving_networks", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeDescription: _TypeAlias = NodeDescription  # noqa: Y015
+
+@_typing.final
+class NetworkFaults(_message.Message):
+    """What keeps tasks from working on a node, and has lasted. They are placed on other nodes where that is possible."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NETWORK_IDS_FIELD_NUMBER: _builtins.int
+    ENGINE_RULES_LOST_FIELD_NUMBER: _builtins.int
+    engine_rules_lost: _builtins.bool
+    """another program removed the engine's firewall rules, which ports in host mode need"""
+    @_builtins.property
+    def network_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the networks that it cannot set up"""
+
+    def __init__(
+        self,
+        *,
+        network_ids: _abc.Iterable[_builtins.str] | None = ...,
+        engine_rules_lost: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine_rules_lost", b"engine_rules_lost", "network_ids", b"network_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NetworkFaults: _TypeAlias = NetworkFaults  # noqa: Y015
 
 @_typing.final
 class NodeClaims(_message.Message):

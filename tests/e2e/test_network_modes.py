@@ -147,3 +147,11 @@ def test_plain_containers_join_an_attachable_network(swarm: Swarm, tmp_path: Pat
         docker(host, "rm", "-f", client)
     swarm.cli("stack", "rm", "front")
     swarm.wait(lambda: not any("open" in docker(h, "network", "ls") for h in swarm.hosts), "no network", 30)
+
+
+def test_tasks_leave_a_node_that_cannot_set_up_their_network(swarm: Swarm) -> None:
+    n1, n2 = swarm.hosts
+    swarm.cli("network", "create", "--subnet", "10.77.0.0/24", "clash")
+    n2.run(["docker", "network", "create", "--subnet", "10.77.0.0/24", "foreign"])
+    swarm.cli("service", "create", "--name=moved", "--replicas=2", "--network=clash", "--init", IMAGE, "sleep", "9999")
+    assert [container(swarm, f"moved.{slot}")[0] for slot in "12"] == [n1, n1]

@@ -34,6 +34,11 @@ class Firewall:
         self._port_guard = PortGuard(driver)
         self._routing = {family: _Routing(family) for family in FAMILIES}
 
+    @property
+    def engine_rules_lost(self) -> bool:
+        """Whether the engine had rules of its own, and has none now."""
+        return any(routing.engine_rules_lost for routing in self._routing.values())
+
     def is_current(self, plan: NetworkPlan) -> bool:
         """Whether no container came or went since the last apply(). Costs little."""
         return not plan.networks or self._port_guard.is_current()
@@ -69,6 +74,7 @@ class _Routing:
         )
         self._networks: frozenset[str] | None = None  # None: those of an earlier worker, perhaps
         self._engine_had_rules = False
+        self.engine_rules_lost = False
 
     def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> None:
         networks = frozenset(plan.networks)
@@ -86,7 +92,8 @@ class _Routing:
 
     def _pass_other_firewalls(self) -> None:
         engine_has_rules = forwarding.pass_other_firewalls(self._family)
-        if self._engine_had_rules and not engine_has_rules:
+        self.engine_rules_lost = self._engine_had_rules and not engine_has_rules
+        if self.engine_rules_lost:
             raise CommandError(
                 "Another program removed Docker's firewall rules, so ports in host mode do not answer: restart the "
                 "engine (systemctl restart docker)."
@@ -98,3 +105,4 @@ class _Routing:
             table.remove()
         forwarding.leave_other_firewalls(self._family)
         self._networks = frozenset()
+        self._engine_had_rules = self.engine_rules_lost = False

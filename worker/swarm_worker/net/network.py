@@ -28,7 +28,7 @@ from swarm_api import naming
 from swarm_api.defaults import API_PORT, MIN_IPV6_MTU, RAFT_PORT_OFFSET
 from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.node_paths import NodePaths
-from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.objects_pb2 import NetworkFaults, NodeDescription, Task
 from swarm_api.spec.networks import PARENT_OPTION
 
 from swarm_worker.net import conntrack, ingress, sysctl
@@ -38,6 +38,7 @@ from swarm_worker.net.dns.zones import is_in
 from swarm_worker.net.engine_networks import EngineNetwork, EngineNetworks, NetworkDriver
 from swarm_worker.net.errors import KeyFileError, NetworkError, Problem
 from swarm_worker.net.families import FAMILIES, Family
+from swarm_worker.net.faults import LastingFaults
 from swarm_worker.net.firewall import Firewall
 from swarm_worker.net.firewall_watch import FirewallWatch
 from swarm_worker.net.overlay_keys import OverlayKeys
@@ -91,6 +92,8 @@ class NodeNetwork:
         self._ready: frozenset[str] = frozenset()
         self._problems: list[Problem] = []
         self._leaving: frozenset[str] = frozenset()
+        self._lasting_faults = LastingFaults()
+        self.faults = NetworkFaults()
         self._is_invalid = True
         self._reconcile_at = float("-inf")
         self._retry_delay_s = MIN_RETRY_DELAY_S
@@ -109,6 +112,9 @@ class NodeNetwork:
             self._is_invalid = False
             if full or plan != self._plan or self._leaving or not self._firewall.is_current(plan):
                 self._problems = self._carry_out(plan, full=full)
+            self.faults = self._lasting_faults.update(
+                self._clock(), plan.network_ids, self._ready, engine_rules_lost=self._firewall.engine_rules_lost
+            )
             return list(self._problems)
 
     def invalidate(self) -> None:

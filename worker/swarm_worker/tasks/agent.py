@@ -240,7 +240,8 @@ class Agent:
         if self._network_problems != list(self.description.network_problems) and not self._describes_soon:
             self._describes_soon = True
             self._spawn(self._describe_soon())
-        if self._network.leaving != set(self.description.leaving_networks):  # others wait for their subnets
+        reported = set(self.description.leaving_networks), self.description.network_faults
+        if (self._network.leaving, self._network.faults) != reported:  # other networks and tasks wait for these
             self._spawn(self._describe())
         self._spawn(self._executor.update_resolv_confs([record.task for record in self._machine.records.values()]))
 
@@ -272,6 +273,7 @@ class Agent:
         description = await self._executor.describe()
         description.MergeFrom(await asyncio.to_thread(self._network.describe))
         description.leaving_networks.extend(sorted(self._network.leaving))
+        description.network_faults.CopyFrom(self._network.faults)
         description.network_problems.extend(_without(description.engine_error, self._network_problems))
         if description != self.description:
             self.description = description

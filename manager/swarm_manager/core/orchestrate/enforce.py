@@ -15,6 +15,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner
 from swarm_manager.core.schedule.filters import platform_fits
+from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.state.objects import is_assigned
 from swarm_manager.core.state.snapshot import View
 
@@ -34,6 +35,7 @@ class NodeRules:
         placement = service.spec.task.placement
         self._constraints = _parse(list(placement.constraints))
         self._platforms = list(placement.platforms)
+        self._is_replicated = service.spec.HasField("replicated")
         self._keeps_disconnected = service.spec.task.on_disconnect == TaskSpec.ON_DISCONNECT_KEEP
 
     def admit(self, node: Node) -> bool:
@@ -52,6 +54,8 @@ class NodeRules:
         if has_lost_partner(view, task):
             return Stay.LOST
         if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.admit(node):
+            return Stay.MUST_LEAVE
+        if self._is_replicated and should_move(view, task):
             return Stay.MUST_LEAVE
         return Stay.MAY_STAY
 

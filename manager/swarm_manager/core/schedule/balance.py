@@ -108,7 +108,9 @@ class _Spread:
         targets = (
             info
             for info in self._infos.values()
-            if not info.facts.refusal and may_take(info.facts.node) and admits(info, self._filters)
+            if not (info.facts.refusal or info.facts.has_network_faults)
+            and may_take(info.facts.node)
+            and admits(info, self._filters)
         )
         for target in heapq.nsmallest(_MAX_TARGETS, targets, key=self._fullness):
             for source in sources:

@@ -16,6 +16,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules
+from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
@@ -82,6 +83,7 @@ class _Placer:
             else:
                 self._report([task], explain([info] if info is not None else [], filters))
         if free:
+            filters += avoid_faults(self._txn, first, self._all(), filters)
             cluster = self._txn.cluster
             default = cluster.spec.default_strategy if cluster is not None else 0
             strategy = strategy_for(first.spec.placement.strategy, default, first.id)

@@ -23,6 +23,7 @@ class NodeFacts(NamedTuple):
     memory_bytes: int
     generic: Mapping[str, int]
     listening: frozenset[str] = frozenset()  # ports of other programs, by `port_key`
+    has_network_faults: bool = False
 
 
 class NodeLoad(NamedTuple):
@@ -41,7 +42,13 @@ def facts_of(node: Node) -> NodeFacts:
     """What `node` offers, and whether it takes tasks."""
     usable = usable_resources(node)
     return NodeFacts(
-        node, _refusal(node), usable.nano_cpus, usable.memory_bytes, usable.generic, frozenset(_listening(node))
+        node,
+        _refusal(node),
+        usable.nano_cpus,
+        usable.memory_bytes,
+        usable.generic,
+        frozenset(_listening(node)),
+        bool(node.description.network_faults.ByteSize()),
     )
 
 

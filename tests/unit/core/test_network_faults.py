@@ -1,0 +1,64 @@
+"""Tasks keep away from nodes whose networking does not work for them, unless no other node can take them."""
+
+from swarm_api.objects_pb2 import NetworkFaults
+from swarm_api.types_pb2 import PortConfig
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.status import node_seen
+
+from tests.unit.core.simulated import SimulatedCluster, service_spec
+
+RULES_LOST = NetworkFaults(engine_rules_lost=True)
+
+
+def report(cluster: SimulatedCluster, node_id: str, faults: NetworkFaults) -> None:
+    description = copy_of(cluster.snapshot.nodes[node_id].description)
+    description.network_faults.CopyFrom(faults)
+    cluster.commit(node_seen(cluster.snapshot, node_id, description, "", cluster.now))
+
+
+def with_host_port(replicas: int) -> SimulatedCluster:
+    cluster = SimulatedCluster("n1", "n2")
+    spec = service_spec("web", replicas=replicas)
+    spec.endpoint.ports.add(target_port=80, published_port=80, publish_mode=PortConfig.PUBLISH_MODE_HOST)
+    cluster.create(spec)
+    cluster.run()
+    return cluster
+
+
+def test_a_task_that_waits_for_its_network_moves_and_one_that_runs_stays() -> None:
+    cluster = SimulatedCluster("n1", "n2")
+    network = cluster.add_network("back")
+    cluster.create(service_spec("old", replicas=2, networks=(network,)))
+    cluster.run()
+    cluster.create(service_spec("new", replicas=2, networks=(network,)))
+    cluster.plan_until_done()
+    report(cluster, "n1", NetworkFaults(network_ids=[network]))
+    cluster.create(service_spec("other", replicas=2))
+    cluster.run(30)
+    assert cluster.nodes_of("new") == ["n2", "n2"]
+    assert cluster.nodes_of("old") == cluster.nodes_of("other") == ["n1", "n2"]
+
+
+def test_a_task_whose_host_port_is_dead_moves() -> None:
+    cluster = with_host_port(1)
+    assert cluster.nodes_of("web") == ["n1"]
+    report(cluster, "n1", RULES_LOST)
+    cluster.run(30)
+    assert cluster.nodes_of("web") == ["n2"]
+
+
+def test_a_task_stays_when_the_other_nodes_are_full() -> None:
+    cluster = with_host_port(2)
+    before = cluster.tasks("web")
+    report(cluster, "n1", RULES_LOST)
+    cluster.run(30)
+    assert cluster.tasks("web") == before
+
+
+def test_a_fault_of_all_nodes_stops_nothing() -> None:
+    cluster = with_host_port(1)
+    for node_id in ("n1", "n2"):
+        report(cluster, node_id, RULES_LOST)
+    cluster.update("web", replicas=2)
+    cluster.run(30)
+    assert len(cluster.tasks("web")) == len(cluster.running("web")) == 2
