@@ -111,6 +111,7 @@ class NetworkAssignment(_message.Message):
     DRIVER_OPTS_FIELD_NUMBER: _builtins.int
     IPV6_SUBNET_FIELD_NUMBER: _builtins.int
     MACVLAN_FIELD_NUMBER: _builtins.int
+    PATH_MTU_FIELD_NUMBER: _builtins.int
     ENCRYPTED_FIELD_NUMBER: _builtins.int
     OVERLAY_KEY_FIELD_NUMBER: _builtins.int
     ATTACHABLE_FIELD_NUMBER: _builtins.int
@@ -129,6 +130,8 @@ class NetworkAssignment(_message.Message):
     """CIDR; empty: it has IPv4 only"""
     macvlan: _builtins.bool
     """not an overlay: it has a name, a subnet and driver options, and `gateway` is a router"""
+    path_mtu: _builtins.int
+    """the largest packet between nodes; 0: what the node's interface takes"""
     encrypted: _builtins.bool
     """all of its traffic between nodes goes through WireGuard"""
     overlay_key: _builtins.bytes
@@ -153,6 +156,7 @@ class NetworkAssignment(_message.Message):
         driver_opts: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         ipv6_subnet: _builtins.str = ...,
         macvlan: _builtins.bool = ...,
+        path_mtu: _builtins.int = ...,
         encrypted: _builtins.bool = ...,
         overlay_key: _builtins.bytes = ...,
         attachable: _builtins.bool = ...,
@@ -160,7 +164,7 @@ class NetworkAssignment(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable", b"attachable", "attachable_range", b"attachable_range", "driver_opts", b"driver_opts", "encrypted", b"encrypted", "gateway", b"gateway", "ingress", b"ingress", "internal", b"internal", "ipv6_subnet", b"ipv6_subnet", "macvlan", b"macvlan", "name", b"name", "network_id", b"network_id", "overlay_key", b"overlay_key", "subnet", b"subnet", "vni", b"vni", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable", b"attachable", "attachable_range", b"attachable_range", "driver_opts", b"driver_opts", "encrypted", b"encrypted", "gateway", b"gateway", "ingress", b"ingress", "internal", b"internal", "ipv6_subnet", b"ipv6_subnet", "macvlan", b"macvlan", "name", b"name", "network_id", b"network_id", "overlay_key", b"overlay_key", "path_mtu", b"path_mtu", "subnet", b"subnet", "vni", b"vni", "vxlan_port", b"vxlan_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

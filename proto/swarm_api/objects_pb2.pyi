@@ -150,6 +150,7 @@ class NodeDescription(_message.Message):
     LEAVING_NETWORKS_FIELD_NUMBER: _builtins.int
     NETWORK_PROBLEMS_FIELD_NUMBER: _builtins.int
     NETWORK_FAULTS_FIELD_NUMBER: _builtins.int
+    PATH_MTU_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_error: _builtins.str
     """Why the node cannot run tasks (no engine, no permission for its socket, ...); empty: it can."""
@@ -160,6 +161,8 @@ class NodeDescription(_message.Message):
     """its WireGuard public key, 32 bytes: other nodes encrypt overlay traffic for it"""
     overlay_key_error: _builtins.str
     """why it has none, and cannot take part in encrypted networks"""
+    path_mtu: _builtins.int
+    """the largest packet that reaches all other nodes, as far as its kernel knows; 0: not known"""
     @_builtins.property
     def platform(self) -> _types_pb2.Platform: ...
     @_builtins.property
@@ -204,10 +207,11 @@ class NodeDescription(_message.Message):
         leaving_networks: _abc.Iterable[_builtins.str] | None = ...,
         network_problems: _abc.Iterable[_builtins.str] | None = ...,
         network_faults: Global___NetworkFaults | None = ...,
+        path_mtu: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1154,6 +1158,7 @@ class Network(_message.Message):
     ATTACHABLE_RANGES_FIELD_NUMBER: _builtins.int
     UNUSED_SINCE_FIELD_NUMBER: _builtins.int
     IPV6_SUBNET_FIELD_NUMBER: _builtins.int
+    PATH_MTU_FIELD_NUMBER: _builtins.int
     ENDPOINTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     subnet: _builtins.str
@@ -1162,6 +1167,8 @@ class Network(_message.Message):
     pending_delete: _builtins.bool
     ipv6_subnet: _builtins.str
     """CIDR; empty: the network has IPv4 only"""
+    path_mtu: _builtins.int
+    """the smallest of the nodes when it got its subnet; 0: not known"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1195,11 +1202,12 @@ class Network(_message.Message):
         attachable_ranges: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         unused_since: _timestamp_pb2.Timestamp | None = ...,
         ipv6_subnet: _builtins.str = ...,
+        path_mtu: _builtins.int = ...,
         endpoints: _abc.Iterable[Global___NetworkEndpoint] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec", "unused_since", b"unused_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable_ranges", b"attachable_ranges", "endpoints", b"endpoints", "gateways", b"gateways", "id", b"id", "ipv6_subnet", b"ipv6_subnet", "meta", b"meta", "pending_delete", b"pending_delete", "spec", b"spec", "subnet", b"subnet", "unused_since", b"unused_since", "vni", b"vni"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable_ranges", b"attachable_ranges", "endpoints", b"endpoints", "gateways", b"gateways", "id", b"id", "ipv6_subnet", b"ipv6_subnet", "meta", b"meta", "path_mtu", b"path_mtu", "pending_delete", b"pending_delete", "spec", b"spec", "subnet", b"subnet", "unused_since", b"unused_since", "vni", b"vni"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

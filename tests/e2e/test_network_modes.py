@@ -155,3 +155,18 @@ def test_tasks_leave_a_node_that_cannot_set_up_their_network(swarm: Swarm) -> No
     n2.run(["docker", "network", "create", "--subnet", "10.77.0.0/24", "foreign"])
     swarm.cli("service", "create", "--name=moved", "--replicas=2", "--network=clash", "--init", IMAGE, "sleep", "9999")
     assert [container(swarm, f"moved.{slot}")[0] for slot in "12"] == [n1, n1]
+
+
+def test_a_network_has_the_mtu_of_the_narrowest_path_on_all_nodes(swarm: Swarm) -> None:
+    n1, n2 = swarm.hosts
+    n2.run(["ip", "route", "add", n1.address, "dev", "eth0", "mtu", "1400"])
+    n2.kill("swarm-worker")  # it would look again within a minute
+    swarm.wait(lambda: all(process.name != "swarm-worker" for process in n2.processes()), "the end of the daemon", 30)
+    swarm.start_daemon(n2)
+    swarm.wait(lambda: any(node["description"]["path_mtu"] == 1400 for node in swarm.nodes()), "the report", 60)
+    swarm.cli("network", "create", "narrow")
+    swarm.cli("service", "create", "--name=big", "--mode=global", "--network=narrow", "--init", IMAGE, "sleep", "9999")
+    tasks = [f"big.{node['id']}" for node in swarm.nodes()]
+    for task, other in zip(tasks, reversed(tasks), strict=True):
+        assert inside(swarm, task, "cat /sys/class/net/eth0/mtu") == "1350"
+        swarm.wait(lambda task=task, other=other: bool(inside(swarm, task, f"ping -c1 -s 4000 {other}")), "a ping", 30)

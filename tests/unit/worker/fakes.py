@@ -18,7 +18,7 @@ from swarm_api.dispatcher_pb2 import (
     UpdateTaskStatusResponse,
 )
 from swarm_api.dispatcher_pb2_grpc import DispatcherServicer, add_DispatcherServicer_to_server
-from swarm_api.objects_pb2 import NetworkFaults, NodeDescription, Task
+from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_worker.core.events import Container, ContainerExited, EngineDown, EngineUp, Phase
 from swarm_worker.net.errors import Problem
 from swarm_worker.net.firewall_watch import FirewallWatch
@@ -110,8 +110,7 @@ class FakeNetwork:
     resolvers: tuple[str, ...] = ("10.0.0.1",)
     problems: list[Problem] = field(default_factory=list)
     firewall_watch: FirewallWatch | None = None
-    leaving: frozenset[str] = frozenset()
-    faults: NetworkFaults = field(default_factory=NetworkFaults)
+    condition: NodeDescription = field(default_factory=NodeDescription)
 
     def apply(self, assignments: Iterable[Assignment]) -> Sequence[Any]:
         items = list(assignments)

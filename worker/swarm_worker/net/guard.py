@@ -98,7 +98,7 @@ def guard(plan: NetworkPlan, overlay_port: int, manager_ports: frozenset[int]) -
     """The guard of a node with this plan."""
     networks = plan.networks.values()
     nodes = {address for network in networks for address in network.peers(plan.node_id).values()}
-    nodes |= {gateway.node_address for network in networks for gateway in network.gateways if gateway.node_address}
+    nodes |= plan.other_nodes
     encrypted = tuple(sorted((n.vni, tunnel_subnet(n.subnet)) for n in networks if n.encrypted))
     return Guard(frozenset(nodes), overlay_port, manager_ports, encrypted)
 

@@ -1,13 +1,15 @@
 """What the machine uses for itself: the ports that programs listen on, and the subnets that its routes lead to."""
 
+import contextlib
 import ipaddress
 import itertools
+import socket
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from swarm_api.addresses import join_address
-from swarm_api.defaults import MAX_ROUTES
+from swarm_api.defaults import MAX_ROUTES, VXLAN_PORT
 from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX
 
 PROC_NET = Path("/proc/self/net")
@@ -17,6 +19,8 @@ PortKey = tuple[str, int]  # protocol, port
 _TCP_LISTEN, _TCP_HALF_OPEN, _UDP_UNCONNECTED = "0A", ("03", "0C"), "07"  # states in /proc/net/tcp and udp
 _ROUTE_UP, _ROUTE_GATEWAY, _ROUTE_REJECT = 0x1, 0x2, 0x200  # flags in /proc/net/route
 _ROUTE_ADVERTISED = 0x40000  # RTF_ADDRCONF, in /proc/net/ipv6_route
+_IP_MTU = 14  # a socket option of Linux
+_ETHERNET_MTU = 1500
 _MAX_ROUTES_READ = 4096  # a router has a million
 #: Routes to more than this are no claim to an address: half of the Internet through a VPN, a company's 10.0.0.0/8.
 _WIDEST_CONNECTED, _WIDEST_ROUTED = 8, 16
@@ -67,6 +71,19 @@ def routed_subnets(proc_net: Path = PROC_NET) -> list[str]:
         found = {subnet for line in itertools.islice(lines, 1, _MAX_ROUTES_READ) if (subnet := _subnet(line))}
     largest = sorted(found, key=lambda subnet: (subnet.prefixlen, subnet))[:MAX_ROUTES]
     return [str(subnet) for subnet in sorted(largest)]
+
+
+def path_mtu(addresses: Iterable[str]) -> int:
+    """The largest packet that reaches all of these IPv4 addresses; Ethernet's if there is no route to any.
+
+    The kernel knows it from interfaces, routes, and routers that refused larger packets. Nothing is sent.
+    """
+    found = []
+    for address in addresses:
+        with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.connect((address, VXLAN_PORT))
+            found.append(probe.getsockopt(socket.IPPROTO_IP, _IP_MTU))
+    return min(found, default=_ETHERNET_MTU)
 
 
 def autoconfigured_interfaces(proc_net: Path = PROC_NET) -> set[str]:

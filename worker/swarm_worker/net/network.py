@@ -41,6 +41,7 @@ from swarm_worker.net.families import FAMILIES, Family
 from swarm_worker.net.faults import LastingFaults
 from swarm_worker.net.firewall import Firewall
 from swarm_worker.net.firewall_watch import FirewallWatch
+from swarm_worker.net.host import path_mtu
 from swarm_worker.net.overlay_keys import OverlayKeys
 from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, mac_of, make_plan, tunnel_address
 from swarm_worker.net.steps import Steps
@@ -93,7 +94,8 @@ class NodeNetwork:
         self._problems: list[Problem] = []
         self._leaving: frozenset[str] = frozenset()
         self._lasting_faults = LastingFaults()
-        self.faults = NetworkFaults()
+        self._faults = NetworkFaults()
+        self._path_mtu = path_mtu(())
         self._is_invalid = True
         self._reconcile_at = float("-inf")
         self._retry_delay_s = MIN_RETRY_DELAY_S
@@ -112,7 +114,7 @@ class NodeNetwork:
             self._is_invalid = False
             if full or plan != self._plan or self._leaving or not self._firewall.is_current(plan):
                 self._problems = self._carry_out(plan, full=full)
-            self.faults = self._lasting_faults.update(
+            self._faults = self._lasting_faults.update(
                 self._clock(), plan.network_ids, self._ready, engine_rules_lost=self._firewall.engine_rules_lost
             )
             return list(self._problems)
@@ -126,9 +128,11 @@ class NodeNetwork:
         return network_id in self._ready
 
     @property
-    def leaving(self) -> frozenset[str]:
-        """The ids of networks that are no longer assigned and still exist, because containers are in them."""
-        return self._leaving
+    def condition(self) -> NodeDescription:
+        """See `reconciler.Network.condition`."""
+        return NodeDescription(
+            leaving_networks=sorted(self._leaving), network_faults=self._faults, path_mtu=self._path_mtu
+        )
 
     def container_dns(self, task: Task) -> list[str]:
         """The name servers of a task's container: this node's resolver, then another node's; none outside overlays.
@@ -198,6 +202,8 @@ class NodeNetwork:
             self._remove_networks(plan, overlays, steps, full=full)
             if self._wireguard and tunnels_of(plan) is None:
                 steps.run(self._wireguard.remove)
+        if full or self._plan is None or plan.other_nodes != self._plan.other_nodes:
+            self._path_mtu = path_mtu(plan.other_nodes)
         self._plan = plan
         self._schedule(steps, full=full)
         warnings = [*plan.refused, *_without_range(plan), *ingress.port_conflicts(plan.ports)]

@@ -23,7 +23,7 @@ may have removed any of it.  Dumps are expensive in Python, so one of each type 
 import contextlib
 import socket
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -65,6 +65,7 @@ class OverlaySpec:
     def of(network: NetworkView, plan: NetworkPlan, underlay: "Underlay") -> "OverlaySpec":
         """The kernel's part of a network's plan."""
         peers, routed, virtual_ips = network.peers(plan.node_id), network.plain_containers(), network.virtual_ips()
+        path = replace(underlay, mtu=network.path_mtu or underlay.mtu)
         return OverlaySpec(
             network_id=network.network_id,
             bridge=network.bridge,
@@ -72,7 +73,7 @@ class OverlaySpec:
             vni=network.vni,
             vxlan_port=network.vxlan_port,
             gateway=network.gateway,
-            mtu=min(network.mtu or underlay.overlay_mtu, underlay.overlay_mtu),
+            mtu=min(network.mtu or path.overlay_mtu, underlay.overlay_mtu),
             device_mtu=min(network.mtu or underlay.device_mtu, underlay.device_mtu),
             virtual_ips=virtual_ips.union(filter(None, map(network.ipv6, virtual_ips))),
             local=frozenset(e.address for e in network.endpoints if e.node_id == plan.node_id and e.serving),

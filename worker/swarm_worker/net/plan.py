@@ -111,6 +111,7 @@ class NetworkView:
     attachable: bool = False  # plain containers may join it
     attachable_range: str = ""  # the part of the subnet (CIDR) that this node gives to them
     ipv6_subnet: str = ""  # empty: it has IPv4 only
+    path_mtu: int = 0  # the largest packet between its nodes; 0: not known
 
     @property
     def bridge(self) -> str:
@@ -215,6 +216,11 @@ class NetworkPlan:
     def network_ids(self) -> frozenset[str]:
         """The ids of all networks that the engine should have."""
         return frozenset(self.networks) | {macvlan.network_id for macvlan in self.macvlans}
+
+    @cached_property
+    def other_nodes(self) -> frozenset[str]:
+        """The addresses of the nodes that share a network with this one."""
+        return frozenset(g.node_address for n in self.networks.values() for g in n.gateways if g.node_address)
 
     def of_family(self, family: Family) -> "NetworkPlan":
         """The networks and ports that have this IP version, with its addresses."""
@@ -332,6 +338,7 @@ class _NetworkBuilder:
             internal=network.internal,
             ingress=network.ingress,
             mtu=self.mtu,
+            path_mtu=network.path_mtu,
             encrypted=network.encrypted,
             overlay_key=network.overlay_key,
             gateways=tuple(sorted(g for g in self.gateways if g.address != self.gateway)),

@@ -9,7 +9,7 @@ from typing import Protocol
 import structlog
 from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.latencies import Latencies
-from swarm_api.objects_pb2 import NetworkFaults, NodeDescription, Task
+from swarm_api.objects_pb2 import NodeDescription, Task
 
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.core.events import NetworksApplied
@@ -40,12 +40,8 @@ class Network(Protocol):
         """Whether containers may be attached to it."""
 
     @property
-    def leaving(self) -> frozenset[str]:
-        """The ids of networks that are no longer assigned and still exist."""
-
-    @property
-    def faults(self) -> NetworkFaults:
-        """What keeps tasks from working on this node, as of the last apply()."""
+    def condition(self) -> NodeDescription:
+        """What the managers must learn at once: networks that are not removed yet, faults, the MTU. Does not block."""
 
     def container_dns(self, task: Task) -> Sequence[str]:
         """The name servers of the task's container."""
@@ -68,7 +64,7 @@ class _State:
     generation: int
     ready: frozenset[str]
     problems: tuple[tuple[str, str], ...]
-    faults: NetworkFaults
+    condition: NodeDescription
 
 
 class NetworkReconciler:
@@ -152,7 +148,7 @@ class NetworkReconciler:
         if pending:
             log.warning("networking is slow; tasks are stopped without waiting for it", generation=generation)
             self._notify_if_changed(
-                _State(generation, self._notified.ready if self._notified else frozenset(), (), self._network.faults)
+                _State(generation, self._notified.ready if self._notified else frozenset(), (), self._network.condition)
             )
         problems = await work
         if changed_at_s is not None:
@@ -162,7 +158,7 @@ class NetworkReconciler:
         reasons = tuple((problem.network_id, problem.message) for problem in problems)
         if self._notified is None or reasons != self._notified.problems:  # what lasts is logged once
             _log(problems)
-        self._notify_if_changed(_State(generation, ready, reasons, self._network.faults))
+        self._notify_if_changed(_State(generation, ready, reasons, self._network.condition))
 
     def _notify_if_changed(self, state: _State) -> None:
         if state != self._notified:

@@ -69,6 +69,7 @@ class Agent:
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._background: set[asyncio.Task[None]] = set()
         self._network_problems: list[str] = []
+        self._network_condition = network.condition  # as in the description
         self._describes_soon = False
         self._resyncing = False
         self._unsaved = asyncio.Event()
@@ -240,8 +241,7 @@ class Agent:
         if self._network_problems != list(self.description.network_problems) and not self._describes_soon:
             self._describes_soon = True
             self._spawn(self._describe_soon())
-        reported = set(self.description.leaving_networks), self.description.network_faults
-        if (self._network.leaving, self._network.faults) != reported:  # other networks and tasks wait for these
+        if self._network.condition != self._network_condition:
             self._spawn(self._describe())
         self._spawn(self._executor.update_resolv_confs([record.task for record in self._machine.records.values()]))
 
@@ -272,8 +272,8 @@ class Agent:
     async def _describe(self) -> None:
         description = await self._executor.describe()
         description.MergeFrom(await asyncio.to_thread(self._network.describe))
-        description.leaving_networks.extend(sorted(self._network.leaving))
-        description.network_faults.CopyFrom(self._network.faults)
+        self._network_condition = self._network.condition
+        description.MergeFrom(self._network_condition)
         description.network_problems.extend(_without(description.engine_error, self._network_problems))
         if description != self.description:
             self.description = description

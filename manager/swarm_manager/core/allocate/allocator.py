@@ -36,6 +36,8 @@ from swarm_manager.core.state.times import SECOND_NS
 _KEPT_FOR_TASKS = 2
 #: How long an address stays free after a task: its container may still be stopping, and others may remember it.
 _REST_NS = 10 * SECOND_NS
+#: Smaller ones that workers report are not believed.
+_MIN_PATH_MTU = 1200
 
 # Networks
 
@@ -48,11 +50,18 @@ def allocate_network(txn: PlanningTransaction, network: Network) -> Network:
     new.subnet = network.subnet or free_subnet(txn, network) or ""
     if new.subnet and not network.subnet:
         new.ipv6_subnet = ipv6_subnet_for(network)
+        new.path_mtu = _path_mtu(txn)
     if not is_macvlan(network.spec):
         new.vni = network.vni or free_vni(txn) or 0
     if new != network:
         txn.put(OBJECT_KIND_NETWORK, new)
     return new
+
+
+def _path_mtu(view: View) -> int:
+    """The largest packet between any two nodes; 0 if none has said. Engines cannot change a network's MTU later."""
+    reported = (node.description.path_mtu for node in view.nodes.values() if not view.node_is_gone(node.id))
+    return min((max(mtu, _MIN_PATH_MTU) for mtu in reported if mtu), default=0)
 
 
 # Services

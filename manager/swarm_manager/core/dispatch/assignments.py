@@ -147,6 +147,7 @@ def _network(view: View, network: Network, node_id: str) -> Assignment:
         vni=network.vni,
         subnet=network.subnet,
         ipv6_subnet=network.ipv6_subnet,
+        path_mtu=network.path_mtu,
         gateway=network.gateways[node_id],
         internal=network.spec.internal,
         ingress=network.spec.ingress,
