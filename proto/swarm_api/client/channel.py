@@ -35,7 +35,6 @@ from swarm_api.client.errors import (
     StreamBrokenError,
 )
 from swarm_api.client.manager_channel import (
-    RECEIVE_LIMIT,
     Option,
     channel_options,
     is_retried,
@@ -66,14 +65,14 @@ Method = Callable[[ControlStub], "grpc.UnaryUnaryMultiCallable[_Request, _Respon
 def open_channel(endpoint: Endpoint) -> grpc.Channel:
     """A channel to one manager: mutual TLS, or its local socket."""
     if endpoint.credentials is None:
-        return grpc.insecure_channel(endpoint.address, [RECEIVE_LIMIT])
+        return grpc.insecure_channel(endpoint.address, channel_options())
     return grpc.secure_channel(endpoint.address, tls_credentials(endpoint.credentials), channel_options(*_KEEPALIVE))
 
 
 def open_async_channel(endpoint: Endpoint) -> grpc.aio.Channel:
     """The same for asyncio."""
     if endpoint.credentials is None:
-        return grpc.aio.insecure_channel(endpoint.address, [RECEIVE_LIMIT])
+        return grpc.aio.insecure_channel(endpoint.address, channel_options())
     return grpc.aio.secure_channel(
         endpoint.address, tls_credentials(endpoint.credentials), channel_options(*_KEEPALIVE)
     )

@@ -19,7 +19,7 @@ from swarm_api.naming import MANAGER_SERVER_NAME
 
 Option = tuple[str, str | int]
 
-RECEIVE_LIMIT: Option = ("grpc.max_receive_message_length", 256 * 1024 * 1024)  # a list of 100,000 tasks
+_RECEIVE_LIMIT: Option = ("grpc.max_receive_message_length", 256 * 1024 * 1024)  # a list of 100,000 tasks
 
 _RETRIED = frozenset({grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED})
 
@@ -48,8 +48,8 @@ def channel_options(*own: Option, connect_timeout_s: float = 2.0) -> tuple[Optio
         ("grpc.initial_reconnect_backoff_ms", 50),
         ("grpc.min_reconnect_backoff_ms", int(connect_timeout_s * 1000)),  # how long connecting may take
         ("grpc.max_reconnect_backoff_ms", 250),
-        ("grpc.use_local_subchannel_pool", 1),  # else a new channel takes over the backoff of an old one
-        RECEIVE_LIMIT,
+        ("grpc.use_local_subchannel_pool", 1),  # else channels share a connection, its streams and its backoff
+        _RECEIVE_LIMIT,
         *own,
     )
 

@@ -72,8 +72,14 @@ async def asked(port: int, text: bytes) -> bytes:
 
 async def test_many_connections_at_a_time_reach_the_task() -> None:
     async with asyncio.timeout(30), forwarded(Manager(b"a ")) as port:
-        texts = [str(number).encode() for number in range(300)]  # more than one connection to a manager takes
-        assert await asyncio.gather(*(asked(port, text) for text in texts)) == [b"a " + text for text in texts]
+        connections = []
+        for number in range(300):  # more than one connection to a manager takes; all stay open
+            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            writer.write(b"%d\n" % number)
+            connections.append((reader, writer))
+        assert [await reader.readline() for reader, _ in connections] == [b"a %d\n" % number for number in range(300)]
+        for _, writer in connections:
+            writer.close()
 
 
 async def test_the_next_connection_goes_through_another_manager() -> None:
