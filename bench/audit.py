@@ -79,7 +79,7 @@ def _leading(manager: ManagerProcess) -> Iterator[ManagerProcess]:
     manager.init()
     manager.start()
     try:
-        manager.wait_until_leading()
+        manager.wait_until_serving()
         yield manager
     finally:
         manager.stop()

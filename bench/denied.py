@@ -40,7 +40,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             manager.init()
             manager.start()
             try:
-                manager.wait_until_leading()
+                manager.wait_until_serving()
                 worker = FakeWorker(manager, manager.tokens()["worker"])
                 for size in added_mb:
                     memory, cpu = _memory_mb(manager), cpu_seconds(_pid(manager))

@@ -82,7 +82,8 @@ def test_a_service_is_restarted_stopped_and_started(swarm: Swarm) -> None:
 
 def test_a_deploy_that_fails_says_what_the_container_printed_last(swarm: Swarm) -> None:
     flags = ("--restart-condition", "none", "--name", "broken")
-    failed = swarm.cli("service", "create", *flags, *SH, "echo starting; echo no app.conf >&2; exit 3", check=False)
+    script = "exec >&2; echo starting; echo no app.conf; exit 3"  # the engine keeps the order within one stream only
+    failed = swarm.cli("service", "create", *flags, *SH, script, check=False)
     assert failed.returncode == 1
     assert "exited with code 3: no app.conf" in failed.stderr
 

@@ -15,7 +15,7 @@ def manager(tmp_path: Path) -> Iterator[ManagerProcess]:
     manager.init()
     manager.start()
     try:
-        manager.wait_until_leading()
+        manager.wait_until_serving()
         yield manager
     finally:
         manager.stop()

@@ -203,7 +203,8 @@ class ManagerProcess:
         control = self.local if stale else ControlStub(self.channel())
         return control.GetInfo(GetInfoRequest(stale=stale), timeout=5)
 
-    def wait_until_leading(self) -> None:
+    def wait_until_serving(self) -> None:
+        """Wait until its port answers: it knows a leader, and has caught up with it."""
         wait_for("a leader with a cluster", lambda: self.info(stale=False).cluster_id)
 
 
@@ -212,7 +213,7 @@ def grow(cluster: list[ManagerProcess]) -> None:
     first, *others = cluster
     first.init()
     first.start()
-    first.wait_until_leading()
+    first.wait_until_serving()
     token = first.tokens()["manager"]
     for other in others:
         other.join(first, token)
@@ -220,7 +221,7 @@ def grow(cluster: list[ManagerProcess]) -> None:
         other.start()
     wait_for("three voters", lambda: sum(m.voter for m in first.info().managers) == len(cluster))
     for other in others:
-        wait_for("the state", lambda other=other: other.info().cluster_id)  # type: ignore[misc]  # a string
+        other.wait_until_serving()
 
 
 class FakeWorker:

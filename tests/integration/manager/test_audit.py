@@ -54,7 +54,7 @@ def test_a_manager_exports_all_records_through_a_crash(manager: ManagerProcess, 
     for name in ("one", "two"):
         manager.kill()
         manager.start()
-        manager.wait_until_leading()
+        manager.wait_until_serving()
         manager.control.CreateService(CreateServiceRequest(spec=service(name)), timeout=10)
         wanted = [record["digest"] for record in records(manager)]
         wait_for("the export", lambda wanted=wanted: wanted == digests(exported))  # type: ignore[misc]  # strings

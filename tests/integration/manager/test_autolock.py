@@ -144,7 +144,7 @@ def test_a_manager_with_the_certificate_of_a_manager_is_not_told_the_key(manager
     manager.start()
     wait_until_locked(manager)
     unlock(manager, f"  {key.upper()}\n")
-    manager.wait_until_leading()
+    manager.wait_until_serving()
     assert manager.local.GetInfo(GetInfoRequest(), timeout=5).leader_id == manager.node_id
 
 
@@ -155,13 +155,13 @@ def test_data_from_before_encryption_are_still_read(manager: ManagerProcess) -> 
     unseal(folder)
     assert search(folder / "raft", [b"a-service-of-ours"])
     manager.start()
-    manager.wait_until_leading()
+    manager.wait_until_serving()
     found = manager.control.ListServices(ListRequest(), timeout=5).services
     assert [one.spec.annotations.name for one in found] == ["a-service-of-ours"]
     assert not search(folder, [b"a-service-of-ours"])
     manager.kill()
     manager.start()
-    manager.wait_until_leading()
+    manager.wait_until_serving()
 
 
 def unseal(folder: Path) -> None:

@@ -78,6 +78,7 @@ def test_a_copied_node_folder_gets_no_state_and_who_lost_theirs_comes_back_with_
     victim.start()
     wait_for("the state", lambda: victim.info().cluster_id)
     wait_for("three voters", lambda: sum(manager.voter for manager in victim.info().managers) == 3)
+    victim.wait_until_serving()
     create(victim, "web")
     with thief_of(victim, tmp_path / "late-thief") as thief:
         wait_until_refused(thief)

@@ -232,7 +232,7 @@ def test_what_was_acknowledged_survives_kill_9(manager: ManagerProcess) -> None:
         manager.control.CreateService(CreateServiceRequest(spec=service(f"s{number}")), timeout=5)
     manager.kill()
     manager.start()
-    wait_for("the manager to lead again", lambda: manager.info().leader_id)
+    manager.wait_until_serving()
     assert len(manager.control.ListServices(ListRequest(), timeout=5).services) == 10
 
 
@@ -257,7 +257,7 @@ def test_a_full_disk_refuses_writes_keeps_what_there_is_and_recovers(small_disk:
     manager.init()
     manager.start()
     try:
-        manager.wait_until_leading()
+        manager.wait_until_serving()
         control = manager.control
 
         def config(number: int) -> CreateConfigRequest:

@@ -71,7 +71,7 @@ def unharmed(manager: ManagerProcess) -> Iterator[ManagerProcess]:
     assert resident_bytes(manager) - before < GROWTH_BYTES
     manager.kill(signal.SIGKILL)
     manager.start()
-    manager.wait_until_leading()
+    manager.wait_until_serving()
     assert "Traceback" not in manager.log
     assert "request failed" not in manager.log
 

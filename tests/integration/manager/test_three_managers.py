@@ -71,6 +71,7 @@ def test_a_new_leader_accepts_writes_after_kill_9(managers: list[ManagerProcess]
     assert names == ["after", "before"]
     leader.start()
     wait_for("the old leader to catch up", lambda: leader.info().services == 2)
+    leader.wait_until_serving()
     assert leader.control.GetService(GetRequest(id=created), timeout=5).service.id == created
 
 
@@ -229,6 +230,7 @@ def test_all_managers_lose_power_and_nothing_is_lost(managers: list[ManagerProce
     for manager in managers:
         manager.start()
     leader = leader_of(managers)
+    leader.wait_until_serving()
     assert len(leader.control.ListServices(ListRequest(), timeout=5).services) == 5
     create(leader, "after")
 

@@ -30,7 +30,7 @@ def manager(disk: Disk, tmp_path: Path) -> Iterator[ManagerProcess]:
     alone.init()
     alone.start()
     try:
-        alone.wait_until_leading()
+        alone.wait_until_serving()
         yield alone
     finally:
         alone.stop()

@@ -103,7 +103,7 @@ class NodeLifecycle:
             failure = "The cluster could not be made"
             made = await manager_command.run(self._config, "init", request, InitResponse, failure)
             self.start()
-            await self._wait_until_leading()
+            await self._wait_until_serving()
             return made
 
     async def restore(self, request: RestoreRequest) -> RestoreResponse:
@@ -114,7 +114,7 @@ class NodeLifecycle:
             failure = "The cluster could not be restored"
             made = await manager_command.run(self._config, "restore", request, RestoreResponse, failure)
             self.start()
-            await self._wait_until_leading()
+            await self._wait_until_serving()
             return made
 
     async def join(self, request: JoinRequest) -> JoinResponse:
@@ -136,7 +136,7 @@ class NodeLifecycle:
         if self.services is not None or self._store.load_node() is not None:
             raise NodeStateError("This machine is a node already: run 'swarm-cli leave' first, then try again.")
 
-    async def _wait_until_leading(self) -> None:
+    async def _wait_until_serving(self) -> None:
         await self._wait_until_connected(LEAD_S)
         services = self.services
         if services and not services.session.connected.is_set():
@@ -203,7 +203,7 @@ class NodeLifecycle:
             finally:
                 self.start()
             await self._unlock(request.unlock_key)
-            await self._wait_until_leading()
+            await self._wait_until_serving()
             return made
 
     async def _unlock(self, unlock_key: str) -> None:
