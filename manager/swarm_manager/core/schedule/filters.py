@@ -22,7 +22,7 @@ from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.schedule.affinities import AffinityMatch, match_affinities, services_avoiding
 from swarm_manager.core.schedule.nodes import NodeInfo, demand_of, host_port_keys, host_ports
 from swarm_manager.core.schedule.volumes import nodes_with_data
-from swarm_manager.core.state.objects import is_assigned, is_live, port_key
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, port_key
 from swarm_manager.core.state.snapshot import View
 
 
@@ -68,6 +68,16 @@ def filters_for(
     filters += _gateways(view, task, gateways or GatewayRoom(view))
     filters += [_without_listener(port_key(port)) for port in host_ports(task) if not (port.force or port.host_ip)]
     return filters
+
+
+def with_current_placement(view: View, task: Task) -> Task:
+    """The task with its service's placement: the one it was made with may have been corrected while it waits."""
+    service = view.services.get(task.service_id)
+    if service is None or task.spec.placement == service.spec.task.placement:
+        return task
+    current = copy_of(task)
+    current.spec.placement.CopyFrom(service.spec.task.placement)
+    return current
 
 
 def _encryption(view: View, task: Task) -> Iterator[Filter]:

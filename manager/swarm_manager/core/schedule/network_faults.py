@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import TASK_STATE_STARTING, PortConfig
 
-from swarm_manager.core.schedule.filters import Filter, admits, filters_for
+from swarm_manager.core.schedule.filters import Filter, admits, filters_for, with_current_placement
 from swarm_manager.core.schedule.nodes import NodeInfo, placed_tasks
 from swarm_manager.core.state.node_resources import NodeFacts
 from swarm_manager.core.state.snapshot import View
@@ -36,7 +36,7 @@ def should_move(view: View, task: Task) -> bool:
     nodes = [NodeInfo(key, other, view.load_of(key)) for key, other in view.facts.items()]
     for info in nodes:
         info.of_service = counts[info.id]
-    return bool(avoid_faults(view, task, nodes, filters_for(view, task)))
+    return bool(avoid_faults(view, task, nodes, filters_for(view, with_current_placement(view, task))))
 
 
 def _concerns(facts: NodeFacts, task: Task) -> bool:

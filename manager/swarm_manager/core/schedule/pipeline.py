@@ -15,7 +15,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.schedule.affinities import match_affinities
-from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules
+from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
 from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
@@ -192,16 +192,6 @@ class _Placer:
     def _report(self, tasks: Iterable[Task], reason: str) -> None:
         for task in tasks:
             self._txn.set_waiting(task, TaskStatus.WAITING_FOR_NODE, reason)
-
-
-def with_current_placement(view: View, task: Task) -> Task:
-    """The task with its service's placement: the one it was made with may have been corrected while it waits."""
-    service = view.services.get(task.service_id)
-    if service is None or task.spec.placement == service.spec.task.placement:
-        return task
-    current = copy_of(task)
-    current.spec.placement.CopyFrom(service.spec.task.placement)
-    return current
 
 
 def waits_for_node(task: Task) -> bool:
