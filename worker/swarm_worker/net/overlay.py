@@ -82,6 +82,10 @@ class OverlaySpec:
             ipv6={address: network.ipv6(address) for address in (*peers, *routed)} if network.ipv6_subnet else {},
         )
 
+    def without_peers(self) -> "OverlaySpec":
+        """What concerns the devices themselves, and not their entries."""
+        return replace(self, peers={}, routed={}, ipv6={})
+
 
 @dataclass(frozen=True)
 class Underlay:
@@ -156,26 +160,30 @@ class Overlays:
         self._node_address = node_address
         self._underlay: Underlay | None = None
         self._applied: dict[str, tuple[OverlaySpec, Underlay]] = {}  # by network id
+        self._devices: dict[str, tuple[OverlaySpec, Underlay, int]] = {}  # with the index of the bridge
         self._entries: dict[str, set[Entry]] = {}  # network id -> what the kernel has, as far as we know
         self._ip: Any = None
         self._dumped_entries: dict[int, set[Entry]] | None = None  # by interface; for this open()
-        self._dumped_addresses: dict[int, set[str]] | None = None
+        self._dumped_addresses: dict[int, set[str]] | None = None  # by interface; until forget()
 
     @contextlib.contextmanager
     def open(self) -> Iterator["Overlays"]:
         """Open a netlink socket. (pyroute2's sockets belong to one thread, and apply() runs on changing ones.)"""
-        self._dumped_entries = self._dumped_addresses = None
+        self._dumped_entries = None
         with IPRoute() as self._ip:
             yield self
 
     def forget(self, network_id: str | None = None) -> None:
         """Read one network back from the kernel the next time, or all."""
+        self._dumped_entries = self._dumped_addresses = None
         if network_id is None:
+            self._devices.clear()
             self._applied.clear()
             self._entries.clear()
             self._underlay = None
         else:
             self._applied.pop(network_id, None)
+            self._devices.pop(network_id, None)
             self._entries.pop(network_id, None)
 
     def underlay(self) -> Underlay:
@@ -204,12 +212,18 @@ class Overlays:
 
         Raises KernelError.
         """
-        if self._applied.get(spec.network_id) == (spec, underlay):
-            return
         with self._forgetting_on_error(spec, "create"):
-            bridge = self._link(spec.bridge)
-            device = self._ensure_device(spec, underlay, bridge["index"])
-            self._ensure_bridge(spec, bridge)
+            # The engine may have replaced the bridge.
+            devices = (spec.without_peers(), underlay, socket.if_nametoindex(spec.bridge))
+            if self._devices.get(spec.network_id) != devices:
+                self._applied.pop(spec.network_id, None)
+                bridge = self._link(spec.bridge)
+                self._ensure_device(spec, underlay, bridge["index"])
+                self._ensure_bridge(spec, bridge)
+                self._devices[spec.network_id] = devices
+            if self._applied.get(spec.network_id) == (spec, underlay):
+                return
+            device = socket.if_nametoindex(spec.device)
             have = self._entries_now(spec, device)
             for entry in entries_of(spec) - have:
                 self._add(device, entry)
@@ -250,7 +264,7 @@ class Overlays:
 
     # -- devices
 
-    def _ensure_device(self, spec: OverlaySpec, underlay: Underlay, bridge: int) -> int:
+    def _ensure_device(self, spec: OverlaySpec, underlay: Underlay, bridge: int) -> None:
         link = self._link(spec.device) if exists(spec.device) else None
         if link is not None and not _is_as_wanted(link, spec, underlay):
             self._ip.link("del", index=link["index"])
@@ -267,7 +281,6 @@ class Overlays:
         if (link.get_attr("IFLA_MTU"), link["state"]) != (spec.device_mtu, "up"):
             self._ip.link("set", index=index, mtu=spec.device_mtu, state="up")
         self._ip.brport("set", index=index, learning=0, unicast_flood=0)
-        return index
 
     def _create_device(self, spec: OverlaySpec, underlay: Underlay) -> None:
         where = {"vxlan_local": underlay.address, "vxlan_link": underlay.index} if underlay.address else {}
@@ -370,7 +383,6 @@ class Overlays:
                 yield
         except KernelError:
             self.forget(spec.network_id)
-            self._dumped_entries = self._dumped_addresses = None
             raise
 
 

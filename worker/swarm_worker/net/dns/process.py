@@ -38,6 +38,7 @@ class ResolverProcess:
         self._log_file = log_file
         self._arguments = [str(run_dir), str(resolv_conf), str(port)]
         self._published: dict[str, Any] | None = None
+        self._sequence = 0  # of the zones file; the first publish() always writes and loads it
         self._lock = threading.RLock()  # the watching thread may restart the resolver during publish()
         self._children: list[subprocess.Popen[bytes]] = []  # the newest last; earlier ones until they have ended
         self._watch: socket.socket | None = None
@@ -51,11 +52,11 @@ class ResolverProcess:
         """
         with self._lock:
             document = zones.as_json()
-            changed = document != self._published or not self._sequence()
+            changed = document != self._published or not (self._run_dir / resolver.ZONES_FILE).exists()
             if changed:
                 self._write(document)
             status = self._ensure()
-            if changed or status["sequence"] != self._sequence():
+            if changed or status["sequence"] != self._sequence:
                 status = self._command("load")
             if "failed" in status:
                 raise ResolverError(f"The resolver could not load its zones: {status['failed']}.")
@@ -90,18 +91,12 @@ class ResolverProcess:
     def _write(self, document: dict[str, Any]) -> None:
         self._run_dir.mkdir(parents=True, exist_ok=True)
         path = self._run_dir / resolver.ZONES_FILE
-        data = json.dumps({**document, "sequence": self._sequence() + 1}).encode()
+        self._published, self._sequence = None, self._sequence + 1
+        data = json.dumps({**document, "sequence": self._sequence}).encode()
         try:
             write_private(path, data, durable=False)
         except OSError as error:
             raise ResolverError(f"The zones file {path} could not be written: {error.strerror}.") from error
-
-    def _sequence(self) -> int:
-        """The sequence number of the zones file; it only increases, also across restarts of the worker."""
-        try:
-            return int(json.loads((self._run_dir / resolver.ZONES_FILE).read_text())["sequence"])
-        except (OSError, ValueError, KeyError):
-            return 0
 
     def _connect(self) -> socket.socket:
         connection = socket.socket(socket.AF_UNIX)

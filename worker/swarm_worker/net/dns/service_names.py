@@ -26,7 +26,7 @@ class Scope(IntEnum):
     OTHER_STACKS = 2  # names and aliases within another stack, if only one has it
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Service:
     """A service in one network. All names are in lower case."""
 

@@ -11,8 +11,9 @@ the client's own resolver gives.
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
+from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 from typing import Any
 
@@ -73,12 +74,15 @@ class Zones:
     def __init__(self, networks: Mapping[str, NetworkZone], clients: Mapping[str, Client]) -> None:
         self.networks = networks
         self.clients = clients  # by each of their addresses
-        self._names = {key: ServiceNames(zone.services) for key, zone in networks.items()}
         self._by_gateway = {zone.gateway: key for key, zone in networks.items()}
         self._subnets = {key: IPv4Network(zone.subnet) for key, zone in networks.items()}
         self._dual_stacks = {
             key: DualStack(zone.subnet, zone.ipv6_subnet) for key, zone in networks.items() if zone.ipv6_subnet
         }
+
+    @cached_property
+    def _names(self) -> dict[str, ServiceNames]:
+        return {key: ServiceNames(zone.services) for key, zone in self.networks.items()}
 
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> "Zones":
@@ -90,9 +94,12 @@ class Zones:
         return cls(networks, {address: Client(**client) for address, client in document["clients"].items()})
 
     def as_json(self) -> dict[str, Any]:
+        """The zones as plain data, which they share with the result: a copy would take most of a change's time."""
         return {
-            "networks": {key: asdict(zone) for key, zone in self.networks.items()},
-            "clients": {address: asdict(client) for address, client in self.clients.items()},
+            "networks": {
+                key: {**vars(zone), "services": list(map(vars, zone.services))} for key, zone in self.networks.items()
+            },
+            "clients": {address: vars(client) for address, client in self.clients.items()},
         }
 
     @property
