@@ -17,6 +17,7 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from testbed.cluster import Testbed
+from testbed.errors import TestbedError
 from testbed.host import Host
 from testbed.images.catalogue import TEST_IMAGES
 from testbed.swarm import Swarm
@@ -42,7 +43,11 @@ def hosts(testbed: Testbed) -> list[Host]:
 @pytest.fixture(scope="module")
 def swarm(hosts: list[Host]) -> Swarm:
     cluster = Swarm(hosts)
-    cluster.form()
+    try:
+        cluster.form()
+    except TestbedError as error:
+        error.add_note(cluster.describe())
+        raise
     return cluster
 
 
