@@ -126,7 +126,7 @@ async def hold(reader, writer):
     await reader.read()
     writer.close()
 async def main():
-    server = await asyncio.start_server(hold, "0.0.0.0", int(sys.argv[1]), backlog=1000)
+    server = await asyncio.start_server(hold, None, int(sys.argv[1]), backlog=1000)
     await server.serve_forever()
 asyncio.run(main())
 """
@@ -141,16 +141,19 @@ def test_one_address_cannot_use_up_a_managers_connections(cluster: Cluster) -> N
     n2.sh(f"ip address add {stranger}/32 dev {device}")
     for port in ("2377", "9"):
         n1.host.spawn(["python3", "-c", ACCEPT, port], n1.host.folder / "accept.log")
-    wait_until(lambda: n1.sh("ss -lntH '( sport = :2377 or sport = :9 )'").count("LISTEN") == 2, "the listeners", 10)
+    wait_until(lambda: n1.sh("ss -lntH '( sport = :2377 or sport = :9 )'").count("LISTEN") == 4, "the listeners", 10)
 
-    def accepted(source: str, port: int) -> int:
+    def accepted(source: str, port: int, target: str = n1.host.address) -> int:
         wanted = str(guard.MAX_CONNECTIONS + 50)
-        return int(n2.host.run(["python3", "-c", OPEN, source, n1.host.address, str(port), wanted]).stdout)
+        return int(n2.host.run(["python3", "-c", OPEN, source, target, str(port), wanted]).stdout)
 
     assert accepted(stranger, 2377) == guard.MAX_CONNECTIONS
     assert accepted(stranger, 9) == guard.MAX_CONNECTIONS + 50, "other ports are not ours"
     assert accepted(n2.host.address, 2377) == guard.MAX_CONNECTIONS + 50, "a node"
     wait_until(lambda: accepted(stranger, 2377) == guard.MAX_CONNECTIONS, "room after the first ones ended", 20)
+    for node in (n1, n2):
+        node.sh(f"ip address add fd00:5::{node.number}/64 dev {device} nodad")
+    assert accepted("fd00:5::2", 2377, "fd00:5::1") == guard.MAX_CONNECTIONS, "managers listen on IPv6, too"
     n2.sh(f"ip address del {stranger}/32 dev {device}")
     n1.sh("kill $(ss -lntpH '( sport = :2377 or sport = :9 )' | grep -o 'pid=[0-9]*' | cut -d= -f2)")
 

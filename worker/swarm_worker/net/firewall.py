@@ -17,11 +17,12 @@ from swarm_api.defaults import VXLAN_PORT
 from swarm_worker.net import forwarding, guard, ingress, virtual_ips
 from swarm_worker.net.engine_networks import NetworkDriver
 from swarm_worker.net.errors import CommandError
-from swarm_worker.net.families import FAMILIES, Family
+from swarm_worker.net.families import FAMILIES, IPV6, Family
 from swarm_worker.net.nftables import Table
 from swarm_worker.net.plan import NetworkPlan
 from swarm_worker.net.port_guard import PortGuard
 from swarm_worker.net.steps import Steps
+from swarm_worker.net.sysctl import has_ipv6
 
 
 class Firewall:
@@ -31,6 +32,7 @@ class Firewall:
         self._manager_ports = manager_ports
         self._overlay_port = VXLAN_PORT
         self._guard = Table(guard.TABLE)
+        self._ipv6_guard = Table(guard.TABLE, IPV6.nft)
         self._port_guard = PortGuard(driver)
         self._routing = {family: _Routing(family) for family in FAMILIES}
 
@@ -53,6 +55,9 @@ class Firewall:
 
     def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> None:
         """Write all other rules; with `full`, also those that another program changed."""
+        if full and has_ipv6():
+            steps.run(self._ipv6_guard.apply, guard.Ipv6Guard(self._manager_ports))
+            steps.run(self._ipv6_guard.verify)
         for family, routing in self._routing.items():
             routing.apply(plan.of_family(family), steps, full=full)
         steps.run(partial(self._port_guard.update, full=full) if plan.networks else self._port_guard.remove)
@@ -60,6 +65,7 @@ class Firewall:
     def leave(self) -> None:
         """Remove the guard, when the node has no VXLAN device any more. Raises CommandError."""
         self._guard.remove()
+        self._ipv6_guard.remove()
 
 
 class _Routing:

@@ -19,6 +19,7 @@ The port is filtered in IPv4 only, because the devices have no IPv6 socket.
 
 A manager keeps memory for each connection, also before anyone authenticates: `input` refuses more than MAX_CONNECTIONS
 at a time from one address. Nodes may open more: `forward` limits their containers, which arrive with their address.
+Managers listen on IPv6, too; a second table limits the connections from each address there.
 """
 
 from dataclasses import dataclass, replace
@@ -45,7 +46,7 @@ class Guard(Rules):
     encrypted: tuple[tuple[int, str], ...] = ()  # the VXLAN id and the tunnel addresses of each encrypted network
 
     def full(self) -> str:
-        to_manager = f"tcp dport {{ {', '.join(map(str, sorted(self.manager_ports)))} }} ct state new"
+        to_manager = _to_manager(self.manager_ports)
         return "\n".join(
             [
                 f"table ip {TABLE}",
@@ -94,6 +95,33 @@ class Guard(Rules):
         return "".join(f"{line}\n" for line in lines)
 
 
+@dataclass(frozen=True)
+class Ipv6Guard(Rules):
+    """The contents of the table in the family ip6."""
+
+    manager_ports: frozenset[int]
+
+    def full(self) -> str:
+        limit = _refuse_more("clients", "ip6 saddr")
+        return "\n".join(
+            [
+                f"table ip6 {TABLE}",
+                f"delete table ip6 {TABLE}",
+                f"table ip6 {TABLE} {{",
+                "  set clients { type ipv6_addr; size 65535; flags dynamic; }",
+                "  chain input {",
+                "    type filter hook input priority -10;",
+                f'    iifname != "lo" {_to_manager(self.manager_ports)} {limit}',
+                "  }",
+                "}",
+                "",
+            ]
+        )
+
+    def change(self, old: Rules) -> str:
+        return "" if self == old else self.full()
+
+
 def guard(plan: NetworkPlan, overlay_port: int, manager_ports: frozenset[int]) -> Guard:
     """The guard of a node with this plan."""
     networks = plan.networks.values()
@@ -103,5 +131,9 @@ def guard(plan: NetworkPlan, overlay_port: int, manager_ports: frozenset[int]) -
     return Guard(frozenset(nodes), overlay_port, manager_ports, encrypted)
 
 
-def _refuse_more(counters: str) -> str:
-    return f"add @{counters} {{ ip saddr ct count over {MAX_CONNECTIONS} }} reject with tcp reset"
+def _to_manager(ports: frozenset[int]) -> str:
+    return f"tcp dport {{ {', '.join(map(str, sorted(ports)))} }} ct state new"
+
+
+def _refuse_more(counters: str, client: str = "ip saddr") -> str:
+    return f"add @{counters} {{ {client} ct count over {MAX_CONNECTIONS} }} reject with tcp reset"

@@ -53,13 +53,18 @@ class MachineSettings:
         return json.loads(self._file.read_bytes()) if self._file.exists() else {}
 
 
+def has_ipv6() -> bool:
+    """Whether the kernel has IPv6."""
+    return (_PROC / "ipv6").exists()
+
+
 def prepare_ipv6() -> None:
     """Keep the machine's own IPv6 routes. Call it before the engine makes a network with IPv6. Raises KernelError.
 
     The engine turns forwarding on for good, and the kernel then forgets the routers that it learned from their
     advertisements, unless `accept_ra` is 2.
     """
-    if not (_PROC / "ipv6").exists():
+    if not has_ipv6():
         raise KernelError("The network has IPv6, which this node's kernel lacks: boot it without 'ipv6.disable=1'.")
     for interface in autoconfigured_interfaces():
         _ensure(f"ipv6/conf/{interface}/accept_ra", "2", "the node's own IPv6 routes")
