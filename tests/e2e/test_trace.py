@@ -118,6 +118,11 @@ def test_destinations(swarm: Swarm, destination: str, pattern: str) -> None:
     expect(swarm, destination, pattern)
 
 
+def test_from_a_task_that_is_not_healthy_yet(swarm: Swarm) -> None:
+    (task,) = swarm.ask("service", "ps", "sick")["tasks"]
+    swarm.wait(lambda: "accepts" in swarm.cli("network", "trace", task["id"], "web:80").stdout, "its trace", 60)
+
+
 def test_the_documented_commands_run(swarm: Swarm) -> None:
     blocks = re.findall(r"^```sh\n(.*?)^```", PAGE.read_text(), re.DOTALL | re.MULTILINE)
     printed = swarm.hosts[0].run(["bash", "-exo", "pipefail", "-c", "".join(blocks)]).stdout

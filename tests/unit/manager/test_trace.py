@@ -56,6 +56,7 @@ class DeadNetwork:
         self.records: list[dict[str, Any]] = []
         self.asked: list[str] = []
         self.unreachable = ""
+        self.answering: dict[str, Probe] = {}
 
     async def call(self, node_id: str, method: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes]:
         self.asked.append(node_id)
@@ -63,7 +64,8 @@ class DeadNetwork:
             raise UnavailableError("It does not answer.")
         if method == "ProbeAddresses":
             addresses = ProbeAddressesRequest.FromString(await anext(requests)).addresses
-            yield ProbeAddressesResponse(probes=dict.fromkeys(addresses, Probe(mtu=1450))).SerializeToString()
+            probes = {address: self.answering.get(address, Probe(mtu=1450)) for address in addresses}
+            yield ProbeAddressesResponse(probes=probes).SerializeToString()
             return
         yield {
             "LookUpName": NameLookup(source="10.0.0.4"),
@@ -128,3 +130,20 @@ async def test_a_large_service_costs_a_few_calls_and_a_silent_node_is_a_finding(
     said = await world.trace("bob", "10.0.0.20")
     assert "Only 64 of 100 tasks" in said
     assert said.count("cannot be inspected") == world.asked.count("w2") == MAX_FOLLOWED
+
+
+@pytest.mark.parametrize(("largest", "said"), [(0, "but not at 10.0.0.20"), (1350, "mtu=1350")])
+async def test_a_virtual_ip_that_fails_though_its_endpoints_work(largest: int, said: str) -> None:
+    world = DeadNetwork()
+    world.store.put(service("shop_db", "proxy", "10.0.0.20"))
+    world.answering["10.0.0.11"] = Probe(mtu=1450, largest_ping_bytes=1450, connection=Probe.CONNECTION_ACCEPTED)
+    world.answering["10.0.0.20"] = Probe(mtu=1450, largest_ping_bytes=largest)
+    assert said in await world.trace("bob", "10.0.0.20")
+
+
+async def test_no_network_can_be_added_to_a_service_with_a_network_mode() -> None:
+    world, alone = DeadNetwork(), task("shop_alone")
+    alone.spec.networks.add(target="none")
+    world.store.put(alone, service("shop_side", "service:shop_db", ""))
+    assert "Use shop_db." in await world.trace("bob", "shop_side")
+    assert "in place of" in await world.trace("bob", "10.0.0.11", alone.id)

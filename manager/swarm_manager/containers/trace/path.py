@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from swarm_api.addresses import join_address, split_address
-from swarm_api.naming import MTU_OPTION
 from swarm_api.objects_pb2 import Network, Task
 from swarm_api.trace_pb2 import PathEndState, Probe, TraceStep
 
@@ -18,6 +17,7 @@ from swarm_manager.containers.trace.steps import (
     is_answered,
     is_broken,
     loses_large_packets,
+    lower_mtu,
     ok,
     self_repair,
 )
@@ -71,8 +71,7 @@ class Path:
             return broken(
                 TUNNEL,
                 f"{tunnel} carries packets of {probe.largest_ping_bytes} bytes, but loses those of {probe.mtu}.",
-                "Give the nodes' interfaces the MTU of the path between them, or create the network with "
-                f"'--opt {MTU_OPTION}={probe.largest_ping_bytes}'.",
+                lower_mtu(probe),
             )
         sizes = f" of up to {probe.mtu} bytes" if probe.largest_ping_bytes else ""
         return ok(TUNNEL, f"{tunnel} carries packets{sizes}.")

@@ -4,8 +4,10 @@ from collections.abc import Collection, Sequence
 
 from swarm_api.addresses import join_address
 from swarm_api.enums import label
+from swarm_api.naming import MTU_OPTION
 from swarm_api.objects_pb2 import Network, Service, Task
 from swarm_api.similar_names import did_you_mean
+from swarm_api.spec.network_modes import is_network, shared_service
 from swarm_api.states import is_wanted, message_of
 from swarm_api.trace_pb2 import NameLookup, Probe, TraceStep, VirtualIpState
 from swarm_api.types_pb2 import TaskState
@@ -43,6 +45,12 @@ def self_repair(node: str) -> str:
     return f"The node repairs this within a minute; if it does not, 'swarm-cli node logs {node}' says why."
 
 
+def lower_mtu(probe: Probe) -> str:
+    """The remedy for large packets that an overlay network loses."""
+    option = f"--opt {MTU_OPTION}={probe.largest_ping_bytes}"
+    return f"Raise the MTU of the path between the nodes, or create the network with '{option}'."
+
+
 def is_answered(probe: Probe) -> bool:
     """Whether any packet got there and back."""
     return bool(probe.largest_ping_bytes) or probe.connection in (Probe.CONNECTION_ACCEPTED, Probe.CONNECTION_REFUSED)
@@ -69,6 +77,8 @@ def of_name(scope: Scope, name: str, found: NameLookup) -> TraceStep:
     meant = scope.services_meant(name)
     near = [service for service in meant if any(map(scope.is_joined, scope.networks(service)))]
     if meant and not near:
+        if host := shared_service(meant[0].spec.task):
+            return broken(NAME, f"{name} has no name of its own: it shares the network of {host}.", f"Use {host}.")
         return not_shared(scope, f"service {meant[0].spec.annotations.name}", scope.networks(meant[0]))
     if not found.source:
         return broken(NAME, f"{name} cannot be looked up: {silent}.", open_dns)
@@ -103,7 +113,9 @@ def not_shared(scope: Scope, what: str, networks: list[Network]) -> TraceStep:
     """The source is in none of the networks that would lead to `what`."""
     own, names = scope.source.service_annotations.name, scope.nameable(networks)
     remedy = "Add both services to one network, with 'swarm-cli service update --network-add'."
-    if names:
+    if modes := [one.target for one in scope.source.spec.networks if not is_network(one.target)]:
+        remedy = f"Give service {own} a network that leads there, in place of '{modes[0]}'."
+    elif names:
         remedy = f"Run 'swarm-cli service update --network-add {names[0]} {own}'."
     return broken(NETWORK, f"{scope.task(scope.source)} shares no network with {what}.", remedy)
 
@@ -118,6 +130,15 @@ def of_virtual_ip(scope: Scope, address: str, wanted: Collection[str], state: Vi
         return ok(VIP, f"{finding}.")
     verdict = warning if state.targets else broken  # the node may be a moment behind or ahead of the state
     return verdict(VIP, f"{finding}, but those that serve are {first_few(sorted(wanted))}.", self_repair(node))
+
+
+def of_failing_virtual_ip(scope: Scope, address: str, probe: Probe) -> TraceStep:
+    """All endpoints passed their probes, and their virtual IP did not."""
+    if loses_large_packets(probe):
+        finding = f"Packets of {probe.largest_ping_bytes} bytes pass {address}, but those of {probe.mtu} are lost."
+        return broken(VIP, finding, lower_mtu(probe))
+    remedy = f"Look for rules of other programs that match it, in the container and on {scope.node(scope.source)}."
+    return broken(VIP, f"The tasks answer at their own addresses, but not at {address}.", remedy)
 
 
 def of_endpoints(scope: Scope, service: str, tasks: Sequence[Task]) -> TraceStep:

@@ -111,11 +111,8 @@ class Trace:
         async for step in self._to_endpoints(network, serving):
             all_work &= not steps.is_broken(step)
             yield step
-        if all_work and not steps.works((await self._probe([address]))[address]):
-            remedy = (
-                f"Look for rules of other programs that match it, in the container and on {scope.node(self._source)}."
-            )
-            yield steps.broken(steps.VIP, f"The tasks answer at their own addresses, but not at {address}.", remedy)
+        if all_work and not steps.works(probe := (await self._probe([address]))[address]):
+            yield steps.of_failing_virtual_ip(scope, address, probe)
 
     def _serving(self, network: Network, tasks: Sequence[Task]) -> dict[str, Task]:
         """The tasks that serve, by address; those on other nodes first, because their paths have all stages."""

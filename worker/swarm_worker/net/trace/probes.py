@@ -55,7 +55,8 @@ def ping(address: str) -> Probe:
         return Probe(mtu=mtu)
     smaller = [size for size in _SMALLER_MTUS if size < mtu]
     largest = _largest_answered(address, [mtu]) or _largest_answered(address, smaller) or _SMALL_BYTES
-    return Probe(mtu=mtu, largest_ping_bytes=largest)
+    mtu = _mtu(address)  # the path may have reported a smaller one meanwhile
+    return Probe(mtu=mtu, largest_ping_bytes=min(largest, mtu))
 
 
 def _mtu(address: str) -> int:
