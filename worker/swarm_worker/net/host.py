@@ -19,7 +19,8 @@ PortKey = tuple[str, int]  # protocol, port
 _TCP_LISTEN, _TCP_HALF_OPEN, _UDP_UNCONNECTED = "0A", ("03", "0C"), "07"  # states in /proc/net/tcp and udp
 _ROUTE_UP, _ROUTE_GATEWAY, _ROUTE_REJECT = 0x1, 0x2, 0x200  # flags in /proc/net/route
 _ROUTE_ADVERTISED = 0x40000  # RTF_ADDRCONF, in /proc/net/ipv6_route
-_IP_MTU = 14  # a socket option of Linux
+_MTU_OPTIONS = {socket.AF_INET: (socket.IPPROTO_IP, 14), socket.AF_INET6: (socket.IPPROTO_IPV6, 24)}  # IP_MTU, IPV6_MTU
+_MAX_PACKET_BYTES = 65535
 _ETHERNET_MTU = 1500
 _MAX_ROUTES_READ = 4096  # a router has a million
 #: Routes to more than this are no claim to an address: half of the Internet through a VPN, a company's 10.0.0.0/8.
@@ -78,12 +79,16 @@ def path_mtu(addresses: Iterable[str]) -> int:
 
     The kernel knows it from interfaces, routes, and routers that refused larger packets. Nothing is sent.
     """
-    found = []
-    for address in addresses:
-        with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            probe.connect((address, VXLAN_PORT))
-            found.append(probe.getsockopt(socket.IPPROTO_IP, _IP_MTU))
-    return min(found, default=_ETHERNET_MTU)
+    return min(filter(None, map(route_mtu, addresses)), default=_ETHERNET_MTU)
+
+
+def route_mtu(address: str) -> int:
+    """The same for one address of either IP version; 0 if there is no route to it."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.connect((address, VXLAN_PORT))
+        return min(probe.getsockopt(*_MTU_OPTIONS[family]), _MAX_PACKET_BYTES)
+    return 0
 
 
 def autoconfigured_interfaces(proc_net: Path = PROC_NET) -> set[str]:

@@ -11,11 +11,12 @@ from typing import NamedTuple
 
 from swarm_api.trace_pb2 import Probe
 
+from swarm_worker.net.host import route_mtu
+
 _TIMEOUT_S = 1.5  # TCP repeats its first packet after a second
 _ATTEMPTS = 3
 _SMALL_BYTES = 84
 _SMALLER_MTUS = range(550, 1500, 50)
-_MAX_PACKET_BYTES = 65535
 _ECHO = struct.Struct("!BBH4s")  # type, code, checksum, id and sequence number
 
 
@@ -25,11 +26,10 @@ class _Icmp(NamedTuple):
     request: int
     reply: int
     ip_header_bytes: int
-    mtu_option: tuple[int, int]
 
 
-_ICMP4 = _Icmp(socket.AF_INET, socket.IPPROTO_ICMP, 8, 0, 20, (socket.IPPROTO_IP, 14))  # IP_MTU
-_ICMP6 = _Icmp(socket.AF_INET6, socket.IPPROTO_ICMPV6, 128, 129, 40, (socket.IPPROTO_IPV6, 24))  # IPV6_MTU
+_ICMP4 = _Icmp(socket.AF_INET, socket.IPPROTO_ICMP, 8, 0, 20)
+_ICMP6 = _Icmp(socket.AF_INET6, socket.IPPROTO_ICMPV6, 128, 129, 40)
 
 
 def connect(address: str, port: int) -> Probe.Connection.ValueType:
@@ -50,23 +50,13 @@ def answers(address: str) -> bool:
 
 def ping(address: str) -> Probe:
     """The MTU of the route to an address, and the largest ping that is answered: that MTU, or a multiple of 50."""
-    mtu = _mtu(address)
+    mtu = route_mtu(address)
     if not mtu or not answers(address):
         return Probe(mtu=mtu)
     smaller = [size for size in _SMALLER_MTUS if size < mtu]
     largest = _largest_answered(address, [mtu]) or _largest_answered(address, smaller) or _SMALL_BYTES
-    mtu = _mtu(address)  # the path may have reported a smaller one meanwhile
+    mtu = route_mtu(address)  # the path may have reported a smaller one meanwhile
     return Probe(mtu=mtu, largest_ping_bytes=min(largest, mtu))
-
-
-def _mtu(address: str) -> int:
-    icmp = _ICMP6 if ":" in address else _ICMP4
-    try:
-        with socket.socket(icmp.family, socket.SOCK_DGRAM) as unused:
-            unused.connect((address, 9))  # only picks the route
-            return min(unused.getsockopt(*icmp.mtu_option), _MAX_PACKET_BYTES)
-    except OSError:
-        return 0
 
 
 def _largest_answered(address: str, sizes: Sequence[int]) -> int:
