@@ -116,6 +116,7 @@ class NetworkAssignment(_message.Message):
     OVERLAY_KEY_FIELD_NUMBER: _builtins.int
     ATTACHABLE_FIELD_NUMBER: _builtins.int
     ATTACHABLE_RANGE_FIELD_NUMBER: _builtins.int
+    PLAIN_CONTAINERS_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     name: _builtins.str
     vni: _builtins.int
@@ -142,6 +143,10 @@ class NetworkAssignment(_message.Message):
     """the part of the subnet (CIDR) that this node gives to them; empty: none is left"""
     @_builtins.property
     def driver_opts(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def plain_containers(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.PlainContainer]:
+        """of this node"""
+
     def __init__(
         self,
         *,
@@ -161,10 +166,11 @@ class NetworkAssignment(_message.Message):
         overlay_key: _builtins.bytes = ...,
         attachable: _builtins.bool = ...,
         attachable_range: _builtins.str = ...,
+        plain_containers: _abc.Iterable[_objects_pb2.PlainContainer] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable", b"attachable", "attachable_range", b"attachable_range", "driver_opts", b"driver_opts", "encrypted", b"encrypted", "gateway", b"gateway", "ingress", b"ingress", "internal", b"internal", "ipv6_subnet", b"ipv6_subnet", "macvlan", b"macvlan", "name", b"name", "network_id", b"network_id", "overlay_key", b"overlay_key", "path_mtu", b"path_mtu", "subnet", b"subnet", "vni", b"vni", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable", b"attachable", "attachable_range", b"attachable_range", "driver_opts", b"driver_opts", "encrypted", b"encrypted", "gateway", b"gateway", "ingress", b"ingress", "internal", b"internal", "ipv6_subnet", b"ipv6_subnet", "macvlan", b"macvlan", "name", b"name", "network_id", b"network_id", "overlay_key", b"overlay_key", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "subnet", b"subnet", "vni", b"vni", "vxlan_port", b"vxlan_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -182,6 +188,7 @@ class GatewayAssignment(_message.Message):
     NODE_ADDRESS_FIELD_NUMBER: _builtins.int
     OVERLAY_KEY_FIELD_NUMBER: _builtins.int
     ATTACHABLE_RANGE_FIELD_NUMBER: _builtins.int
+    PLAIN_CONTAINERS_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     node_id: _builtins.str
     address: _builtins.str
@@ -192,6 +199,10 @@ class GatewayAssignment(_message.Message):
     """of the node; in encrypted networks"""
     attachable_range: _builtins.str
     """the part of the subnet (CIDR) that the node gives to plain containers"""
+    @_builtins.property
+    def plain_containers(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.PlainContainer]:
+        """as the node reports them"""
+
     def __init__(
         self,
         *,
@@ -201,10 +212,11 @@ class GatewayAssignment(_message.Message):
         node_address: _builtins.str = ...,
         overlay_key: _builtins.bytes = ...,
         attachable_range: _builtins.str = ...,
+        plain_containers: _abc.Iterable[_objects_pb2.PlainContainer] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "attachable_range", b"attachable_range", "network_id", b"network_id", "node_address", b"node_address", "node_id", b"node_id", "overlay_key", b"overlay_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "attachable_range", b"attachable_range", "network_id", b"network_id", "node_address", b"node_address", "node_id", b"node_id", "overlay_key", b"overlay_key", "plain_containers", b"plain_containers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -151,6 +151,7 @@ class NodeDescription(_message.Message):
     NETWORK_PROBLEMS_FIELD_NUMBER: _builtins.int
     NETWORK_FAULTS_FIELD_NUMBER: _builtins.int
     PATH_MTU_FIELD_NUMBER: _builtins.int
+    PLAIN_CONTAINERS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_error: _builtins.str
     """Why the node cannot run tasks (no engine, no permission for its socket, ...); empty: it can."""
@@ -189,6 +190,8 @@ class NodeDescription(_message.Message):
 
     @_builtins.property
     def network_faults(self) -> Global___NetworkFaults: ...
+    @_builtins.property
+    def plain_containers(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlainContainer]: ...
     def __init__(
         self,
         *,
@@ -208,14 +211,45 @@ class NodeDescription(_message.Message):
         network_problems: _abc.Iterable[_builtins.str] | None = ...,
         network_faults: Global___NetworkFaults | None = ...,
         path_mtu: _builtins.int = ...,
+        plain_containers: _abc.Iterable[Global___PlainContainer] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeDescription: _TypeAlias = NodeDescription  # noqa: Y015
+
+@_typing.final
+class PlainContainer(_message.Message):
+    """A container in an attachable network that is not a task."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NETWORK_ID_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    network_id: _builtins.str
+    address: _builtins.str
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """its name and its aliases in the engine"""
+
+    def __init__(
+        self,
+        *,
+        network_id: _builtins.str = ...,
+        address: _builtins.str = ...,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "names", b"names", "network_id", b"network_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PlainContainer: _TypeAlias = PlainContainer  # noqa: Y015
 
 @_typing.final
 class NetworkFaults(_message.Message):

@@ -131,7 +131,10 @@ def test_plain_containers_join_an_attachable_network(swarm: Swarm, tmp_path: Pat
         return host.run(["docker", *words]).stdout.strip()
 
     options = ["--init", "--network", "open", "--dns", "192.0.2.1"]
-    plain = [docker(host, "run", "-d", *options, IMAGE, "sleep", "100000") for host in swarm.hosts]
+    plain = [
+        docker(host, "run", "-d", f"--name=on-{host.name}", "--network-alias=plain", *options, IMAGE, "sleep", "100000")
+        for host in swarm.hosts
+    ]
     address = "{{.NetworkSettings.Networks.open.IPAddress}}"
     addresses = [docker(h, "inspect", "-f", address, c) for h, c in zip(swarm.hosts, plain, strict=True)]
     assert len(set(addresses)) == len(swarm.hosts)
@@ -143,8 +146,17 @@ def test_plain_containers_join_an_attachable_network(swarm: Swarm, tmp_path: Pat
             docker(host, "exec", client, "ping", "-c1", "-W2", other)
         for task_host, task in tasks:  # and tasks reach them
             docker(task_host, "exec", task, "ping", "-c1", "-W2", addresses[swarm.hosts.index(host)])
+
+    def found(name: str) -> set[str]:
+        host, task = tasks[0]
+        answer = host.run(["docker", "exec", task, "nslookup", "-type=a", f"{name}."], check=False).stdout
+        return set(answer.split()).intersection(addresses)
+
+    swarm.wait(lambda: found("plain") == set(addresses), "the alias of all plain containers", 60)
+    assert [found(f"on-{host.name}") for host in swarm.hosts] == [{address} for address in addresses]
     for host, client in zip(swarm.hosts, plain, strict=True):
         docker(host, "rm", "-f", client)
+    swarm.wait(lambda: not found("plain"), "the end of their names", 60)
     swarm.cli("stack", "rm", "front")
     swarm.wait(lambda: not any("open" in docker(h, "network", "ls") for h in swarm.hosts), "no network", 30)
 

@@ -167,8 +167,16 @@ def _ipam_pool(pool: Pool) -> docker.types.IPAMPool:
 
 def _attachment(inspected: Json, network_ids: Mapping[str, str]) -> Attachment:
     interfaces = {
-        network_ids[name]: Interface(joined["IPAddress"], joined["MacAddress"], joined.get("GlobalIPv6Address") or "")
+        network_ids[name]: Interface(
+            joined["IPAddress"], joined["MacAddress"], joined.get("GlobalIPv6Address") or "", _names(inspected, joined)
+        )
         for name, joined in parse.endpoints(inspected).items()
         if name in network_ids
     }
     return Attachment(str(inspected["Id"]), int(inspected["State"]["Pid"]), interfaces)
+
+
+def _names(inspected: Json, joined: Json) -> tuple[str, ...]:
+    if naming.TASK_ID_LABEL in (inspected["Config"].get("Labels") or {}):
+        return ()
+    return tuple(dict.fromkeys([inspected["Name"].lstrip("/"), *(joined.get("Aliases") or ())]))

@@ -19,6 +19,7 @@ class Interface(NamedTuple):
     address: str
     mac: str
     ipv6_address: str = ""
+    names: tuple[str, ...] = ()  # of a container that is not a task: its name, then its aliases
 
 
 @dataclass(frozen=True)
@@ -28,6 +29,11 @@ class Attachment:
     container_id: str
     pid: int
     interfaces: Mapping[str, Interface]  # by network id
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether it is not a task's."""
+        return any(interface.names for interface in self.interfaces.values())
 
 
 class Pool(NamedTuple):

@@ -5,7 +5,7 @@ from collections.abc import Set as AbstractSet
 from swarm_api.objects_pb2 import NetworkFaults
 
 NETWORK_GRACE_S = 10.0  # for the first retries
-ENGINE_RULES_GRACE_S = 60.0  # for whoever removed the rules to restart the engine
+ENGINE_RULES_GRACE_S = 60.0  # for the operator to restart the engine
 #: A network is no longer assigned when its tasks have left. It stays in the report, or they would come back at once.
 REMEMBER_S = 600.0
 

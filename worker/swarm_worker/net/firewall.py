@@ -10,12 +10,13 @@ The last three exist once for each IP version that a network of the node has.
 They work without the engine's own rules, which an operator or another program may remove.
 """
 
+from collections.abc import Sequence
 from functools import partial
 
 from swarm_api.defaults import VXLAN_PORT
 
 from swarm_worker.net import forwarding, guard, ingress, virtual_ips
-from swarm_worker.net.engine_networks import NetworkDriver
+from swarm_worker.net.engine_networks import Attachment, NetworkDriver
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import FAMILIES, IPV6, Family
 from swarm_worker.net.nftables import Table
@@ -40,6 +41,11 @@ class Firewall:
     def engine_rules_lost(self) -> bool:
         """Whether the engine had rules of its own, and has none now."""
         return any(routing.engine_rules_lost for routing in self._routing.values())
+
+    @property
+    def containers(self) -> Sequence[Attachment]:
+        """The containers that ran in overlay networks at the last apply(). May be read from any thread."""
+        return list(self._port_guard.containers.values())
 
     def is_current(self, plan: NetworkPlan) -> bool:
         """Whether no container came or went since the last apply(). Costs little."""

@@ -21,21 +21,22 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 from ipaddress import ip_network
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from swarm_api import naming
-from swarm_api.defaults import API_PORT, MIN_IPV6_MTU, RAFT_PORT_OFFSET
+from swarm_api.defaults import API_PORT, MAX_PLAIN_CONTAINER_NAMES, MAX_PLAIN_CONTAINERS, MIN_IPV6_MTU, RAFT_PORT_OFFSET
 from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.node_paths import NodePaths
-from swarm_api.objects_pb2 import NetworkFaults, NodeDescription, Task
+from swarm_api.objects_pb2 import NetworkFaults, NodeDescription, PlainContainer, Task
 from swarm_api.spec.networks import PARENT_OPTION
 
 from swarm_worker.net import conntrack, ingress, sysctl
 from swarm_worker.net.dns.names import zones_of
 from swarm_worker.net.dns.process import ResolverProcess
 from swarm_worker.net.dns.zones import is_in
-from swarm_worker.net.engine_networks import EngineNetwork, EngineNetworks, NetworkDriver
+from swarm_worker.net.engine_networks import Attachment, EngineNetwork, EngineNetworks, NetworkDriver
 from swarm_worker.net.errors import KeyFileError, NetworkError, Problem
 from swarm_worker.net.families import FAMILIES, Family
 from swarm_worker.net.faults import LastingFaults
@@ -43,7 +44,15 @@ from swarm_worker.net.firewall import Firewall
 from swarm_worker.net.firewall_watch import FirewallWatch
 from swarm_worker.net.host import path_mtu
 from swarm_worker.net.overlay_keys import OverlayKeys
-from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, mac_of, make_plan, tunnel_address
+from swarm_worker.net.plan import (
+    MacvlanView,
+    NetworkPlan,
+    NetworkView,
+    is_plain_name,
+    mac_of,
+    make_plan,
+    tunnel_address,
+)
 from swarm_worker.net.steps import Steps
 from swarm_worker.net.tunnels import tunnels_of
 from swarm_worker.net.wireguard_support import missing_support
@@ -131,7 +140,10 @@ class NodeNetwork:
     def condition(self) -> NodeDescription:
         """See `reconciler.Network.condition`."""
         return NodeDescription(
-            leaving_networks=sorted(self._leaving), network_faults=self._faults, path_mtu=self._path_mtu
+            leaving_networks=sorted(self._leaving),
+            network_faults=self._faults,
+            path_mtu=self._path_mtu,
+            plain_containers=islice(_plain_containers(self._firewall.containers), MAX_PLAIN_CONTAINERS),
         )
 
     def container_dns(self, task: Task) -> list[str]:
@@ -355,6 +367,13 @@ def _drop_stale_connections(old: NetworkPlan | None, new: NetworkPlan, family: F
     for port in plan.ports:
         if port.protocol == "udp" and port.targets and ("udp", port.published_port) not in served_before:
             conntrack.forget_port(family, "udp", port.published_port)
+
+
+def _plain_containers(containers: Iterable[Attachment]) -> Iterator[PlainContainer]:
+    for container in containers:
+        for network_id, interface in container.interfaces.items():
+            if names := list(filter(is_plain_name, interface.names))[:MAX_PLAIN_CONTAINER_NAMES]:
+                yield PlainContainer(network_id=network_id, address=interface.address, names=names)
 
 
 def _without_range(plan: NetworkPlan) -> Iterator[str]:

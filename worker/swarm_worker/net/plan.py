@@ -4,8 +4,9 @@ The plan is a value: comparing two plans tells whether anything changed.  Everyt
 of assignments give equal plans in whatever order they come.
 """
 
+import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Network
@@ -15,13 +16,14 @@ from swarm_api import naming
 from swarm_api.defaults import ENGINE_SLICE_PREFIX_LENGTH, WIREGUARD_PORT
 from swarm_api.dispatcher_pb2 import Assignment, EndpointAssignment, NetworkAssignment, PortAssignment
 from swarm_api.dual_stack import DualStack
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import PlainContainer, Task
 from swarm_api.types_pb2 import EndpointSpec, PortConfig
 
 from swarm_worker.net.families import IPV4, IPV6, Family
 
 _PROTOCOLS = {PortConfig.PROTOCOL_TCP: "tcp", PortConfig.PROTOCOL_UDP: "udp", PortConfig.PROTOCOL_SCTP: "sctp"}
 ALL_TUNNELS = "240.0.0.0/4"  # the range of tunnel_address()
+_LABEL = re.compile("[A-Za-z0-9_-]{1,63}")
 _FIRST_TUNNEL = 0xF0000000
 
 
@@ -111,6 +113,7 @@ class NetworkView:
     attachable: bool = False  # plain containers may join it
     attachable_range: str = ""  # the part of the subnet (CIDR) that this node gives to them
     ipv6_subnet: str = ""  # empty: it has IPv4 only
+    plain_names: tuple[tuple[str, tuple[str, ...]], ...] = ()  # (address, names) of plain containers on all nodes
     path_mtu: int = 0  # the largest packet between its nodes; 0: not known
 
     @property
@@ -282,6 +285,11 @@ def mac_of(address: str) -> str:
     return "02:42:" + ":".join(f"{octet:02x}" for octet in IPv4Address(address).packed)
 
 
+def is_plain_name(name: str) -> bool:
+    """Whether a plain container is found by this name. With a dot, a node could take a name of the outside world."""
+    return _LABEL.fullmatch(name) is not None
+
+
 def tunnel_address(gateway: str) -> str:
     """The address in the encrypted tunnels of the node that has this gateway address in an overlay network.
 
@@ -324,6 +332,7 @@ class _NetworkBuilder:
         self.gateways: list[GatewayView] = []
         self.endpoints: list[EndpointView] = []
         self.services: list[ServiceView] = []
+        self.plain_names = dict(_plain_names(network.plain_containers, network.attachable_range))
 
     def view(self) -> NetworkView:
         network = self.network
@@ -338,6 +347,7 @@ class _NetworkBuilder:
             internal=network.internal,
             ingress=network.ingress,
             mtu=self.mtu,
+            plain_names=tuple(sorted(self.plain_names.items())),
             path_mtu=network.path_mtu,
             encrypted=network.encrypted,
             overlay_key=network.overlay_key,
@@ -360,6 +370,7 @@ def _add(builders: dict[str, _NetworkBuilder], assignment: Assignment) -> None:
             network = builders[gateway.network_id]
             part = _range_in(network.subnet, gateway.attachable_range)
             network.gateways.append(GatewayView(gateway.node_id, address, node_address, gateway.overlay_key, part))
+            network.plain_names.update(_plain_names(gateway.plain_containers, part))
         case "endpoint" if assignment.endpoint.network_id in builders:
             builders[assignment.endpoint.network_id].endpoints.append(_endpoint(assignment.endpoint))
         case "service" if assignment.service.network_id in builders:
@@ -370,6 +381,15 @@ def _add(builders: dict[str, _NetworkBuilder], assignment: Assignment) -> None:
             builders[service.network_id].services.append(
                 ServiceView(service.service_id, service.name, aliases, virtual_ip, service.stack, affinity, ports)
             )
+
+
+def _plain_names(containers: Iterable[PlainContainer], part: str) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """What a node reports of its plain containers, as far as they are in its own part of the subnet."""
+    own = set(map(str, IPv4Network(part))) if containers and part else set()
+    for container in containers:
+        names = tuple(name.lower() for name in container.names if is_plain_name(name))
+        if names and container.address in own:
+            yield container.address, names
 
 
 def _endpoint(item: EndpointAssignment) -> EndpointView:

@@ -116,6 +116,7 @@ class PortGuard:
         self._driver = driver
         self._table = Table(TABLE, "bridge")
         self._senders: dict[str, frozenset[Sender]] = {}  # by container
+        self.containers: Mapping[str, Attachment] = {}  # the bound ones, by id; replaced, never changed
         self._bound_interfaces: frozenset[tuple[int, str]] = frozenset()
 
     def is_current(self) -> bool:
@@ -127,6 +128,7 @@ class PortGuard:
         interfaces = frozenset(socket.if_nameindex())
         names = {name for _, name in interfaces}
         self._senders = {key: found for key, found in self._senders.items() if names.issuperset(s.port for s in found)}
+        self.containers = {key: self.containers[key] for key in self._senders}
         bound = {sender.port for found in self._senders.values() for sender in found}
         unbound = self._bind({name for name in names - bound if name.startswith("veth")})
         self._table.apply(Senders(frozenset(sender for found in self._senders.values() for sender in found)))
@@ -143,16 +145,19 @@ class PortGuard:
 
         ports = {place: port for place, port in by_place(new).items() if place[0].startswith(naming.BRIDGE_PREFIX)}
         if ports:
-            containers = self._driver.attachments(self._senders)
+            # Only plain containers join a further network while they run.
+            containers = self._driver.attachments({key for key, one in self.containers.items() if not one.is_plain})
             namespaces = namespaces_of(container.pid for container in containers)
             for container in containers:
                 if found := _senders(container, namespaces.get(container.pid), ports):
                     self._senders[container.container_id] = found
+                    self.containers = {**self.containers, container.container_id: container}
         return set(ports.values()) - {sender.port for found in self._senders.values() for sender in found}
 
     def remove(self) -> None:
         """Remove the table, if it exists. Raises CommandError."""
         self._senders.clear()
+        self.containers = {}
         self._bound_interfaces = frozenset()
         self._table.remove()
 

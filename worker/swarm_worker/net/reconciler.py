@@ -41,7 +41,7 @@ class Network(Protocol):
 
     @property
     def condition(self) -> NodeDescription:
-        """What the managers must learn at once: networks that are not removed yet, faults, the MTU. Does not block."""
+        """What the managers must learn at once, such as faults and networks not yet removed. Does not block."""
 
     def container_dns(self, task: Task) -> Sequence[str]:
         """The name servers of the task's container."""

@@ -77,7 +77,12 @@ def _networks_with_new_encryption(old: View, new: View) -> set[str]:
 
 def _networks_of_node(old: View, new: View, before: Node | None, after: Node | None) -> set[str]:
     def as_known(node: Node) -> object:
-        return node.status.address, node.status.state, node.description.overlay_key
+        return (
+            node.status.address,
+            node.status.state,
+            node.description.overlay_key,
+            list(node.description.plain_containers),
+        )
 
     if before is not None and after is not None and as_known(before) == as_known(after):
         return set()

@@ -24,7 +24,7 @@ from swarm_api.dispatcher_pb2 import (
     ServiceAssignment,
 )
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Network, Service, Task, TaskStatus
+from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task, TaskStatus
 from swarm_api.spec.networks import ipv4_config, is_macvlan
 from swarm_api.spec.templates import TemplateError, Values, expand, values_of
 from swarm_api.spec.validation_network import is_encrypted
@@ -158,6 +158,7 @@ def _network(view: View, network: Network, node_id: str) -> Assignment:
         item.encrypted, item.overlay_key = True, view.nodes[node_id].description.overlay_key
     if network.spec.attachable:
         item.attachable, item.attachable_range = True, network.attachable_ranges.get(node_id, "")
+        item.plain_containers.extend(_plain_containers(view.nodes[node_id], network))
     return Assignment(key=f"network/{network.id}", network=item)
 
 
@@ -211,8 +212,13 @@ def _gateways(view: View, network: Network) -> Iterator[Assignment]:
                 node_address=node.status.address,
                 overlay_key=node.description.overlay_key if encrypted else b"",
                 attachable_range=network.attachable_ranges.get(node_id, ""),
+                plain_containers=_plain_containers(node, network),
             )
             yield Assignment(key=_gateway_key(network.id, node_id), gateway=item)
+
+
+def _plain_containers(node: Node, network: Network) -> list[PlainContainer]:
+    return [one for one in node.description.plain_containers if one.network_id == network.id]
 
 
 def _gateway_key(network_id: str, node_id: str) -> str:

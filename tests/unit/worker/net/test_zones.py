@@ -3,10 +3,11 @@ from __future__ import annotations
 import json
 
 import pytest
+from swarm_api.objects_pb2 import PlainContainer
 from swarm_worker.net.dns.names import zones_of
 from swarm_worker.net.dns.zones import Verdict, Zones
 
-from tests.unit.worker.net.assignments import OTHER, endpoint, network, plan, service, task
+from tests.unit.worker.net.assignments import OTHER, endpoint, gateway, network, plan, service, task
 
 SHOP, BLOG, PLAIN = "10.128.1.11", "10.128.1.31", "10.128.1.20"  # clients in `red`: of two stacks, and of none
 
@@ -185,3 +186,24 @@ def test_the_resolver_of_another_node_knows_what_it_can_say_for_certain(zones: Z
     assert ask(zones, "web", elsewhere) == ["10.128.1.100"]
     assert ask(zones, "press", elsewhere) is Verdict.UNKNOWN, "its own stack may have one in another network"
     assert all(zones.find("10.128.1.1", SHOP, name).is_certain for name in ("rr", "nobody", "example.org"))
+
+
+def test_a_plain_container_takes_no_name_or_address_of_others() -> None:
+    claims = [
+        PlainContainer(address="10.128.1.130", names=["Tool", "web", "db", "example.com"]),
+        PlainContainer(address="10.128.1.20", names=["elsewhere"]),
+    ]
+    made = zones_of(
+        plan(
+            network("red", 1),
+            gateway("red", "10.128.1.2", attachable_range="10.128.1.128/28", plain_containers=claims),
+            service("red", "a_web", "10.128.1.20", stack="a"),
+            service("red", "a_db", "10.128.1.21", stack="a"),
+            service("red", "b_db", "10.128.1.22", stack="b"),
+            task("client", ("red", "10.128.1.9")),
+        )
+    )
+    names = ("tool", "web", "db", "example.com", "elsewhere")
+    found = [list(made.find("10.128.1.1", "10.128.1.9", name).addresses) for name in names]
+    assert found == [["10.128.1.130"], ["10.128.1.20"], [], [], []]
+    assert made.find("10.128.1.1", "10.128.1.9", "130.1.128.10.in-addr.arpa").pointer == "tool"

@@ -34,6 +34,11 @@ def _zone(network: NetworkView) -> NetworkZone:
         if endpoint.service_id in names
     }
     owners |= {service.virtual_ip: service.name for service in services if service.virtual_ip}
+    plain: dict[str, list[str]] = {}
+    for address, plain_names in network.plain_names:
+        owners[address] = plain_names[0]
+        for name in plain_names:
+            plain.setdefault(name, []).append(address)
     return NetworkZone(
         network.gateway,
         network.subnet,
@@ -42,6 +47,7 @@ def _zone(network: NetworkView) -> NetworkZone:
         owners,
         network.attachable_range,
         network.ipv6_subnet,
+        plain,
     )
 
 

@@ -24,6 +24,7 @@ class Scope(IntEnum):
     OWN_STACK = 0  # names of the services of the client's own stack, then their aliases
     FULL_NAME = 1  # `shop_web`, `web.shop`
     OTHER_STACKS = 2  # names and aliases within another stack, if only one has it
+    PLAIN_CONTAINERS = 3  # names and aliases of containers that are not tasks, if no service has them
 
 
 @dataclass(frozen=True)
@@ -48,7 +49,8 @@ class Service:
 class ServiceNames:
     """The names of all services in a network."""
 
-    def __init__(self, services: Sequence[Service]) -> None:
+    def __init__(self, services: Sequence[Service], plain_containers: Mapping[str, Sequence[str]]) -> None:
+        self._plain_containers = plain_containers
         in_stacks = {f"{service.local_name}.{service.stack}" for service in services if service.stack}
         by_name = [service for service in services if service.name not in in_stacks]  # no service takes `web.shop`
         self._by_full_name = {service.name: service for service in by_name}
@@ -74,6 +76,8 @@ class ServiceNames:
 
     def find(self, name: str, stack: str, scope: Scope) -> Sequence[str] | None:
         """The addresses of a name for a client of this stack, in a stable order; None: this scope has no such name."""
+        if scope is Scope.PLAIN_CONTAINERS:
+            return None if name in self._stacks_with else self._plain_containers.get(name)
         if services := self._services(name, stack, scope):
             return _merged([service.addresses for service in services])
         first, _, after_first = name.partition(".")

@@ -44,6 +44,7 @@ class NetworkZone:
     owners: Mapping[str, str] = field(default_factory=dict)  # address -> name of the task or service that has it
     attachable_range: str = ""  # the addresses (CIDR) of this node's plain containers
     ipv6_subnet: str = ""  # empty: it has IPv4 only
+    plain_containers: Mapping[str, Sequence[str]] = field(default_factory=dict)  # name -> addresses
 
 
 class Verdict(Enum):
@@ -82,7 +83,7 @@ class Zones:
 
     @cached_property
     def _names(self) -> dict[str, ServiceNames]:
-        return {key: ServiceNames(zone.services) for key, zone in self.networks.items()}
+        return {key: ServiceNames(zone.services, zone.plain_containers) for key, zone in self.networks.items()}
 
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> "Zones":
