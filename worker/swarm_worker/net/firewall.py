@@ -61,9 +61,10 @@ class Firewall:
 
     def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> None:
         """Write all other rules; with `full`, also those that another program changed."""
-        if full and has_ipv6():
+        if has_ipv6():
             steps.run(self._ipv6_guard.apply, guard.Ipv6Guard(self._manager_ports))
-            steps.run(self._ipv6_guard.verify)
+            if full:
+                steps.run(self._ipv6_guard.verify)
         for family, routing in self._routing.items():
             routing.apply(plan.of_family(family), steps, full=full)
         steps.run(partial(self._port_guard.update, full=full) if plan.networks else self._port_guard.remove)
