@@ -9,13 +9,14 @@ from typing import Any
 
 from swarm_api.compose.convert_files import SECRETS_FOLDER
 from swarm_api.compose.convert_mounts import FOLDER_KEY, folder_of, long_form
+from swarm_api.compose.convert_networks import used_networks
 from swarm_api.compose.convert_service import environment, labels_of
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, names_of
 from swarm_api.compose.paths import absolute, build_context
 from swarm_api.compose.reader import Octal, Position
 from swarm_api.compose.section import Section, Warnings, pairs, scalar_text, texts, texts_by_key, words
-from swarm_api.compose.validate import dependencies, named_volumes, network_names
+from swarm_api.compose.validate import dependencies, named_volumes
 from swarm_api.enums import label
 from swarm_api.syntax.container_options import parse_device
 from swarm_api.syntax.ports import parse_short
@@ -35,7 +36,7 @@ def canonical(project: Project) -> dict[str, Any]:
     }
     found: dict[str, Any] = {"name": project.name, **project.data} | {"name": project.name, "services": services}
     used = {
-        "networks": {name for service in services.values() for name in network_names(service)},
+        "networks": used_networks(project),
         "volumes": {name for service in services.values() for name in named_volumes(service)},
     }
     for kind in _SECTIONS:

@@ -14,14 +14,13 @@ from swarm_api.compose.convert_build import Build, build_of
 from swarm_api.compose.convert_deploy import has_number
 from swarm_api.compose.convert_files import config_spec, secret_spec
 from swarm_api.compose.convert_mounts import check_volumes
-from swarm_api.compose.convert_networks import network_spec, partner_of
+from swarm_api.compose.convert_networks import network_spec, used_networks
 from swarm_api.compose.convert_service import service_spec
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, names_of
 from swarm_api.compose.section import Section, Warnings
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.naming import name_error
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import ServiceSpec
@@ -115,10 +114,7 @@ def _is_external(definition: Mapping[str, Any]) -> bool:
 
 def _used_networks(project: Project) -> dict[str, dict[str, Any]]:
     """The networks that services attach to; others are not created, as in Docker."""
-    used: set[str] = set()
-    for service in project.services.values():
-        if service.get("network_mode") not in ENGINE_NETWORKS and partner_of(project, service) is None:
-            used.update(service.get("networks") or [DEFAULT_NETWORK])
+    used = used_networks(project)
     definitions = project.section("networks")
     definitions.setdefault(DEFAULT_NETWORK, {})
     return {short: definition for short, definition in definitions.items() if short in used}

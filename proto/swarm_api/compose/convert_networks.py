@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from swarm_api.compose.load import Project
-from swarm_api.compose.names import Names
+from swarm_api.compose.names import DEFAULT_NETWORK, Names
 from swarm_api.compose.section import Section, scalar_text, texts_by_key
 from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.spec.network_modes import is_network, sharing
@@ -68,6 +68,12 @@ def _driver(section: Section) -> str:
         )
         return OVERLAY
     return driver
+
+
+def used_networks(project: Project) -> set[str]:
+    """The networks that services attach to, by their short names."""
+    joining = (service for service in project.services.values() if service.get("network_mode") in (None, "default"))
+    return {name for service in joining for name in service.get("networks") or [DEFAULT_NETWORK]}
 
 
 def partner_of(project: Project, service: Mapping[str, Any]) -> str | None:
