@@ -175,6 +175,20 @@ def test_a_macvlan_network_gives_tasks_addresses_in_the_nodes_own_network(swarm:
     swarm.wait(lambda: all("macvlan" not in h.run(["docker", "network", "ls"]).stdout for h in hosts), "no network", 60)
 
 
+@pytest.mark.parametrize("version", ["-4", "-6"])
+@pytest.mark.parametrize("way", ["virtual IP", "published port"])
+def test_large_requests_pass_a_path_that_became_narrower(
+    swarm: Swarm, hosts: list[Host], way: str, version: str
+) -> None:
+    n1, n2, other = hosts
+    n1.run(["ip", "route", "replace", n2.address, "dev", "eth0", "mtu", "1400"])
+    large = f"{version} -H 'Filler: {'x' * 4000}'"
+    if way == "virtual IP":
+        assert answers(inside(swarm, "six_client.1", get(f"{large} six_web"))).keys() == BOTH
+    else:
+        assert from_host(other, f"{large} {n1.address if version == '-4' else f'[{ipv6_of(n1)}]'}:8080").keys() == BOTH
+
+
 def test_rules_come_back_and_nothing_is_left_after_leave(swarm: Swarm, hosts: list[Host]) -> None:
     _, n2, other = hosts
     n2.run(["nft", "delete", "table", "ip6", "sw_ing"])

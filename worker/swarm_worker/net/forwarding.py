@@ -10,6 +10,7 @@ and operators fill, gets a rule at the top for published ports, and two at its e
 
 from dataclasses import dataclass
 
+from swarm_api.defaults import MIN_IPV6_MTU
 from swarm_api.naming import BRIDGE_PREFIX
 
 from swarm_worker.net.commands import is_installed, run
@@ -28,6 +29,13 @@ _NO_REDIRECTS = (
     "    type filter hook output priority -10;",
     f'    oifname "{BRIDGE_PREFIX}*" icmpv6 type nd-redirect drop',
     "  }",
+)
+#: A VXLAN device answers a packet that is too large for the path to the other node, but the kernel does not undo NAT
+#: for that answer. So clients of virtual IPs and published ports send TCP segments that fit every path: the smallest
+#: MTU of IPv6, less 60 bytes of headers.
+_SMALL_SEGMENTS = (
+    f'tcp flags syn iifname "{BRIDGE_PREFIX}*" ct status dnat ct direction reply '
+    f"tcp option maxseg size set {MIN_IPV6_MTU - 60}"
 )
 _ANY_RESULT = range(256)
 
@@ -64,6 +72,7 @@ class Forwarding(Rules):
                 "  }",
                 "  chain forward {",
                 "    type filter hook forward priority -10;",
+                f"    {_SMALL_SEGMENTS}",
                 "    iifname . oifname @within accept",
                 "    iifname @internal drop",
                 f'    oifname "{BRIDGE_PREFIX}*" ct state {{ invalid, untracked }} drop',
