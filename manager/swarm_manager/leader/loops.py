@@ -34,7 +34,7 @@ class LeaderLoops:
         loops: Mapping[str, Loop],
         *,
         leadership: Callable[[], tuple[bool, int]],
-        changed: Callable[[], Awaitable[None]],
+        changed: Callable[[], Awaitable[object]],
         begin: Callable[[int], None],
         end: Callable[[], None],
     ) -> None:
@@ -57,7 +57,7 @@ class LeaderLoops:
             finally:
                 change.cancel()
 
-    async def _lead(self, term: int, change: "asyncio.Future[None]") -> None:
+    async def _lead(self, term: int, change: "asyncio.Future[object]") -> None:
         _log.info("starting the control loops", term=term)
         self._begin(term)
         tasks = [asyncio.create_task(_restarted(name, loop, term), name=name) for name, loop in self._loops.items()]

@@ -12,7 +12,7 @@ Theory of operation
 import asyncio
 import contextlib
 from collections import deque
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import TypeVar
 
@@ -281,9 +281,9 @@ class ReplicatedStore:
         self._changed.set()
         self._changed = asyncio.Event()
 
-    async def leadership_changed(self) -> None:
-        """Return when `leadership` has changed."""
-        await self._changed.wait()
+    def leadership_changed(self) -> Awaitable[object]:
+        """Completes at the first change of `leadership` after this call, however late it is awaited."""
+        return self._changed.wait()
 
     # -------------------------------------------------------------------------------------- membership
 

@@ -180,3 +180,13 @@ async def test_the_state_comes_back_from_a_snapshot(tmp_path: Path) -> None:
         with pytest.raises(TooOldError):  # what came before the snapshot is not remembered
             await anext(store.follow(1))
         assert isinstance(await store.propose(creation(service("more")).change_set), Committed)
+
+
+async def test_a_change_of_leadership_is_not_missed_before_the_wait_begins(tmp_path: Path) -> None:
+    """A leader that missed it would never start its control loops."""
+    async with opened(tmp_path) as (store, replica), asyncio.timeout(20):
+        changed = store.leadership_changed()
+        replica.start()
+        while not store.leadership[0]:
+            await store.leadership_changed()
+        await changed
