@@ -20,12 +20,13 @@ from swarm_api.objects_pb2 import Network, NetworkEndpoint, Node, Task
 from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
 from swarm_api.spec.validation_network import ipv4_network
 from swarm_api.specs_pb2 import NetworkSpec
+from swarm_api.tunnel_addresses import tunnel_subnet
 
 from swarm_manager.control.permitted import described, find, sees
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.writes import check_spec
-from swarm_manager.core.allocate.subnets import in_tunnels, ipv6_overlap, routed_subnets
+from swarm_manager.core.allocate.subnets import ipv6_overlap, routed_subnets
 from swarm_manager.core.dispatch.assignments import is_serving
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -117,7 +118,7 @@ def _refuse_overlap(view: View, spec: NetworkSpec) -> None:
                 f"Subnet {wanted} of network {name} overlaps {subnet}{whose}; choose another, or name none and let the "
                 "cluster choose."
             )
-        if isinstance(owner, Network) and in_tunnels(subnet).overlaps(in_tunnels(wanted)):
+        if isinstance(owner, Network) and tunnel_subnet(subnet).overlaps(tunnel_subnet(wanted)):
             raise RefusedError(
                 f"Subnet {wanted} of network {name} cannot be used next to {subnet} of {described(view, owner)}: where "
                 "networks are encrypted, the nodes could not tell them apart; choose another, or name none and let the "

@@ -8,8 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from swarm_api.tunnel_addresses import tunnel_address
 from swarm_worker.net.overlay_keys import ROTATE_AFTER_S
-from swarm_worker.net.plan import tunnel_address
 
 from testbed.process import wait_until
 from tests.integration.net.sniffer import sniffing

@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from swarm_api.tunnel_addresses import tunnel_address
 from swarm_worker.net import guard
-from swarm_worker.net.plan import mac_of, tunnel_address
+from swarm_worker.net.plan import mac_of
 
 from testbed.process import wait_until
 from tests.integration.net.world import Cluster, Endpoint, Net, Node

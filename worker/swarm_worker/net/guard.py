@@ -24,11 +24,13 @@ Managers listen on IPv6, too; a second table limits the connections from each ad
 
 from dataclasses import dataclass, replace
 from functools import partial
+from ipaddress import IPv4Network
 
 from swarm_api.naming import WIREGUARD_DEVICE
+from swarm_api.tunnel_addresses import ALL_TUNNELS, tunnel_subnet
 
 from swarm_worker.net.nftables import Rules, element_command, elements
-from swarm_worker.net.plan import ALL_TUNNELS, NetworkPlan, tunnel_subnet
+from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_guard"
 _element = partial(element_command, f"ip {TABLE}")
@@ -127,7 +129,7 @@ def guard(plan: NetworkPlan, overlay_port: int, manager_ports: frozenset[int]) -
     networks = plan.networks.values()
     nodes = {address for network in networks for address in network.peers(plan.node_id).values()}
     nodes |= plan.other_nodes
-    encrypted = tuple(sorted((n.vni, tunnel_subnet(n.subnet)) for n in networks if n.encrypted))
+    encrypted = tuple(sorted((n.vni, str(tunnel_subnet(IPv4Network(n.subnet)))) for n in networks if n.encrypted))
     return Guard(frozenset(nodes), overlay_port, manager_ports, encrypted)
 
 

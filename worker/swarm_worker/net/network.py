@@ -31,6 +31,7 @@ from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.node_paths import NodePaths
 from swarm_api.objects_pb2 import NetworkFaults, NodeDescription, PlainContainer, Task
 from swarm_api.spec.networks import PARENT_OPTION
+from swarm_api.tunnel_addresses import tunnel_address
 
 from swarm_worker.net import conntrack, ingress, sysctl
 from swarm_worker.net.dns.names import zones_of
@@ -44,15 +45,7 @@ from swarm_worker.net.firewall import Firewall
 from swarm_worker.net.firewall_watch import FirewallWatch
 from swarm_worker.net.host import path_mtu
 from swarm_worker.net.overlay_keys import OverlayKeys
-from swarm_worker.net.plan import (
-    MacvlanView,
-    NetworkPlan,
-    NetworkView,
-    is_plain_name,
-    mac_of,
-    make_plan,
-    tunnel_address,
-)
+from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, is_plain_name, mac_of, make_plan
 from swarm_worker.net.steps import Steps
 from swarm_worker.net.tunnels import tunnels_of
 from swarm_worker.net.wireguard_support import missing_support

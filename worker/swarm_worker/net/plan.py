@@ -17,14 +17,13 @@ from swarm_api.defaults import ENGINE_SLICE_PREFIX_LENGTH, WIREGUARD_PORT
 from swarm_api.dispatcher_pb2 import Assignment, EndpointAssignment, NetworkAssignment, PortAssignment
 from swarm_api.dual_stack import DualStack
 from swarm_api.objects_pb2 import PlainContainer, Task
+from swarm_api.tunnel_addresses import tunnel_address
 from swarm_api.types_pb2 import EndpointSpec, PortConfig
 
 from swarm_worker.net.families import IPV4, IPV6, Family
 
 _PROTOCOLS = {PortConfig.PROTOCOL_TCP: "tcp", PortConfig.PROTOCOL_UDP: "udp", PortConfig.PROTOCOL_SCTP: "sctp"}
-ALL_TUNNELS = "240.0.0.0/4"  # the range of tunnel_address()
 _LABEL = re.compile("[A-Za-z0-9_-]{1,63}")
-_FIRST_TUNNEL = 0xF0000000
 
 
 class EndpointView(NamedTuple):
@@ -288,21 +287,6 @@ def mac_of(address: str) -> str:
 def is_plain_name(name: str) -> bool:
     """Whether a plain container is found by this name. With a dot, a node could take a name of the outside world."""
     return _LABEL.fullmatch(name) is not None
-
-
-def tunnel_address(gateway: str) -> str:
-    """The address in the encrypted tunnels of the node that has this gateway address in an overlay network.
-
-    The managers make gateways unique, and this only replaces the first four bits: 10.128.1.4 gives 250.128.1.4. The
-    range 240.0.0.0/4 is in use nowhere, and subnets of overlay networks differ in more than the first four bits.
-    """
-    return str(IPv4Address(int(IPv4Address(gateway)) | _FIRST_TUNNEL))
-
-
-def tunnel_subnet(subnet: str) -> str:
-    """The tunnel addresses (CIDR) of the nodes in the network with this subnet."""
-    network = IPv4Network(subnet)
-    return f"{tunnel_address(str(network.network_address))}/{network.prefixlen}"
 
 
 def reserved_range(subnet: str) -> str:

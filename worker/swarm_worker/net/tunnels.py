@@ -1,7 +1,7 @@
 """Which encrypted tunnels a node needs, from its plan. Pure.
 
 A node has one tunnel to each node that shares an encrypted network with it.  In each of these networks it has a tunnel
-address, made from its gateway there (plan.tunnel_address), and WireGuard accepts a packet only from the node to whose
+address, made from its gateway there (`tunnel_address`), and WireGuard accepts a packet only from the node to whose
 key its source address belongs.  The managers choose the gateways and pass on the keys.  So a node can neither take
 another's place nor send into a network that it is not in (guard.py compares the source with the network).
 """
@@ -10,8 +10,9 @@ from base64 import b64encode
 from dataclasses import dataclass
 
 from swarm_api.defaults import WIREGUARD_PORT
+from swarm_api.tunnel_addresses import tunnel_address
 
-from swarm_worker.net.plan import NetworkPlan, tunnel_address
+from swarm_worker.net.plan import NetworkPlan
 
 _KEY_BYTES = 32
 _KEEPALIVE_S = 25  # the first one, sent at once, opens the tunnel; the others keep it open in firewalls on the way

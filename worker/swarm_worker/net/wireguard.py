@@ -17,12 +17,12 @@ from typing import Any
 
 from swarm_api.atomic_file import open_log
 from swarm_api.naming import WIREGUARD_DEVICE
+from swarm_api.tunnel_addresses import ALL_TUNNELS
 
 from swarm_worker.net.commands import ENVIRONMENT, run
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.netlink import IPRoute, NetlinkError, exists, ignoring_not_found, kernel_errors
 from swarm_worker.net.overlay_keys import OverlayKeys
-from swarm_worker.net.plan import ALL_TUNNELS
 from swarm_worker.net.tunnels import Tunnels
 from swarm_worker.net.wireguard_support import PROGRAM, missing_support
 
@@ -56,7 +56,7 @@ class WireGuard:
             return
         self._applied = None
         with kernel_errors("create the WireGuard device for encrypted networks"), IPRoute() as ip:
-            ip.route("replace", dst=ALL_TUNNELS, type="blackhole", priority=_LAST_METRIC)
+            ip.route("replace", dst=str(ALL_TUNNELS), type="blackhole", priority=_LAST_METRIC)
             if not exists(WIREGUARD_DEVICE):
                 self._create(ip)
             self._configure(tunnels)
@@ -68,7 +68,7 @@ class WireGuard:
             for address in present - tunnels.addresses:
                 with ignoring_not_found():
                     ip.addr("del", index=device, address=address, prefixlen=32)
-            ip.route("replace", dst=ALL_TUNNELS, oif=device)
+            ip.route("replace", dst=str(ALL_TUNNELS), oif=device)
         self._applied = (tunnels, mtu)
 
     def remove(self) -> None:
@@ -79,7 +79,7 @@ class WireGuard:
             if exists(WIREGUARD_DEVICE):
                 ip.link("del", index=socket.if_nametoindex(WIREGUARD_DEVICE))  # ends wireguard-go, too
             with ignoring_not_found():
-                ip.route("del", dst=ALL_TUNNELS, type="blackhole", priority=_LAST_METRIC)
+                ip.route("del", dst=str(ALL_TUNNELS), type="blackhole", priority=_LAST_METRIC)
         self._applied = None
 
     def _configure(self, tunnels: Tunnels) -> None:

@@ -10,6 +10,7 @@ from swarm_api.dual_stack import EXTRA_BITS
 from swarm_api.objects_pb2 import Network, Node
 from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
 from swarm_api.specs_pb2 import ClusterSpec
+from swarm_api.tunnel_addresses import ALL_TUNNELS, tunnel_subnet
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.state.snapshot import View
@@ -24,9 +25,6 @@ _LARGE_POOL_BITS = 4
 #: VXLAN ids have 24 bits. Docker Swarm's overlays start at 4096; lower ones may belong to other networks.
 FIRST_VNI = 4097
 LAST_VNI = 2**24 - 1
-
-#: A node's address in encrypted tunnels is its gateway without the first four bits (tunnel_address() of the workers).
-_TUNNEL_ADDRESSES = 2**28
 
 
 def free_subnet(view: View, network: Network) -> str | None:
@@ -59,11 +57,6 @@ def ipv6_overlap(view: View, subnet: str) -> list[Network]:
     """The networks whose IPv6 subnets overlap this one, which may be empty."""
     others = (network for network in view.networks.values() if subnet and network.ipv6_subnet)
     return [n for n in others if ipaddress.IPv6Network(n.ipv6_subnet).overlaps(ipaddress.IPv6Network(subnet))]
-
-
-def in_tunnels(subnet: ipaddress.IPv4Network) -> ipaddress.IPv4Network:
-    """What encrypted tunnels distinguish of a subnet: of no two networks may this overlap."""
-    return ipaddress.IPv4Network((int(subnet.network_address) % _TUNNEL_ADDRESSES, subnet.prefixlen))
 
 
 def routed_subnets(view: View) -> dict[ipaddress.IPv4Network, Node]:
@@ -99,8 +92,8 @@ def _taken(view: View, new: Network) -> Iterator[tuple[int, int]]:
     """The address ranges of the other networks, also where only tunnels mix them up, and the addresses of the nodes."""
     for network in view.networks.values():
         if network.subnet and network.id != new.id:
-            start, stop = _span(in_tunnels(ipaddress.IPv4Network(network.subnet, strict=False)))
-            yield from ((first + start, first + stop) for first in range(0, 2**32, _TUNNEL_ADDRESSES))
+            start, stop = _span(tunnel_subnet(ipaddress.IPv4Network(network.subnet, strict=False)))
+            yield from ((start - shift, stop - shift) for shift in range(0, 2**32, ALL_TUNNELS.num_addresses))
     if is_macvlan(new.spec):  # the nodes are in it
         return
     for node in view.nodes.values():

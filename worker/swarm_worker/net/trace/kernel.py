@@ -9,13 +9,14 @@ from typing import Any
 from swarm_api import naming
 from swarm_api.addresses import is_ip, is_ipv6
 from swarm_api.trace_pb2 import InspectPathEndRequest, PathEnd, PathEndState, VirtualIpState
+from swarm_api.tunnel_addresses import tunnel_address
 
 from swarm_worker.net import forwarding, guard, virtual_ips
 from swarm_worker.net.commands import run
 from swarm_worker.net.families import IPV4, IPV6, Family
 from swarm_worker.net.netlink import IPRoute, exists, kernel_errors
 from swarm_worker.net.overlay import Entry, Kind, Overlays
-from swarm_worker.net.plan import mac_of, tunnel_address
+from swarm_worker.net.plan import mac_of
 
 
 def virtual_ip_state(network_id: str, address: str) -> VirtualIpState:
