@@ -13,6 +13,7 @@ from swarm_api.containers_pb2 import ForwardRequest, ForwardResponse
 from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.containers.namespaces import in_network_of
 from swarm_worker.core.record import TaskRecord
+from swarm_worker.net.families import family_of
 from swarm_worker.tasks.runtime import RefusedError, UnavailableError
 
 _CHUNK_BYTES = 1024 * 1024  # while a message is on its way, so much more may come
@@ -54,7 +55,7 @@ async def _connected(pid: int, addresses: list[str], port: int) -> tuple[asyncio
     loop = asyncio.get_running_loop()
     problem = "nothing listens there"
     for address in addresses:
-        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        family = family_of(address).socket_family
         try:
             connection = await in_network_of(pid, partial(socket.socket, family))
         except OSError:  # a kernel without IPv6

@@ -1,5 +1,6 @@
 """IPv4 and IPv6, and what the kernel's tools call each."""
 
+import socket
 from dataclasses import dataclass
 
 
@@ -12,8 +13,14 @@ class Family:
     address_type: str  # of nftables' sets
     iptables: str  # the command
     loopback: str  # CIDR
+    socket_family: socket.AddressFamily
 
 
-IPV4 = Family("ipv4", "ip", "ipv4_addr", "iptables", "127.0.0.0/8")
-IPV6 = Family("ipv6", "ip6", "ipv6_addr", "ip6tables", "::1/128")
+IPV4 = Family("ipv4", "ip", "ipv4_addr", "iptables", "127.0.0.0/8", socket.AF_INET)
+IPV6 = Family("ipv6", "ip6", "ipv6_addr", "ip6tables", "::1/128", socket.AF_INET6)
 FAMILIES = (IPV4, IPV6)
+
+
+def family_of(address: str) -> Family:
+    """The version of a valid IP address."""
+    return IPV6 if ":" in address else IPV4

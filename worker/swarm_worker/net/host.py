@@ -12,6 +12,8 @@ from swarm_api.addresses import join_address
 from swarm_api.defaults import MAX_ROUTES, VXLAN_PORT
 from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX
 
+from swarm_worker.net.families import family_of
+
 PROC_NET = Path("/proc/self/net")
 
 PortKey = tuple[str, int]  # protocol, port
@@ -84,7 +86,7 @@ def path_mtu(addresses: Iterable[str]) -> int:
 
 def route_mtu(address: str) -> int:
     """The same for one address of either IP version; 0 if there is no route to it."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    family = family_of(address).socket_family
     with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
         probe.connect((address, VXLAN_PORT))
         return min(probe.getsockopt(*_MTU_OPTIONS[family]), _MAX_PACKET_BYTES)

@@ -17,9 +17,8 @@ class Responder:
     def __init__(self, upstream: Upstream) -> None:
         self.zones = Zones({}, {})
         self._upstream = upstream
-        self._turns = {
-            qtype: count() for qtype in (wire.A, wire.AAAA, wire.ANY)
-        }  # clients ask for both versions at once
+        # One for each type: clients ask for A and AAAA at once, and would skip every other address.
+        self._turns = {qtype: count() for qtype in (wire.A, wire.AAAA, wire.ANY)}
 
     def answer_now(self, query: wire.Query, gateway: str, client: str, *, tcp: bool) -> bytes | None:
         """The answer to a query that `client` sent to `gateway`; None when it takes `answer_later`."""

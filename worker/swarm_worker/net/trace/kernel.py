@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api import naming
-from swarm_api.addresses import is_ip, is_ipv6
+from swarm_api.addresses import is_ip
 from swarm_api.trace_pb2 import InspectPathEndRequest, PathEnd, PathEndState, VirtualIpState
 from swarm_api.tunnel_addresses import tunnel_address
 
 from swarm_worker.net import forwarding, guard, virtual_ips
 from swarm_worker.net.commands import run
-from swarm_worker.net.families import IPV4, IPV6, Family
+from swarm_worker.net.families import IPV4, family_of
 from swarm_worker.net.netlink import IPRoute, exists, kernel_errors
 from swarm_worker.net.overlay import Entry, Kind, Overlays
 from swarm_worker.net.plan import mac_of
@@ -31,7 +31,7 @@ def virtual_ip_state(network_id: str, address: str) -> VirtualIpState:
     link = _link_with(address)
     if link is None or link.get_attr("IFLA_IFNAME") != bridge:
         state.missing.append(f"the address {address} on the bridge {bridge}")
-    setting = Path(f"/proc/sys/net/bridge/bridge-nf-call-{_family(address).iptables}")
+    setting = Path(f"/proc/sys/net/bridge/bridge-nf-call-{family_of(address).iptables}")
     if not setting.exists() or setting.read_text().strip() != "1":
         state.missing.append(f"the setting net.bridge.{setting.name}=1")
     return state
@@ -41,7 +41,7 @@ def node_state(request: InspectPathEndRequest) -> PathEndState:
     """The node's part of a path's end: its tunnel and its rules."""
     ruleset, peer = _Ruleset(), request.peer
     state = PathEndState(dropping_chains=ruleset.dropping_chains())
-    traced = _family(peer.address)
+    traced = family_of(peer.address)
     for family, table in ((IPV4, guard.TABLE), (traced, forwarding.TABLE), (traced, virtual_ips.TABLE)):
         if not ruleset.find("rule", family=family.nft, table=table):
             state.missing_in_rules.append(f"the rules of the table {family.nft} {table}")
@@ -60,10 +60,6 @@ def missing_in_container(end: PathEnd) -> list[str]:
         return [f"an interface that is up and has the address {end.address}"]
     mac = mac_of(end.ipv4_address)
     return [] if link.get_attr("IFLA_ADDRESS") == mac else [f"the MAC address {mac}"]
-
-
-def _family(address: str) -> Family:
-    return IPV6 if is_ipv6(address) else IPV4
 
 
 def _link_with(address: str) -> Any:

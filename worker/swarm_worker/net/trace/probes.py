@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from swarm_api.trace_pb2 import Probe
 
+from swarm_worker.net.families import IPV4, IPV6, family_of
 from swarm_worker.net.host import route_mtu
 
 _TIMEOUT_S = 1.5  # TCP repeats its first packet after a second
@@ -21,15 +22,13 @@ _ECHO = struct.Struct("!BBH4s")  # type, code, checksum, id and sequence number
 
 
 class _Icmp(NamedTuple):
-    family: socket.AddressFamily
     protocol: int
     request: int
     reply: int
     ip_header_bytes: int
 
 
-_ICMP4 = _Icmp(socket.AF_INET, socket.IPPROTO_ICMP, 8, 0, 20)
-_ICMP6 = _Icmp(socket.AF_INET6, socket.IPPROTO_ICMPV6, 128, 129, 40)
+_ICMP = {IPV4: _Icmp(socket.IPPROTO_ICMP, 8, 0, 20), IPV6: _Icmp(socket.IPPROTO_ICMPV6, 128, 129, 40)}
 
 
 def connect(address: str, port: int) -> Probe.Connection.ValueType:
@@ -73,10 +72,11 @@ def _largest_answered(address: str, sizes: Sequence[int]) -> int:
 
 
 def _exchange(address: str, sizes: Sequence[int]) -> set[int]:
-    icmp = _ICMP6 if ":" in address else _ICMP4
+    family = family_of(address)
+    icmp = _ICMP[family]
     sent = {os.urandom(4): size for size in sizes}
     answered: set[int] = set()
-    with socket.socket(icmp.family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, icmp.protocol) as raw:
+    with socket.socket(family.socket_family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, icmp.protocol) as raw:
         raw.connect((address, 0))
         for identity, size in sent.items():
             raw.send(_request(icmp, identity).ljust(size - icmp.ip_header_bytes, b"\0"))
@@ -85,7 +85,7 @@ def _exchange(address: str, sizes: Sequence[int]) -> set[int]:
         deadline = time.monotonic() + _TIMEOUT_S / _ATTEMPTS
         while len(answered) < len(sent) and (left_s := deadline - time.monotonic()) > 0 and replies.poll(left_s * 1000):
             packet = raw.recv(128)
-            if icmp is _ICMP4:  # comes with its IP header
+            if family is IPV4:  # comes with its IP header
                 packet = packet[(packet[0] & 0x0F) * 4 :]
             kind, _, _, identity = _ECHO.unpack_from(packet.ljust(_ECHO.size))
             if kind == icmp.reply and identity in sent:
