@@ -40,27 +40,28 @@ def usable_range(network: Network) -> range:
     The upper half of an attachable network is left to plain containers.
     """
     if network.spec.attachable:
-        return _usable(network.subnet, _pool(network), is_halved=True)
+        return _usable(network.subnet, pool_of(network), is_halved=True)
     return pool_range(network)
 
 
 def pool_range(network: Network) -> range:
     """The addresses that may be in use: those of a network that was not always attachable are from all of its range."""
     if is_macvlan(network.spec):  # engines take no addresses there
-        subnet, pool = ipaddress.IPv4Network(network.subnet), ipaddress.IPv4Network(_pool(network))
+        subnet, pool = ipaddress.IPv4Network(network.subnet), ipaddress.IPv4Network(pool_of(network))
         return range(int(max(pool[0], subnet[1])), int(min(pool[-1], subnet[-2])) + 1)
-    return _usable(network.subnet, _pool(network), is_halved=False)
+    return _usable(network.subnet, pool_of(network), is_halved=False)
 
 
 def attachable_ranges(network: Network) -> Iterator[ipaddress.IPv4Network]:
     """The parts of an attachable network that can be left to the nodes' engines."""
-    upper = ipaddress.IPv4Network(_pool(network))
+    upper = ipaddress.IPv4Network(pool_of(network))
     if upper.prefixlen < ATTACHABLE_PREFIX_LENGTH:
         _, upper = upper.subnets()
         yield from upper.subnets(new_prefix=ATTACHABLE_PREFIX_LENGTH)
 
 
-def _pool(network: Network) -> str:
+def pool_of(network: Network) -> str:
+    """The part of the subnet (CIDR) that addresses are taken from."""
     return ipv4_config(network.spec).ip_range or network.subnet
 
 

@@ -20,10 +20,10 @@ from swarm_api.objects_pb2 import (
     TaskStatus,
     VirtualIp,
 )
-from swarm_api.spec.networks import OVERLAY, ipv4_config, is_macvlan
+from swarm_api.spec.networks import OVERLAY, is_macvlan
 from swarm_api.types_pb2 import TASK_STATE_PENDING, EndpointSpec, PortConfig
 
-from swarm_manager.core.allocate.addresses import free_address
+from swarm_manager.core.allocate.addresses import free_address, pool_of
 from swarm_manager.core.allocate.gateways import kept_for_gateways, release_idle_gateways
 from swarm_manager.core.allocate.port_ledger import cluster_ports, ports_in_use
 from swarm_manager.core.allocate.subnets import free_subnet, free_vni, ipv6_subnet_for
@@ -206,7 +206,7 @@ def _address_or_reason(txn: PlanningTransaction, task: Task, network_id: str, fu
     if network_id not in full and (address := _address_for_task(txn, network, task)) is not None:
         return address, ""
     full.add(network_id)
-    return "", f"Network {name} is full: no address of {ipv4_config(network.spec).ip_range or network.subnet} is free."
+    return "", f"Network {name} is full: no address of {pool_of(network)} is free."
 
 
 def _address_for_task(txn: PlanningTransaction, network: Network, task: Task) -> str | None:
