@@ -1,4 +1,5 @@
-"""The node's networking: overlay networks, virtual IPs, published ports and DNS, made equal to the assignments.
+"""The node's networking: networks, virtual IPs, published ports and DNS, made equal to the assignments.
 
-`reconciler` drives `network`, which uses the other modules. May import core; only `netlink` imports pyroute2.
+`reconciler` drives `network`, which uses the other modules except `trace`, which only observes.
+May import core; only `netlink` imports pyroute2.
 """

@@ -99,7 +99,7 @@ class NetworkDriver(Protocol):
         """The cluster's ids of the networks that the engine has, found by naming.NETWORK_ID_LABEL."""
 
     def attachments(self, known: Collection[str]) -> Collection[Attachment]:
-        """The containers that run in these networks, but for those whose ids are in `known`."""
+        """The containers that run in these networks, except those whose ids are in `known`."""
 
 
 class EngineNetworks:

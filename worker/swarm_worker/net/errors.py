@@ -1,6 +1,6 @@
 """The exceptions of the node's networking. The text is one sentence: what failed, why, what to do.
 
-    NetworkError
+    NetworkError        itself: the node lacks what a network needs, such as an interface or a large enough MTU
         DriverError     the engine could not create, list or remove a network (raised by the NetworkDriver)
         KernelError     the kernel refused a device, an entry or a setting
         CommandError    nft, conntrack, iptables, modprobe, wg or wireguard-go failed or is missing

@@ -6,8 +6,8 @@
     sw_vip      virtual_ips.py    virtual IP -> endpoint
     sw_ing      ingress.py        published port -> endpoint
 
-The last three exist once for each IP version that a network of the node has.
-They work without the engine's own rules, which an operator or another program may remove.
+The last three exist once for each IP version that a network of the node has, sw_guard for each that its kernel has.
+All work without the engine's own rules, which an operator or another program may remove.
 """
 
 from collections.abc import Sequence

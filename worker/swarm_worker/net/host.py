@@ -1,4 +1,4 @@
-"""What the machine uses for itself: the ports that programs listen on, and the subnets that its routes lead to."""
+"""What the machine uses for itself: the ports that programs listen on, its routes and their MTUs."""
 
 import contextlib
 import ipaddress
@@ -85,7 +85,7 @@ def path_mtu(addresses: Iterable[str]) -> int:
 
 
 def route_mtu(address: str) -> int:
-    """The same for one address of either IP version; 0 if there is no route to it."""
+    """The largest packet that reaches an address of either IP version; 0 if there is no route to it."""
     family = family_of(address).socket_family
     with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
         probe.connect((address, VXLAN_PORT))

@@ -240,7 +240,7 @@ class NodeNetwork:
             self._retry_delay_s = MIN_RETRY_DELAY_S
 
     def _forget_applied(self, overlays: "Overlays | None") -> None:
-        """Assume nothing about the engine's bridges and the kernel's devices."""
+        """Assume nothing about the engine's networks and the kernel's devices."""
         if overlays:
             overlays.forget()
         if self._wireguard:
