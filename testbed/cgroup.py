@@ -70,6 +70,14 @@ class HostCgroup:
         """The host's processes outside containers, as pids of this machine."""
         return _pids(self.procs_file.parent)
 
+    def container_ids(self) -> set[str]:
+        """The containers that have processes or are about to, also while their engine is down."""
+        return {group.name for group in _subgroups(self._top / "containers")}
+
+    def container_pids(self, container_id: str) -> list[int]:
+        """The processes of a container, as pids of this machine."""
+        return _pids(self._top / "containers" / container_id)
+
     def all_pids(self) -> list[int]:
         """Every process of the host, in containers or not, in whichever tree it is listed."""
         tops = (tree / self.path for tree in _trees())

@@ -54,6 +54,12 @@ class Engine:
         self._host = host
         self.socket = host.folder / "docker.sock"
         self.log = host.folder / "dockerd.log"
+        self.programs = host.folder / "engine"  # a link to those of another version than the testbed's, if any
+        self._settings_file = host.folder / "engine.json"
+
+    def configure(self, options: Sequence[str] = (), environment: Sequence[str] = ()) -> None:
+        """From its next start on, give it these options after the testbed's, and these variables (`NAME=value`)."""
+        self._settings_file.write_text(json.dumps([list(options), list(environment)]))
 
     def pid(self) -> int | None:
         """dockerd's pid on this machine, or None while it does not run."""
@@ -76,13 +82,20 @@ class Engine:
 
     def crash(self) -> None:
         """kill -9 dockerd. Containers live on; containerd dies with it."""
+        self._end(signal.SIGKILL)
+
+    def stop(self) -> None:
+        """End dockerd as an init system does. With live-restore, containers live on."""
+        self._end(signal.SIGTERM)
+
+    def _end(self, number: int) -> None:
         pid = self.pid()
         if pid is None:
             raise HostUnavailable(f"the engine of {self._host.name} does not run: start it with engine-start")
         ref = ProcessRef.of(pid)
         if ref is not None:
-            ref.kill()
-            wait_until(lambda: not ref.alive(), f"{self._host.name}: the death of dockerd", timeout_s=10)
+            ref.kill(number)
+            wait_until(lambda: not ref.alive(), f"{self._host.name}: the death of dockerd", timeout_s=60)
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[None]:
@@ -155,8 +168,11 @@ class Engine:
         return _decoded(raw)
 
     def _command(self, options: Sequence[str]) -> list[str]:
+        own, environment = json.loads(self._settings_file.read_text()) if self._settings_file.exists() else ([], [])
         # The cgroup driver is named because Docker would ask systemd, which no host runs.
         return [
+            "env",
+            *environment,
             "dockerd",
             "--host=unix:///var/run/docker.sock",
             f"--host=unix://{self.socket}",
@@ -164,6 +180,7 @@ class Engine:
             "--exec-opt=native.cgroupdriver=cgroupfs",
             f"--cgroup-parent={self._host.cgroup.docker_parent}",
             *options,
+            *own,
         ]
 
     def _remove_stale_pid_files(self) -> None:

@@ -165,7 +165,7 @@ class Host:
         names = ("PYTHONPATH", "TERM", "COLUMNS", "LINES", "NO_COLOR")
         kept = {name: os.environ[name] for name in names if name in os.environ}
         fixed = {"LANG": "C.UTF-8", "USER": "root", "SHELL": "/bin/sh", "PYTHONUNBUFFERED": "1"}
-        path = f"{self._layout.engine_programs}:{tool_path()}"
+        path = f"{self.engine.programs}:{self._layout.engine_programs}:{tool_path()}"
         return kept | fixed | {"PATH": path, "HOME": str(self.folder / "home")}
 
     def run(

@@ -1,12 +1,21 @@
-"""The main job and the options of containers on other versions of Docker than the installed one."""
+"""The main job, the options of containers and network faults on other versions of Docker, with other settings.
+
+n1   iptables-legacy, the userland proxy, FORWARD DROP
+n2   --iptables=false, FORWARD DROP
+n3   as Docker 29: the containerd image store, and no API version before 1.44
+"""
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
-from testbed.cluster import Testbed
+from testbed.cluster import Testbed, in_parallel
+from testbed.engine import EngineError
 from testbed.host import Host
-from testbed.images.catalogue import TEST_IMAGES
+from testbed.images.catalogue import ALL_IMAGES, load
+from testbed.swarm import Swarm
 from tests.e2e.test_container_options import (  # noqa: F401 - run here too
     test_every_flag_of_service_create_reaches_the_engine,
     test_every_option_of_a_compose_file_reaches_the_engine,
@@ -17,10 +26,49 @@ from tests.e2e.test_main_job import (  # noqa: F401 - run here too
     test_eight_containers_run_spread_over_the_machines,
     test_the_published_port_answers_on_every_host_and_the_count_goes_up,
 )
+from tests.e2e.test_network_faults import play
 from tests.e2e.test_network_modes import test_plain_containers_join_an_attachable_network  # noqa: F401 - run here too
 from tests.engines import OTHERS, fetched
+from tests.network_faults.stage import SHORT, Stage
 
 
 @pytest.fixture(scope="module", params=OTHERS)
 def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
-    return testbed.renew(3, TEST_IMAGES, engine=fetched(request.param))
+    first, second, third = hosts = testbed.renew(3, ALL_IMAGES, engine=fetched(request.param))
+    first.run(["ln", "-sf", "/usr/sbin/iptables-legacy", "/etc/alternatives/iptables"])
+    first.engine.configure(["--userland-proxy=true"])
+    second.engine.configure(["--iptables=false"])
+    third.engine.configure(environment=["DOCKER_MIN_API_VERSION=1.44"])
+    third.run(["tee", "/etc/docker/daemon.json"], stdin=json.dumps({"features": {"containerd-snapshotter": True}}))
+    in_parallel(Host.power_off, hosts)  # so that no rule of the first start remains
+    in_parallel(testbed.power_on, hosts)
+    load([third], ALL_IMAGES)
+    for host in (first, second):
+        host.run(["iptables", "-w", "-P", "FORWARD", "DROP"])
+    return hosts
+
+
+def test_the_settings_are_in_force(hosts: list[Host]) -> None:
+    first, second, third = hosts
+    assert {"DOCKER-USER", "DROP"} <= set(first.run(["iptables-legacy", "-w", "-S", "FORWARD"]).stdout.split())
+    plain = first.run(["docker", "run", "-d", "-p", "80", "busybox:local", "sleep", "1000"]).stdout.strip()
+    assert "docker-proxy" in {process.name for process in first.processes()}
+    first.run(["docker", "rm", "-f", plain])
+    rules = second.run(["iptables", "-w", "-S"]).stdout
+    assert "-P FORWARD DROP" in rules and "DOCKER" not in rules
+    assert "io.containerd.snapshotter" in str(third.engine.request("GET", "/info")["DriverStatus"])
+    with pytest.raises(EngineError, match="too old"):
+        third.engine.request("GET", "/v1.43/info")
+
+
+@pytest.mark.timeout(600)
+def test_answers_follow_the_faults_in_which_the_engine_has_a_part(testbed: Testbed, swarm: Swarm) -> None:
+    if stacks := swarm.cli("stack", "ls", "-q").stdout.split():  # of the tests before
+        swarm.cli("stack", "rm", *stacks)
+    if services := swarm.cli("service", "ls", "-q").stdout.split():
+        swarm.cli("service", "rm", *services)
+    swarm.wait(lambda: not any(host.engine.containers() for host in swarm.hosts), "the end of all containers", 90)
+    with Stage(testbed, swarm, SHORT) as stage:
+        for fault in ("kill", "update", "crash-loop", "engine", "flush", "power"):
+            play(stage, fault)
+        stage.use_idle_connections()
