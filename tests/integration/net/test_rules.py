@@ -198,3 +198,23 @@ def test_only_changes_that_concern_us_are_noticed() -> None:
         watch.close()
 
     alone(work)
+
+
+def test_a_flush_is_told_apart_from_our_own_changes() -> None:
+    def work() -> None:
+        watch = FirewallWatch()
+        table = Table(virtual_ips.TABLE)
+        for address in ("10.0.0.1", "10.0.0.2"):
+            table.apply(virtual_ips.VirtualIps(frozenset({address}), {}, {}))
+            table.verify()
+        Table(ingress.TABLE).remove()  # which is not there
+        run(["iptables", "-w", "-A", "FORWARD", "-m", "connmark", "--mark", ingress.MARK, "-j", "ACCEPT"])
+        for verb in ("-I", "-D"):  # as the engine does for our networks
+            run(["iptables", "-w", verb, "FORWARD", "-j", "DROP"])
+        assert not watch.read_flushes()
+        for flush in (["iptables", "-w", "-F"], ["nft", "flush ruleset"]):
+            run(flush)
+            assert watch.read_flushes(), flush
+        watch.close()
+
+    alone(work)

@@ -5,14 +5,25 @@ The kernel announces every change of nftables, iptables' included (but not those
 
 import socket
 import struct
+from collections import Counter
 from collections.abc import Iterator
+from typing import NamedTuple
 
 _NETLINK_NETFILTER = 12
 _SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP, _NFNLGRP_NFTABLES = 270, 1, 7
+_OURS = b"sw_"  # how the names of our tables begin
+_NEW_TABLE, _DELETE_TABLE, _DELETE_RULE = 0, 2, 8
 _DELETIONS = {2, 5, 8, 11, 14}  # NFT_MSG_DELTABLE, DELCHAIN, DELRULE, DELSET, DELSETELEM
 _RULES = {6, 8}  # NFT_MSG_NEWRULE, DELRULE
 _HEADER_BYTES, _FAMILY_HEADER_BYTES, _ATTRIBUTE_HEADER_BYTES = 16, 4, 4
 _FIRST_NAME, _SECOND_NAME = 1, 2  # in all of these messages the table; in those about rules also the chain
+
+
+class _Message(NamedTuple):
+    kind: int  # without its subsystem
+    table: bytes
+    chain: bytes
+    attributes: bytes
 
 
 class FirewallWatch:
@@ -29,36 +40,57 @@ class FirewallWatch:
 
     def read(self) -> bool:
         """Read all announcements; whether one concerns us: something was taken from our tables, or FORWARD changed."""
-        concerned = False
-        while True:
-            try:
-                concerned |= any(map(_concerns_us, _messages(self._socket.recv(2**16))))
-            except BlockingIOError:
-                return concerned
-            except OSError:  # ENOBUFS: some were lost
-                concerned = True
+        announced, is_complete = self._announced()
+        return not is_complete or any(map(_concerns_us, announced))
+
+    def read_flushes(self) -> bool:
+        """Read all announcements, ours among them; whether a table of ours is gone, or our first rule in FORWARD."""
+        announced, _ = self._announced()  # a large change of ours overflows the socket, too
+        tables: Counter[bytes] = Counter()  # a table that is written as a whole is deleted and made again
+        for kind, table, chain, attributes in announced:
+            if table.startswith(_OURS):
+                tables[table] += (kind == _NEW_TABLE) - (kind == _DELETE_TABLE)
+            elif kind == _DELETE_RULE and chain == b"FORWARD" and b"connmark" in attributes:
+                return True
+        return any(count < 0 for count in tables.values())
 
     def close(self) -> None:
         """Stop watching."""
         self._socket.close()
 
+    def _announced(self) -> tuple[list[_Message], bool]:
+        """All since the last call, and whether none was lost."""
+        found: list[_Message] = []
+        is_complete = True
+        while True:
+            try:
+                found += _messages(self._socket.recv(2**16))
+            except BlockingIOError:
+                return found, is_complete
+            except OSError:  # ENOBUFS
+                is_complete = False
 
-def _messages(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """The type of each message, without its subsystem, and its attributes."""
+
+def _messages(data: bytes) -> Iterator[_Message]:
     while len(data) >= _HEADER_BYTES:
         length, kind = struct.unpack_from("=IH", data)
-        yield kind & 0xFF, data[_HEADER_BYTES + _FAMILY_HEADER_BYTES : length]
+        attributes = data[_HEADER_BYTES + _FAMILY_HEADER_BYTES : length]
+        names = _names(attributes)
+        yield _Message(kind & 0xFF, names.get(_FIRST_NAME, b""), names.get(_SECOND_NAME, b""), attributes)
         data = data[(length + 3) & ~3 :]
 
 
-def _concerns_us(message: tuple[int, bytes]) -> bool:
-    kind, attributes = message
+def _names(attributes: bytes) -> dict[int, bytes]:
     names = {}
     while len(attributes) >= _ATTRIBUTE_HEADER_BYTES:
         length, name = struct.unpack_from("=HH", attributes)
         if name in (_FIRST_NAME, _SECOND_NAME):
             names[name] = attributes[_ATTRIBUTE_HEADER_BYTES:length].rstrip(b"\0")
         attributes = attributes[max((length + 3) & ~3, _ATTRIBUTE_HEADER_BYTES) :]
-    if kind in _DELETIONS and names.get(_FIRST_NAME, b"").startswith(b"sw_"):
+    return names
+
+
+def _concerns_us(message: _Message) -> bool:
+    if message.kind in _DELETIONS and message.table.startswith(_OURS):
         return True
-    return kind in _RULES and names.get(_SECOND_NAME) == b"FORWARD"
+    return message.kind in _RULES and message.chain == b"FORWARD"

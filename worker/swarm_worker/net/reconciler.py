@@ -104,7 +104,8 @@ class NetworkReconciler:
                 is_repair, self._repairs = self._repairs, False
                 await self._apply()
                 watch = self._network.firewall_watch
-                if watch and watch.read() and is_repair:  # our own changes, and perhaps more of the other program
+                # Our own changes were announced, too. After a repair, any change may be more of the other program's.
+                if watch and (watch.read() if is_repair else watch.read_flushes()):
                     self._repair_soon()
 
     async def _wait(self) -> None:

@@ -17,7 +17,7 @@ from tests.unit.worker.waiting import until
 
 
 class FakeWatch(FirewallWatch):
-    """Announces what is written to its pipe: `!` concerns us."""
+    """Announces what is written to its pipe: `!` concerns us, and `x` is a flush."""
 
     def __init__(self) -> None:
         self._reader, self.writer = os.pipe2(os.O_NONBLOCK)
@@ -28,6 +28,12 @@ class FakeWatch(FirewallWatch):
     def read(self) -> bool:
         try:
             return b"!" in os.read(self._reader, 100)
+        except BlockingIOError:
+            return False
+
+    def read_flushes(self) -> bool:
+        try:
+            return b"x" in os.read(self._reader, 100)
         except BlockingIOError:
             return False
 
@@ -64,6 +70,26 @@ def test_what_another_program_changes_during_a_repair_is_repaired_too() -> None:
         await asyncio.sleep(0)
         os.write(watch.writer, b"!")
         await until(lambda: network.log.count("invalidate") == 2 and network.log[-1] == "apply 0")
+        running.cancel()
+
+    asyncio.run(scenario())
+
+
+def test_a_flush_in_the_middle_of_an_ordinary_change_is_repaired() -> None:
+    watch = FakeWatch()
+
+    class Disturbed(FakeNetwork):
+        def apply(self, assignments: Iterable[Assignment]) -> Sequence[Any]:
+            if not self.log:
+                os.write(watch.writer, b"!x")
+            return super().apply(assignments)
+
+    async def scenario() -> None:
+        network = Disturbed(firewall_watch=watch)
+        reconciler = NetworkReconciler(network, AssignmentSet(), lambda _: None)
+        running = asyncio.create_task(reconciler.run())
+        reconciler.trigger()
+        await until(lambda: network.log[:3] == ["apply 0", "invalidate", "apply 0"])
         running.cancel()
 
     asyncio.run(scenario())
