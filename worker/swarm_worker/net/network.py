@@ -112,7 +112,8 @@ class NodeNetwork:
         with self._lock:
             plan = make_plan(assignments, self._node_id, self._manager_ports)
             full = self._is_invalid or self._clock() >= self._reconcile_at
-            full = full or (self._wireguard is not None and self._wireguard.is_lost)
+            if self._wireguard is not None:  # what fails here is tried again, and reported, with everything else
+                full |= self._wireguard.is_lost or not Steps().run(self._wireguard.reopen_stuck, self._clock())
             self._is_invalid = False
             if full or plan != self._plan or self._leaving or not self._firewall.is_current(plan):
                 self._problems = self._carry_out(plan, full=full)

@@ -7,6 +7,7 @@ another's place nor send into a network that it is not in (guard.py compares the
 """
 
 from base64 import b64encode
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from swarm_api.defaults import WIREGUARD_PORT
@@ -15,6 +16,7 @@ from swarm_api.tunnel_addresses import tunnel_address
 from swarm_worker.net.plan import NetworkPlan
 
 _KEY_BYTES = 32
+_OVERDUE_AFTER_S = 140.0  # WireGuard renews a session after 120 s, and stops using it after 180 s
 _KEEPALIVE_S = 25  # the first one, sent at once, opens the tunnel; the others keep it open in firewalls on the way
 
 
@@ -47,6 +49,23 @@ class Tunnels:
                 f"PersistentKeepalive = {_KEEPALIVE_S}",
             ]
         return "\n".join([*lines, ""])
+
+
+class Handshakes:
+    """Finds the peers with which no handshake succeeds any more.
+
+    Against replays, WireGuard ignores a handshake whose time of day is before that of the peer's last one.  When the
+    clocks of two nodes were set back, neither accepts the other until they have caught up, or the peer is forgotten.
+    """
+
+    def __init__(self) -> None:
+        self._seen_at_s: dict[tuple[str, str], float] = {}
+
+    def overdue(self, latest: Mapping[str, str], now_s: float) -> list[str]:
+        """The peers to forget now. `latest`: peer -> its last handshake, in any form; `now_s` is monotonic."""
+        seen = {item: self._seen_at_s.get(item, now_s) for item in latest.items()}
+        self._seen_at_s = {item: at_s for item, at_s in seen.items() if now_s - at_s < _OVERDUE_AFTER_S}
+        return sorted(peer for peer, _ in seen.keys() - self._seen_at_s.keys())
 
 
 def tunnels_of(plan: NetworkPlan) -> Tunnels | None:

@@ -23,11 +23,12 @@ from swarm_worker.net.commands import ENVIRONMENT, run
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.netlink import IPRoute, NetlinkError, exists, ignoring_not_found, kernel_errors
 from swarm_worker.net.overlay_keys import OverlayKeys
-from swarm_worker.net.tunnels import Tunnels
+from swarm_worker.net.tunnels import Handshakes, Tunnels
 from swarm_worker.net.wireguard_support import PROGRAM, missing_support
 
 _START_TIMEOUT_S = 10.0
 _POLL_INTERVAL_S = 0.02
+_HANDSHAKES_INTERVAL_S = 8.0
 _LAST_METRIC = 2**32 - 2
 _NOT_SUPPORTED = (errno.EOPNOTSUPP, errno.ENOENT)
 
@@ -40,6 +41,8 @@ class WireGuard:
         self._log_file = log_file
         self._applied: tuple[Tunnels, int] | None = None
         self._child: subprocess.Popen[bytes] | None = None
+        self._handshakes = Handshakes()
+        self._handshakes_at_s = float("-inf")
 
     def forget(self) -> None:
         """Check everything the next time."""
@@ -70,6 +73,16 @@ class WireGuard:
                     ip.addr("del", index=device, address=address, prefixlen=32)
             ip.route("replace", dst=str(ALL_TUNNELS), oif=device)
         self._applied = (tunnels, mtu)
+
+    def reopen_stuck(self, now_s: float) -> None:
+        """Start over with peers whose handshake is overdue. Call it every few seconds. Raises NetworkError."""
+        if self._applied is None or now_s < self._handshakes_at_s + _HANDSHAKES_INTERVAL_S:
+            return
+        self._handshakes_at_s = now_s
+        lines = run(["wg", "show", WIREGUARD_DEVICE, "latest-handshakes"]).splitlines()
+        if stuck := self._handshakes.overdue(dict(line.split() for line in lines), now_s):
+            run(["wg", "set", WIREGUARD_DEVICE, *(word for peer in stuck for word in ("peer", peer, "remove"))])
+            self._configure(self._applied[0])
 
     def remove(self) -> None:
         """Remove the device: this node is in no encrypted network any more. Raises NetworkError."""

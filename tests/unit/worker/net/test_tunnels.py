@@ -12,7 +12,7 @@ from swarm_api.dispatcher_pb2 import Assignment, GatewayAssignment
 from swarm_api.tunnel_addresses import tunnel_address
 from swarm_worker.net.errors import KeyFileError
 from swarm_worker.net.overlay_keys import ROTATE_AFTER_S, OverlayKeys
-from swarm_worker.net.tunnels import Peer, tunnels_of
+from swarm_worker.net.tunnels import Handshakes, Peer, tunnels_of
 
 from tests.unit.worker.net.assignments import ME, OTHER, endpoint, gateway, network, plan
 
@@ -81,3 +81,9 @@ def test_a_damaged_key_file_is_named(tmp_path: Path) -> None:
     file.write_text("no key\n")
     with pytest.raises(KeyFileError, match=f"{file} is damaged: remove it"):
         OverlayKeys(file).newest()
+
+
+def test_a_peer_without_a_new_handshake_is_forgotten_before_its_session_ends_and_then_given_time_again() -> None:
+    handshakes = Handshakes()
+    found = {at: handshakes.overdue({"well": str(at // 130), "stuck": "7"}, at) for at in range(0, 400, 10)}
+    assert {at: peers for at, peers in found.items() if peers} == {140: ["stuck"], 290: ["stuck"]}
