@@ -121,6 +121,9 @@ class FakeNetwork:
     def invalidate(self) -> None:
         self.log.append("invalidate")
 
+    def hurry(self, retry: Callable[[], object] | None) -> None:
+        """It waits for no engine."""
+
     def ready(self, network_id: str) -> bool:
         return network_id in self.networks
 

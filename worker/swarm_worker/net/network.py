@@ -44,6 +44,7 @@ from swarm_worker.net.faults import LastingFaults
 from swarm_worker.net.firewall import Firewall
 from swarm_worker.net.firewall_watch import FirewallWatch
 from swarm_worker.net.host import path_mtu
+from swarm_worker.net.impatient_driver import ImpatientDriver
 from swarm_worker.net.overlay_keys import OverlayKeys
 from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, is_plain_name, mac_of, make_plan
 from swarm_worker.net.steps import Steps
@@ -81,13 +82,14 @@ class NodeNetwork:
         self._clock = clock
         self._node_address = node_address
         self._manager_ports = manager_ports
-        self._firewall = Firewall(driver, manager_ports)
+        self._driver = ImpatientDriver(driver)
+        self._firewall = Firewall(self._driver, manager_ports)
         self.firewall_watch = FirewallWatch()
         self._overlays: Overlays | None = None
         self._keys = OverlayKeys(NodePaths(state_dir).overlay_key_file)
         self._wireguard: WireGuard | None = None
         self._wireguard_log = state_dir / "log" / "wireguard.log"
-        self._engine_networks = EngineNetworks(driver)
+        self._engine_networks = EngineNetworks(self._driver)
         self._settings = sysctl.MachineSettings(run_dir / "sysctls.json")
         self._resolver = ResolverProcess(run_dir, state_dir / "log" / "resolver.log", resolv_conf)
         self._lock = threading.Lock()
@@ -125,6 +127,10 @@ class NodeNetwork:
     def invalidate(self) -> None:
         """Read everything back at the next apply(): the engine restarted, or another program changed the networking."""
         self._is_invalid = True  # without the lock, which apply() holds for long
+
+    def hurry(self, retry: Callable[[], object] | None) -> None:
+        """See `ImpatientDriver.hurry`."""
+        self._driver.hurry(retry)
 
     def ready(self, network_id: str) -> bool:
         """Whether containers may be attached to a network now."""
