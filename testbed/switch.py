@@ -56,6 +56,10 @@ class Switch:
         """Pull (`up=False`) or put back a host's cable: the host sees its carrier go and come."""
         self._ip("link", "set", port, "up" if up else "down")
 
+    def set_mtu(self, port: str, size_bytes: int) -> None:
+        """Drop larger packets to and from a host, without a word."""
+        self._ip("link", "set", port, "mtu", str(size_bytes))
+
     def ports(self) -> dict[str, bool]:
         """Every port's name, and whether its cable is in."""
         if not self.exists():

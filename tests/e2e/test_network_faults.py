@@ -15,7 +15,7 @@ from tests.network_faults.faults import FAULTS, NEWEST_ENGINE
 from tests.network_faults.judge import Way
 from tests.network_faults.stage import CLIENT, IMAGES, NETWORK, SHORT, WEB, WEB_PORT, Stage
 
-TOO_LONG = {"all-clocks"}  # waits three minutes for WireGuard
+TOO_LONG = {"many", "all-clocks"}  # minutes each: left to the soak
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +35,7 @@ def play(stage: Stage, fault: str) -> None:
 
 
 def test_the_checker_notices_sabotage(stage: Stage) -> None:
-    """Rules of another program on one node: no lookup for one client, one endpoint for all, a port that leads astray."""
+    """Foreign rules on one node: no lookup for one client, one endpoint for all, a port that leads astray."""
     host = stage.swarm.hosts[0]
     (client,) = stage.containers.serving(CLIENT, host.name)
     web = next(container for container in stage.containers.serving(WEB) if container.life.host != host.name)

@@ -21,12 +21,13 @@ from tests.network_faults import handshake
 from tests.network_faults.containers import Container
 from tests.network_faults.judge import Change
 from tests.network_faults.probes import Asker, query, result_of, socket_in
-from tests.network_faults.stage import CLIENT, OTHER_PORT, WEB, Stage, Watched, init_of, on, server
+from tests.network_faults.stage import CLIENT, OTHER_PORT, WEB, Stage, Watched, echo, init_of, on, server
 
 NEWEST_ENGINE = "28"
 _FLOOD_PACKETS_A_SECOND = 5000
 _CLOCK_STEP_S = 50 * 60  # certificates allow for an hour
 _SESSION_S = 180  # WireGuard uses the keys of a handshake no longer
+_MANY = 200
 _STARTS_AT_ONCE = 8  # all hosts share one machine's processors
 
 # Containers
@@ -113,6 +114,28 @@ def _lose(stage: Stage, host: Host, begin: Callable[[], None], end: Callable[[],
             end()
 
 
+def mtu(stage: Stage) -> None:
+    """The path to a node takes only 1,400 bytes from now on, as the routes say; large messages pass it both ways."""
+    host = stage.victim()
+    paths = [pair for pair in permutations(stage.swarm.hosts, 2) if host in pair]
+    stage.testbed.switch.set_mtu(host.name, 1400)
+    for source, target in paths:
+        source.run(["ip", "route", "add", target.address, "dev", "eth0", "mtu", "1400"])
+    try:
+        stage.settle()
+        _send_large_messages(stage, host)
+    finally:
+        stage.testbed.switch.set_mtu(host.name, 1500)
+        for source, target in paths:
+            source.run(["ip", "route", "delete", target.address])
+
+
+def _send_large_messages(stage: Stage, host: Host) -> None:
+    with stage.echo_connections(host) as connections:
+        for connection in connections:
+            echo(connection, os.urandom(50_000))
+
+
 def flush(stage: Stage) -> None:
     """A node's firewall is emptied and told to drop what it would forward; later the engine is restarted."""
     host = stage.victim()
@@ -147,6 +170,7 @@ def worker(stage: Stage) -> None:
             with stage.outage(Change.WORKER_BACK, services=[service]):
                 _begin_change(stage, service, replicas)
                 host.kill("swarm-worker")
+                stage.wait(lambda: [process.command for process in host.processes() if process.name == "swarm-worker"])
                 stage.swarm.start_daemon(host)
             stage.settle()
 
@@ -217,9 +241,9 @@ def _begin_change(stage: Stage, service: str, replicas: int) -> None:
 
 
 def many(stage: Stage) -> None:
-    """A service has more endpoints than a datagram has room for."""
+    """A service grows to 200 endpoints, and shrinks again."""
     with _another_service(stage) as service:
-        steps = range(_STARTS_AT_ONCE, stage.form.many + 1, _STARTS_AT_ONCE)
+        steps = range(_STARTS_AT_ONCE, _MANY + 1, _STARTS_AT_ONCE)
         for replicas in steps:
             stage.scale(service, replicas)
             stage.wait(stage.wrong_counts)
@@ -348,6 +372,7 @@ def _encryption(stage: Stage) -> Iterator[None]:
     turn("on")
     try:
         stage.settle()
+        _send_large_messages(stage, stage.swarm.hosts[0])
         yield
         stage.settle()
     finally:
@@ -357,7 +382,7 @@ def _encryption(stage: Stage) -> Iterator[None]:
 FAULTS: dict[str, Callable[[Stage], None]] = {
     fault.__name__.replace("_", "-"): fault
     for fault in (
-        *(kill, health, update, crash_loop, leader, worker, engine, hung_engine, flush, cut, power, freeze),
+        *(kill, health, update, crash_loop, leader, worker, engine, hung_engine, flush, cut, power, freeze, mtu),
         *(many, full_subnet, aliases, affinity, floods, clock, all_clocks, upgrade),
     )
 }

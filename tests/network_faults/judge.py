@@ -95,7 +95,7 @@ class Mistake(NamedTuple):
     def __str__(self) -> str:
         sample, route = self.sample, self.sample.route
         nearest = sorted(self.causes, key=lambda cause: cause[1])[:2]
-        causes = "".join(f"; {change} {lag_s:.2f} s" for change, lag_s in nearest)
+        causes = "".join(f"; {change} {lag_s:.2f} s" for change, lag_s in nearest if lag_s < inf)
         client = f"{sample.client} on {sample.host}" if sample.client else sample.host
         return f"{sample.sent:.2f} {client} asked {route.node}'s {route.way} for {route.service}: {self.what}{causes}"
 
@@ -163,6 +163,8 @@ def _request_mistakes(sample: Sample, lives: Sequence[Life]) -> Iterator[Mistake
             yield Mistake(sample, f"{name} answered and does not serve", _ends(sample, named))
     if sample.failure and (serving := [life for life in lives if _serves(life, sample)]):
         causes = _ends(sample, lives)
+        # A program stops listening before its end.
+        causes += [(Change.STOPPED, _drained_for(life, sample)) for life in serving]
         # Without a health check, a container gets requests before its program listens.
         causes += [(Change.STARTED, 0.0) for x in lives if x.not_before <= sample.received and sample.sent <= x.since]
         # A node refuses while it knows none of them.

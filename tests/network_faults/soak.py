@@ -57,7 +57,12 @@ def soak(stage: Stage, names: Sequence[str], seed: int, seconds: float) -> int:
         if number >= len(names) and time.monotonic() - began >= seconds:
             break
         print(f"{time.monotonic() - began:5.0f} s  {name}: ", end="", flush=True)
-        verdict = stage.play(FAULTS[name])
+        try:
+            verdict = stage.play(FAULTS[name])
+        except (TestbedError, AssertionError, OSError) as error:
+            print(f"FAILED: {error}")
+            violations += 1
+            verdict = stage.play(lambda _: None)  # raises in turn unless the cluster recovers
         wrong = sorted(verdict.violations, key=lambda mistake: mistake.sample.sent)
         lags = "".join(f"; {change} {lag_s:.2f} s" for change, lag_s in sorted(verdict.lags_s.items()))
         print(f"{verdict.samples} answers, {len(wrong)} violations{lags}; load {os.getloadavg()[0]:.1f}")

@@ -53,13 +53,12 @@ class Form:
     connect_s: float  # see `Asker`
     node_down_after_s: float
     hold_s: float  # for how long all must stay right once it is
-    changing: int  # endpoints that change while a leader or a worker is killed
-    many: int  # endpoints of the largest service
+    changing: int  # endpoints that change while a leader is killed
     crashes: int  # of the task that is alone in its network
 
 
 # A busy machine keeps no bound. What no change explains is wrong all the same, and so is what does not become right.
-SHORT = Form(dict.fromkeys(Change, _SETTLE_TIMEOUT_S), TIMEOUT_S, 8, hold_s=0.5, changing=6, many=32, crashes=4)
+SHORT = Form(dict.fromkeys(Change, _SETTLE_TIMEOUT_S), TIMEOUT_S, 8, hold_s=0.5, changing=6, crashes=4)
 LONG = Form(
     {
         Change.STARTED: 2,
@@ -78,7 +77,6 @@ LONG = Form(
     node_down_after_s=NODE_DOWN_AFTER_S,
     hold_s=3,
     changing=50,
-    many=200,
     crashes=20,
 )
 
@@ -113,6 +111,13 @@ def init_of(host: Host) -> ProcessRef:
     return init
 
 
+def echo(connection: socket.socket, message: bytes) -> None:
+    """A message to `web_echo` comes back."""
+    connection.sendall(message)
+    with connection.makefile("rb") as stream:
+        assert stream.read(len(message)) == message, f"the connection to {connection.getpeername()} was closed"
+
+
 class Stage:
     """From `with` on the services run and are asked. What does not hold raises AssertionError or NotReached."""
 
@@ -142,7 +147,8 @@ class Stage:
             self._threads = [pool.submit(self.containers.find, host, stopped) for host in self.swarm.hosts]
             self._threads += [pool.submit(self.containers.follow, stopped), pool.submit(self.probes.run, stopped)]
             self._deploy_web()
-            self._open_idle_connections(stack)
+            self._idle = stack.enter_context(self.echo_connections(self.swarm.hosts[0]))
+            self.use_idle_connections()
             self._exit = stack.pop_all()
         return self
 
@@ -151,6 +157,7 @@ class Stage:
 
     def play(self, fault: Callable[[Stage], None]) -> Verdict:
         """Play a fault until all is right again, and judge every answer since the last one."""
+        began = time.monotonic()
         fault(self)
         self.settle()
         now = time.monotonic()
@@ -158,14 +165,13 @@ class Stage:
         samples = self.probes.samples[:]
         del self.probes.samples[: len(samples)]
         outages, self._outages = self._outages, []
-        began = min(sample.sent for sample in samples)
+        began = min(began, *(sample.sent for sample in samples))
         return judge(samples, self.containers.lives(began), outages, self.form.bounds_s)
 
     def use_idle_connections(self) -> None:
         """The connections by virtual IP and published port that were opened at the start still work."""
         for connection in self._idle:
-            connection.sendall(b"?")
-            assert connection.recv(1) == b"?", f"the connection to {connection.getpeername()} was closed"
+            echo(connection, b"?")
 
     # -- for faults
 
@@ -186,6 +192,18 @@ class Stage:
 
     def asker(self, container: Container) -> Asker:
         return Asker(container.process, self.form.connect_s, container.resolver)
+
+    @contextlib.contextmanager
+    def echo_connections(self, host: Host) -> Iterator[list[socket.socket]]:
+        """Connections to `web_echo` through a host: by virtual IP from its client, and by its published port."""
+        (client,) = self.containers.serving(CLIENT, host.name)
+        (virtual_ip,) = result_of(self.asker(client).look_up(ECHO))
+        outside = init_of(self.swarm.hosts[1])
+        with socket_in(client.process, socket.SOCK_STREAM) as by_vip, socket_in(outside, socket.SOCK_STREAM) as by_port:
+            for connection, target in ((by_vip, (virtual_ip, 80)), (by_port, (host.address, ECHO_PORT))):
+                connection.settimeout(3 * TIMEOUT_S)
+                connection.connect(target)
+            yield [by_vip, by_port]
 
     @contextlib.contextmanager
     def stack(self, name: str, services: Document, network: Document | None = None) -> Iterator[None]:
@@ -317,24 +335,13 @@ class Stage:
             self.replicas[f"{name}_{short}"] = service["deploy"].get("replicas", len(self.swarm.hosts))
 
     def _deploy_web(self) -> None:
-        echo = ["sh", "-c", f"touch {LISTENS} && exec busybox nc -ll -p 80 -e cat"]
+        command = ["sh", "-c", f"touch {LISTENS} && exec busybox nc -ll -p 80 -e cat"]
         services = {
             "web": server({"replicas": len(self.swarm.hosts), "update_config": {"monitor": "1s"}}, WEB_PORT),
             "client": server({"mode": "global"}),
-            "echo": server({"replicas": 1, **on(self.swarm.hosts[1])}, ECHO_PORT, command=echo, init=True),
+            "echo": server({"replicas": 1, **on(self.swarm.hosts[1])}, ECHO_PORT, command=command, init=True),
         }
         self._deploy("web", services, {"name": NETWORK, "ipam": {"config": [{"subnet": "10.90.0.0/22"}]}})
         self.wait(self.wrong_counts)
         self._watched = (Watched(WEB, WEB_PORT, (CLIENT, WEB)),)
         self.play(lambda _: None)
-
-    def _open_idle_connections(self, stack: contextlib.ExitStack) -> None:
-        first, second = self.swarm.hosts[:2]
-        (client,) = self.containers.serving(CLIENT, first.name)
-        (virtual_ip,) = result_of(self.asker(client).look_up(ECHO))
-        for process, target in ((client.process, (virtual_ip, 80)), (init_of(second), (first.address, ECHO_PORT))):
-            connection = stack.enter_context(socket_in(process, socket.SOCK_STREAM))
-            connection.settimeout(TIMEOUT_S)
-            connection.connect(target)
-            self._idle.append(connection)
-        self.use_idle_connections()

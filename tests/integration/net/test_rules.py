@@ -200,7 +200,7 @@ def test_only_changes_that_concern_us_are_noticed() -> None:
     alone(work)
 
 
-def test_a_flush_is_told_apart_from_our_own_changes() -> None:
+def test_a_flush_is_noticed_among_our_own_changes() -> None:
     def work() -> None:
         watch = FirewallWatch()
         table = Table(virtual_ips.TABLE)
