@@ -9,6 +9,7 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
 
 import structlog
 from swarm_api.cancellation import reraise_if_cancelled
@@ -62,7 +63,8 @@ class LeaderLoops:
         self._begin(term)
         tasks = [asyncio.create_task(_restarted(name, loop, term), name=name) for name, loop in self._loops.items()]
         try:
-            done, _ = await asyncio.wait([change, *tasks], return_when=asyncio.FIRST_COMPLETED)
+            ends: list[asyncio.Future[Any]] = [change, *tasks]
+            done, _ = await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             for task in done - {change}:
                 task.result()
         finally:
