@@ -14,6 +14,7 @@ from collections.abc import Iterator
 import pytest
 from swarm_worker.net import forwarding, ingress
 from swarm_worker.net.nftables import Rules, Targets
+from swarm_worker.net.port_guard import Sender, Senders
 
 from testbed.process import wait_until
 
@@ -37,6 +38,14 @@ while True:
 ASK = """
 import socket, sys
 with socket.create_connection((sys.argv[1], int(sys.argv[2])), 2) as connection: print(connection.recv(100).decode())
+"""
+
+# ADVERTISE TAG: tells all neighbours that fe80::66 is their router, in a frame with this VLAN tag.
+ADVERTISE = """
+import socket, sys
+addresses = "".join(socket.inet_pton(socket.AF_INET6, one).hex() for one in ("fe80::66", "ff02::1"))
+frame = f"333300000001 020000000066 {sys.argv[1]} 86dd 6000000000103aff {addresses} 8600189a40082328 {'00' * 8}"
+socket.socket(socket.AF_PACKET, socket.SOCK_RAW).sendto(bytes.fromhex(frame), ("new", 0))
 """
 
 PASS_OTHER_FIREWALLS = (
@@ -136,3 +145,17 @@ def test_a_local_port_keeps_the_clients_address(node: None) -> None:
     assert ask(CLIENT, "10.9.0.1", 8080) == "10.9.0.2"
     assert ask(NODE, "127.0.0.1", 8080) == "10.128.3.1"
     assert ask(CONTAINER, "10.9.0.1", 8080) in ("10.128.3.1", "10.128.1.1"), "the container itself"
+
+
+@pytest.mark.parametrize("tag", ["", "81000000"], ids=["untagged", "VLAN 0"])
+def test_a_container_is_no_router_before_its_port_is_bound(node: None, tag: str) -> None:
+    def becomes_router() -> bool:
+        assert inside(CLIENT, "python3", "-c", ADVERTISE, tag) == ""
+        return "fe80::66" in inside(CONTAINER, "ip", "-6", "route")
+
+    inside(NODE, *f"ip link add veth2 up master sw-red type veth peer name new netns {CLIENT}".split())
+    inside(CLIENT, "ip", "link", "set", "new", "up")
+    wait_until(becomes_router, "the route, which nothing prevents yet", 30)
+    write(Senders(frozenset({Sender("veth0", "02:42:0a:80:01:0b", "10.128.1.11")})))
+    inside(CONTAINER, "ip", "-6", "route", "flush", "proto", "ra")
+    assert not becomes_router()

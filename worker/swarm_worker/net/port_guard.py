@@ -7,7 +7,8 @@ milliseconds after its container started, so that no first packet is lost.
 
 Overlay networks have nothing but IP and ARP.  Other frames are dropped, because some hold the same in a way that the
 rules do not see and receivers accept, such as a VLAN tag with the id 0.  In IPv6 a container advertises only its own
-addresses to its neighbours, and sends nothing that routers send.
+addresses to its neighbours, and sends nothing that routers send.  Receivers would keep such a route for hours, so
+these frames do not reach a bound port from one that is still free, either.
 
 VXLAN devices are free, too: each node guards its own containers.
 """
@@ -56,6 +57,11 @@ class Senders(Rules):
                 "  chain prerouting {",
                 "    type filter hook prerouting priority -300;",
                 "    iifname @ports jump port",
+                "  }",
+                "  chain forward {",
+                "    type filter hook forward priority -300;",
+                "    oifname @ports ether type != { ip, ip6, arp } drop",
+                f"    oifname @ports icmpv6 type {{ {_FROM_ROUTERS} }} drop",
                 "  }",
                 "  chain advertisements {",
                 *(f"    {rule}" for rule in self._advertisements()),
