@@ -29,6 +29,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from swarm_api import naming
+from swarm_api.defaults import MIN_IPV6_MTU
 
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.netlink import IPRoute, exists, ignoring_not_found, kernel_errors
@@ -66,6 +67,8 @@ class OverlaySpec:
         """The kernel's part of a network's plan."""
         peers, routed, virtual_ips = network.peers(plan.node_id), network.plain_containers(), network.virtual_ips()
         path = replace(underlay, mtu=network.path_mtu or underlay.mtu)
+        # One node that reports a narrow path must not make the network unusable on all others.
+        default_mtu = max(path.overlay_mtu, MIN_IPV6_MTU) if network.ipv6_subnet else path.overlay_mtu
         return OverlaySpec(
             network_id=network.network_id,
             bridge=network.bridge,
@@ -73,7 +76,7 @@ class OverlaySpec:
             vni=network.vni,
             vxlan_port=network.vxlan_port,
             gateway=network.gateway,
-            mtu=min(network.mtu or path.overlay_mtu, underlay.overlay_mtu),
+            mtu=min(network.mtu or default_mtu, underlay.overlay_mtu),
             device_mtu=min(network.mtu or underlay.device_mtu, underlay.device_mtu),
             virtual_ips=virtual_ips.union(filter(None, map(network.ipv6, virtual_ips))),
             local=frozenset(e.address for e in network.endpoints if e.node_id == plan.node_id and e.serving),

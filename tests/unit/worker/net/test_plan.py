@@ -4,6 +4,7 @@ import itertools
 
 import pytest
 from swarm_api.dispatcher_pb2 import Assignment, NetworkAssignment
+from swarm_worker.net.overlay import OverlaySpec, Underlay
 from swarm_worker.net.plan import TaskView, mac_of, make_plan, reserved_range
 
 from tests.unit.worker.net.assignments import ME, OTHER, endpoint, gateway, network, plan, port, service, task
@@ -140,3 +141,9 @@ def test_no_service_gets_the_clusters_own_ports() -> None:
     made = make_plan([network("ing", 2, ingress=True), *own, *others], ME, frozenset({2377, 2378}))
     assert {(item.protocol, item.published_port) for item in made.ports} == {("udp", 2377), ("tcp", 4790)}
     assert [sentence.split()[1] for sentence in made.refused] == ["2377/tcp", "2378/tcp", "4790/udp"]
+
+
+@pytest.mark.parametrize(("ipv6_subnet", "mtu"), [("", 1150), ("fd00:1::/64", 1280)])
+def test_the_path_that_one_node_reports_does_not_take_ipv6_from_the_others(ipv6_subnet: str, mtu: int) -> None:
+    made = plan(network("red", 1, ipv6_subnet=ipv6_subnet, path_mtu=1200))
+    assert OverlaySpec.of(made.networks["red"], made, Underlay("192.168.0.1", 2, 1500)).mtu == mtu
