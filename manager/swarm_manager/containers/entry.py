@@ -10,9 +10,10 @@ from swarm_api.enums import label
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.privileges import privileges
-from swarm_api.specs_pb2 import PrivilegePolicy
+from swarm_api.specs_pb2 import PrivilegePolicy, TaskSpec
 
 from swarm_manager.control.permitted import require
+from swarm_manager.control.references import macvlans_of
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.state.snapshot import View
@@ -27,7 +28,9 @@ def require_entry(view: View, task: Task, *, privileged: bool = False) -> None:
     if grants(view).may("update", "policy", ""):
         return
     policy, bind_roots = policy_of(view.cluster, service)
-    if beyond := privileges(task.spec, policy, bind_roots):
+    networks = view.tasks.get(task.shares_network_of, task).spec.networks  # a sidecar is in those of its partner
+    spec = TaskSpec(container=task.spec.container, networks=networks)
+    if beyond := privileges(spec, policy, bind_roots, macvlans_of(view, spec)):
         power = f"the container of {task_name(task)} has {', '.join(beyond)}"
     elif privileged and policy != PrivilegePolicy.PRIVILEGE_POLICY_PRIVILEGED:
         power = "a privileged command has power over its node"

@@ -6,6 +6,7 @@ from typing import Any, cast
 from swarm_api.kinds import Kind, O, Stored, kind_of, name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.similar_names import did_you_mean
+from swarm_api.spec.networks import is_macvlan
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 
 from swarm_manager.control.permitted import described, sees, visible
@@ -62,3 +63,9 @@ def references(task: TaskSpec) -> Iterator[str]:
     """The ids of the networks, secrets and configs that a service uses."""
     yield from (attachment.target for attachment in cluster_attachments(task))
     yield from data_references(task.container)
+
+
+def macvlans_of(view: View, task: TaskSpec) -> dict[str, str]:
+    """The names of the macvlan networks that a service joins, by their ids."""
+    joined = (view.networks.get(attachment.target) for attachment in task.networks)
+    return {network.id: network.spec.annotations.name for network in joined if network and is_macvlan(network.spec)}

@@ -9,14 +9,13 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.host_paths import folder_of, trespass
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.network_modes import is_network, shared_service
-from swarm_api.spec.networks import is_macvlan
 from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_common import cycle_problem, find_cycle
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec
 
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.port_checks import refuse_taken_ports
-from swarm_manager.control.references import references, refuse_taken_name, resolve
+from swarm_manager.control.references import macvlans_of, references, refuse_taken_name, resolve
 from swarm_manager.control.writes import check_spec
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
@@ -129,8 +128,7 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
     """Refuse new privileges only: under a stricter policy, a service that has them can still be scaled."""
     name = spec.annotations.name
     policy, bind_roots = policy_of(view.cluster, name)
-    joined = (view.networks[attachment.target] for attachment in cluster_attachments(spec.task))
-    macvlans = {network.id: network.spec.annotations.name for network in joined if is_macvlan(network.spec)}
+    macvlans = macvlans_of(view, spec.task)
 
     def asked(policy: PrivilegePolicy.ValueType, roots: Sequence[str] = bind_roots) -> list[str]:
         had = privileges(existing.spec.task, policy, roots, macvlans) if existing is not None else []

@@ -22,8 +22,8 @@ from swarm_api.containers_pb2 import (
     RunStart,
 )
 from swarm_api.control_pb2 import CreateServiceRequest, CreateServiceResponse, RemoveRequest
-from swarm_api.objects_pb2 import Service, Task, Volume
-from swarm_api.specs_pb2 import PrivilegePolicy
+from swarm_api.objects_pb2 import Network, Service, Task, Volume
+from swarm_api.specs_pb2 import NetworkSpec, PrivilegePolicy
 from swarm_api.types_pb2 import NodeState, TaskState
 from swarm_manager.containers.service import ContainerRpcs
 from swarm_manager.containers.use_audit import program_name
@@ -160,6 +160,19 @@ async def test_no_one_gets_more_power_over_a_node_than_the_policy_allows(asks_fo
         changed.spec.policy = PrivilegePolicy.PRIVILEGE_POLICY_PRIVILEGED
         link.store.put(changed)
         await entrance.exec("bob", "shop_web1w1", "sh", privileged=asks_for_more).read()
+
+
+@pytest.mark.parametrize("task_id", ["shop_web1w1", "shop_side1w1"])
+async def test_a_macvlan_network_is_such_a_power_also_for_a_sidecar(task_id: str) -> None:
+    async with linked() as link:
+        entrance = Entrance(link)
+        web, sidecar = task("shop_web"), task("shop_side")
+        web.spec.networks.add(target="lan")
+        sidecar.shares_network_of = web.id
+        link.store.put(Network(id="lan", spec=NetworkSpec(annotations={"name": "lan"}, driver="macvlan")), web, sidecar)
+        with pytest.raises(StatusError, match=r"has networks lan \(macvlan\), which the policy baseline"):
+            await entrance.exec("bob", task_id, "sh").read()
+        await entrance.exec("alice", task_id, "sh").read()
 
 
 async def test_the_audit_log_has_the_program_and_not_its_arguments() -> None:
