@@ -23,7 +23,7 @@ from swarm_api.objects_pb2 import (
 from swarm_api.spec.networks import OVERLAY, is_macvlan
 from swarm_api.types_pb2 import TASK_STATE_PENDING, EndpointSpec, PortConfig
 
-from swarm_manager.core.allocate.addresses import free_address, pool_of
+from swarm_manager.core.allocate.addresses import free_address, free_count, pool_of
 from swarm_manager.core.allocate.gateways import kept_for_gateways, release_idle_gateways
 from swarm_manager.core.allocate.port_ledger import cluster_ports, ports_in_use
 from swarm_manager.core.allocate.subnets import free_subnet, free_vni, ipv6_subnet_for
@@ -189,6 +189,15 @@ def allocate_task(txn: PlanningTransaction, task: Task, full: set[str]) -> Task 
     new.status.timestamp.CopyFrom(txn.now)
     txn.put(OBJECT_KIND_TASK, new)
     return new
+
+
+def needs_address_of(view: View, task: Task, other: Task) -> bool:
+    """Whether the task waits for addresses in full networks, in each of which the other one has one."""
+    if task.status.waiting_for != TaskStatus.WAITING_FOR_ADDRESS:
+        return False
+    wanted = {attachment.network_id for attachment in task.networks}
+    full = {key for key in wanted if key not in view.networks or not free_count(view, view.networks[key])}
+    return bool(full) and full <= {attachment.network_id for attachment in other.networks if attachment.address}
 
 
 def _address_or_reason(txn: PlanningTransaction, task: Task, network_id: str, full: set[str]) -> tuple[str, str]:

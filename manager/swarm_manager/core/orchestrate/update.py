@@ -28,6 +28,7 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
+from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.orchestrate.canary import size_of
 from swarm_manager.core.orchestrate.healing import replace
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns
@@ -192,10 +193,11 @@ class Update:
         for slot, new, old in pairs:
             if free <= 0:
                 return
-            is_blocked = old.desired_state <= TASK_STATE_RUNNING and waits_for_node(new)
-            if is_blocked and fits_without(self._reconciler.txn, new, old):
-                nodes = self._reconciler.txn.nodes
-                place = f"slot {new.slot}" if new.slot else f"node {node_name(nodes[new.node_id])}"
+            if old.desired_state > TASK_STATE_RUNNING:
+                continue
+            txn = self._reconciler.txn
+            if (waits_for_node(new) or needs_address_of(txn, new, old)) and fits_without(txn, new, old):
+                place = f"slot {new.slot}" if new.slot else f"node {node_name(txn.nodes[new.node_id])}"
                 message = (
                     f"update in progress; {place} stops first, because its new task does not fit next to the old one"
                 )
