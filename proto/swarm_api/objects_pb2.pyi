@@ -147,6 +147,7 @@ class NodeDescription(_message.Message):
     TCP_PORTS_FIELD_NUMBER: _builtins.int
     UDP_PORTS_FIELD_NUMBER: _builtins.int
     ROUTES_FIELD_NUMBER: _builtins.int
+    IPV6_ROUTES_FIELD_NUMBER: _builtins.int
     LEAVING_NETWORKS_FIELD_NUMBER: _builtins.int
     NETWORK_PROBLEMS_FIELD_NUMBER: _builtins.int
     NETWORK_FAULTS_FIELD_NUMBER: _builtins.int
@@ -181,6 +182,10 @@ class NodeDescription(_message.Message):
         """the subnets (CIDR) that the machine reaches without the cluster's networks; the largest ones"""
 
     @_builtins.property
+    def ipv6_routes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the same in IPv6"""
+
+    @_builtins.property
     def leaving_networks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """ids of networks that it has no task in and cannot remove yet: containers are in them"""
 
@@ -207,6 +212,7 @@ class NodeDescription(_message.Message):
         tcp_ports: _abc.Iterable[_builtins.int] | None = ...,
         udp_ports: _abc.Iterable[_builtins.int] | None = ...,
         routes: _abc.Iterable[_builtins.str] | None = ...,
+        ipv6_routes: _abc.Iterable[_builtins.str] | None = ...,
         leaving_networks: _abc.Iterable[_builtins.str] | None = ...,
         network_problems: _abc.Iterable[_builtins.str] | None = ...,
         network_faults: Global___NetworkFaults | None = ...,
@@ -215,7 +221,7 @@ class NodeDescription(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

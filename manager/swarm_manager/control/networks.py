@@ -26,7 +26,7 @@ from swarm_manager.control.permitted import described, find, sees
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.writes import check_spec
-from swarm_manager.core.allocate.subnets import ipv6_overlap, routed_subnets
+from swarm_manager.core.allocate.subnets import ipv6_overlap, routed_ipv6_subnets, routed_subnets
 from swarm_manager.core.dispatch.assignments import is_serving
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -85,12 +85,8 @@ def new_network(view: View, spec: NetworkSpec) -> Network:
         _refuse_overlap(view, spec)
     if is_macvlan(spec):
         _refuse_addresses_of_nodes(view, ipaddress.IPv4Network(ipv4_config(spec).ip_range))
-    for other in ipv6_overlap(view, ipv6_config(spec).subnet):
-        if not other.pending_delete:
-            raise RefusedError(
-                f"Subnet {ipv6_config(spec).subnet} of network {name} overlaps {other.ipv6_subnet} of "
-                f"{described(view, other)}; choose another, or name none and let the cluster choose."
-            )
+    if ipv6_config(spec).subnet:
+        _refuse_ipv6_overlap(view, spec)
     return Network(id=new_id(), spec=spec)
 
 
@@ -111,19 +107,32 @@ def _refuse_overlap(view: View, spec: NetworkSpec) -> None:
     ]
     for subnet, owner in taken:
         if subnet.overlaps(wanted):
-            whose = f" of {described(view, owner)}"
-            if isinstance(owner, Node):
-                whose = f", to which {described(view, owner)} has a route of its own"
-            raise RefusedError(
-                f"Subnet {wanted} of network {name} overlaps {subnet}{whose}; choose another, or name none and let the "
-                "cluster choose."
-            )
+            raise _overlap_error(view, name, str(wanted), str(subnet), owner)
         if isinstance(owner, Network) and tunnel_subnet(subnet).overlaps(tunnel_subnet(wanted)):
             raise RefusedError(
                 f"Subnet {wanted} of network {name} cannot be used next to {subnet} of {described(view, owner)}: where "
                 "networks are encrypted, the nodes could not tell them apart; choose another, or name none and let the "
                 "cluster choose."
             )
+
+
+def _refuse_ipv6_overlap(view: View, spec: NetworkSpec) -> None:
+    name, wanted = spec.annotations.name, ipv6_config(spec).subnet
+    for other in ipv6_overlap(view, wanted):
+        if not other.pending_delete:
+            raise _overlap_error(view, name, wanted, other.ipv6_subnet, other)
+    for subnet, node in routed_ipv6_subnets(view).items():
+        if subnet.overlaps(ipaddress.IPv6Network(wanted)):
+            raise _overlap_error(view, name, wanted, str(subnet), node)
+
+
+def _overlap_error(view: View, name: str, wanted: str, taken: str, owner: Network | Node) -> RefusedError:
+    who = described(view, owner)
+    whose = f", to which {who} has a route of its own" if isinstance(owner, Node) else f" of {who}"
+    return RefusedError(
+        f"Subnet {wanted} of network {name} overlaps {taken}{whose}; choose another, or name none and let the cluster "
+        "choose."
+    )
 
 
 def _remove_unused(snapshot: Snapshot, changes: ChangeSetBuilder, network: Network) -> None:

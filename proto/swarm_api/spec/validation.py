@@ -43,6 +43,7 @@ from swarm_api.spec.validation_network import (
     cluster_network_problems,
     engine_network_problems,
     ipv4_network,
+    ipv6_network,
     network_problems,
 )
 from swarm_api.specs_pb2 import (
@@ -260,6 +261,8 @@ def _description(description: NodeDescription) -> Iterator[str]:
         yield f"The machine reports more than {MAX_LISTENING_PORTS} ports that programs listen on."
     if len(description.routes) > MAX_ROUTES or any(ipv4_network(text) is None for text in description.routes):
         yield f"The machine reports more than {MAX_ROUTES} routes, or one that is not an IPv4 subnet."
+    if len(description.ipv6_routes) > MAX_ROUTES or any(ipv6_network(text) is None for text in description.ipv6_routes):
+        yield f"The machine reports more than {MAX_ROUTES} IPv6 routes, or one that is not an IPv6 subnet."
     problems_found = description.network_problems
     if len(problems_found) > MAX_PROBLEMS or any(len(text) > MAX_PROBLEM_LENGTH for text in problems_found):
         yield f"The machine reports more than {MAX_PROBLEMS} problems of its networks, or a very long one."

@@ -100,11 +100,8 @@ def _overlay(spec: NetworkSpec) -> Iterator[str]:
 
 def _ipv6_subnet(spec: NetworkSpec) -> Iterator[str]:
     config = ipv6_config(spec)
-    try:
-        subnet = ipaddress.IPv6Network(config.subnet)
-    except ValueError:
-        subnet = None
-    if subnet is None or subnet.network_address.scope_id or not any(map(subnet.subnet_of, _IPV6_RANGES)):
+    subnet = ipv6_network(config.subnet)
+    if subnet is None or not any(map(subnet.subnet_of, _IPV6_RANGES)):
         yield f"The subnet {config.subnet!r} is not a unique local or global IPv6 subnet such as fd00:1::/64."
         return
     if not spec.ipv6:
@@ -173,6 +170,14 @@ def ipv4_network(text: str) -> ipaddress.IPv4Network | None:
     """The subnet in CIDR format; None when it is not one."""
     try:
         return ipaddress.IPv4Network(text) if text else None
+    except ValueError:
+        return None
+
+
+def ipv6_network(text: str) -> ipaddress.IPv6Network | None:
+    """The same in IPv6, without a zone."""
+    try:
+        return ipaddress.IPv6Network(text) if "%" not in text else None
     except ValueError:
         return None
 

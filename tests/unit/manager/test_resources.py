@@ -454,9 +454,13 @@ async def test_subnets_asked_for_do_not_overlap(control: ControlRpcs, store: Mem
     machine = node("w1")
     machine.status.state = NodeState.NODE_STATE_READY
     machine.description.routes.append("172.17.0.0/16")
+    machine.description.ipv6_routes.append("fd00:5::/64")
     store.put(machine)
     second.spec.ipam[0].subnet = "172.17.5.0/24"
     with pytest.raises(RefusedError, match=r"overlaps 172\.17\.0\.0/16, to which node host-w1 has a route of its own"):
+        await control.CreateNetwork(second)
+    second.spec.ipv6, second.spec.ipam[0].subnet = True, "fd00:5::/112"
+    with pytest.raises(RefusedError, match="overlaps fd00:5::/64, to which node host-w1 has a route of its own"):
         await control.CreateNetwork(second)
     second.spec.annotations.name = "ingress"
     second.spec.ClearField("ipam")

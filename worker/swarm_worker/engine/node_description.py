@@ -12,7 +12,7 @@ from swarm_api.objects_pb2 import NodeDescription
 
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
-from swarm_worker.net.host import LastingPorts, listening_ports, routed_subnets
+from swarm_worker.net.host import LastingPorts, listening_ports, routed_ipv6_subnets, routed_subnets
 from swarm_worker.tasks.runtime import EngineError
 
 NANO = 1_000_000_000
@@ -51,6 +51,7 @@ def _from_kernel() -> NodeDescription:
     description.resources.nano_cpus = (os.cpu_count() or 1) * NANO
     description.resources.memory_bytes = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     description.routes.extend(routed_subnets())
+    description.ipv6_routes.extend(routed_ipv6_subnets())
     return description
 
 

@@ -7,6 +7,7 @@ import socket
 import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+from typing import TypeVar
 
 from swarm_api.addresses import join_address
 from swarm_api.defaults import MAX_ROUTES, VXLAN_PORT
@@ -17,6 +18,7 @@ from swarm_worker.net.families import family_of
 PROC_NET = Path("/proc/self/net")
 
 PortKey = tuple[str, int]  # protocol, port
+_Subnet = TypeVar("_Subnet", ipaddress.IPv4Network, ipaddress.IPv6Network)
 
 _TCP_LISTEN, _TCP_HALF_OPEN, _UDP_UNCONNECTED = "0A", ("03", "0C"), "07"  # states in /proc/net/tcp and udp
 _ROUTE_UP, _ROUTE_GATEWAY, _ROUTE_REJECT = 0x1, 0x2, 0x200  # flags in /proc/net/route
@@ -26,7 +28,7 @@ _MAX_PACKET_BYTES = 65535
 _ETHERNET_MTU = 1500
 _MAX_ROUTES_READ = 4096  # a router has a million
 #: Routes to more than this are no claim to an address: half of the Internet through a VPN, a company's 10.0.0.0/8.
-_WIDEST_CONNECTED, _WIDEST_ROUTED = 8, 16
+_WIDEST_CONNECTED, _WIDEST_ROUTED, _WIDEST_IPV6 = 8, 16, 48
 
 
 def listening_ports(proc_net: Path = PROC_NET) -> set[PortKey]:
@@ -72,7 +74,11 @@ def routed_subnets(proc_net: Path = PROC_NET) -> list[str]:
     """The subnets (CIDR) that the machine reaches without the cluster's networks: the largest `MAX_ROUTES`, sorted."""
     with (proc_net / "route").open() as lines:
         found = {subnet for line in itertools.islice(lines, 1, _MAX_ROUTES_READ) if (subnet := _subnet(line))}
-    largest = sorted(found, key=lambda subnet: (subnet.prefixlen, subnet))[:MAX_ROUTES]
+    return _largest(found)
+
+
+def _largest(subnets: Iterable[_Subnet]) -> list[str]:
+    largest = sorted(subnets, key=lambda subnet: (subnet.prefixlen, subnet))[:MAX_ROUTES]
     return [str(subnet) for subnet in sorted(largest)]
 
 
@@ -93,17 +99,40 @@ def route_mtu(address: str) -> int:
     return 0
 
 
+def routed_ipv6_subnets(proc_net: Path = PROC_NET) -> list[str]:
+    """As `routed_subnets`, in IPv6."""
+    found = {
+        subnet
+        for subnet, flags, device in _ipv6_routes(proc_net)
+        if _is_own_route(device, flags) and subnet.prefixlen >= _WIDEST_IPV6 and not subnet.is_link_local
+    }
+    return _largest(ipaddress.collapse_addresses(found))  # without the machine's own addresses, which may change often
+
+
 def autoconfigured_interfaces(proc_net: Path = PROC_NET) -> set[str]:
     """The interfaces with an IPv6 route that the kernel learned from a router's advertisement."""
-    with (proc_net / "ipv6_route").open() as lines:
-        routes = (line.split()[-2:] for line in itertools.islice(lines, _MAX_ROUTES_READ))
-        return {interface for flags, interface in routes if int(flags, 16) & _ROUTE_ADVERTISED}
+    return {device for _, flags, device in _ipv6_routes(proc_net) if flags & _ROUTE_ADVERTISED}
+
+
+def _ipv6_routes(proc_net: Path) -> Iterator[tuple[ipaddress.IPv6Network, int, str]]:
+    """The destination, flags and device of each route."""
+    table = proc_net / "ipv6_route"
+    if not table.exists():  # without IPv6
+        return
+    with table.open() as lines:
+        for line in itertools.islice(lines, _MAX_ROUTES_READ):
+            destination, length, _, _, _, _, _, _, flags, *device = line.split()
+            yield ipaddress.IPv6Network((int(destination, 16), int(length, 16))), int(flags, 16), "".join(device)
+
+
+def _is_own_route(device: str, flags: int) -> bool:
+    return not device.startswith((BRIDGE_PREFIX, VXLAN_PREFIX)) and flags & (_ROUTE_UP | _ROUTE_REJECT) == _ROUTE_UP
 
 
 def _subnet(line: str) -> ipaddress.IPv4Network | None:
     device, destination, _, flags_text, _, _, _, mask, *_ = line.split()
     flags = int(flags_text, 16)
-    if device.startswith((BRIDGE_PREFIX, VXLAN_PREFIX)) or not flags & _ROUTE_UP or flags & _ROUTE_REJECT:
+    if not _is_own_route(device, flags):
         return None
     subnet = ipaddress.IPv4Network((_address(destination), _address(mask)))
     widest = _WIDEST_ROUTED if flags & _ROUTE_GATEWAY else _WIDEST_CONNECTED

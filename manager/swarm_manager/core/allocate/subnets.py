@@ -61,11 +61,18 @@ def ipv6_overlap(view: View, subnet: str) -> list[Network]:
 
 def routed_subnets(view: View) -> dict[ipaddress.IPv4Network, Node]:
     """The subnets that nodes reach without the cluster's networks, and a node that does, by its own account."""
-    found: dict[str, Node] = {}
-    for node in view.nodes.values():
-        if node.status.state == NodeState.NODE_STATE_READY:
-            found.update(dict.fromkeys(node.description.routes, node))
+    found = {text: node for node in _ready_nodes(view) for text in node.description.routes}
     return {ipaddress.IPv4Network(text): node for text, node in found.items()}
+
+
+def routed_ipv6_subnets(view: View) -> dict[ipaddress.IPv6Network, Node]:
+    """As `routed_subnets`, in IPv6."""
+    found = {text: node for node in _ready_nodes(view) for text in node.description.ipv6_routes}
+    return {ipaddress.IPv6Network(text): node for text, node in found.items()}
+
+
+def _ready_nodes(view: View) -> Iterator[Node]:
+    return (node for node in view.nodes.values() if node.status.state == NodeState.NODE_STATE_READY)
 
 
 def _from_pools(view: View, network: Network, taken: list[tuple[int, int]]) -> str | None:
