@@ -77,6 +77,11 @@ class NodePaths:
         return self.node_dir / "overlay.key"
 
     @property
+    def no_router_mark(self) -> Path:
+        """Exists if the machine forwarded no IPv6 packets before its first network with IPv6."""
+        return self.worker_dir / "no-ipv6-router"
+
+    @property
     def log_dir(self) -> Path:
         """Logs of processes that run in the background."""
         return self.state_dir / "log"

@@ -131,6 +131,10 @@ def test_only_networks_that_are_not_internal_lead_out_and_nothing_leads_in(swarm
         assert other.run(["curl", "--noproxy", "*", "-sm1", f"[{web}]"], check=False).returncode
 
 
+def test_a_node_does_not_become_a_router(swarm: Swarm) -> None:
+    assert "-P FORWARD DROP" in swarm.hosts[1].run(["ip6tables", "-S", "FORWARD"]).stdout
+
+
 def test_no_network_takes_the_addresses_of_the_nodes_neighbours(swarm: Swarm) -> None:
     refused = swarm.cli("network", "create", "--ipv6", "--subnet", "fd00:5::/112", "taken", check=False)
     assert "overlaps fd00:5::/64, to which node" in refused.stderr

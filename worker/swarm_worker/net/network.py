@@ -45,6 +45,7 @@ from swarm_worker.net.firewall import Firewall
 from swarm_worker.net.firewall_watch import FirewallWatch
 from swarm_worker.net.host import path_mtu
 from swarm_worker.net.impatient_driver import ImpatientDriver
+from swarm_worker.net.ipv6_transit import Ipv6Transit
 from swarm_worker.net.overlay_keys import OverlayKeys
 from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, is_plain_name, mac_of, make_plan
 from swarm_worker.net.steps import Steps
@@ -91,6 +92,7 @@ class NodeNetwork:
         self._wireguard_log = state_dir / "log" / "wireguard.log"
         self._engine_networks = EngineNetworks(self._driver)
         self._settings = sysctl.MachineSettings(run_dir / "sysctls.json")
+        self._ipv6_transit = Ipv6Transit(NodePaths(state_dir).no_router_mark)
         self._resolver = ResolverProcess(run_dir, state_dir / "log" / "resolver.log", resolv_conf)
         self._lock = threading.Lock()
         self._plan: NetworkPlan | None = None
@@ -291,6 +293,7 @@ class NodeNetwork:
                     "fit: raise the MTU of the nodes' network, or create the network without IPv6."
                 )
             sysctl.prepare_ipv6()
+            self._ipv6_transit.close()
         self._engine_networks.ensure(EngineNetwork.of_overlay(network, mtu))
         if network.ipv6_subnet:
             sysctl.ensure_ipv6_bridge(network.bridge)

@@ -58,6 +58,11 @@ def has_ipv6() -> bool:
     return (_PROC / "ipv6").exists()
 
 
+def forwards_ipv6() -> bool:
+    """Whether the machine, which has IPv6, forwards such packets."""
+    return (_PROC / "ipv6/conf/all/forwarding").read_text().strip() != "0"
+
+
 def prepare_ipv6() -> None:
     """Keep the machine's own IPv6 routes. Call it before the engine makes a network with IPv6. Raises KernelError.
 
