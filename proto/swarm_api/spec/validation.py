@@ -17,6 +17,8 @@ from swarm_api.defaults import (
     MAX_DESCRIPTION_BYTES,
     MAX_LISTENING_PORTS,
     MAX_OBJECT_SIZE_BYTES,
+    MAX_PLAIN_CONTAINER_NAMES,
+    MAX_PLAIN_CONTAINERS,
     MAX_PROBLEM_LENGTH,
     MAX_PROBLEMS,
     MAX_REPLICAS,
@@ -263,6 +265,9 @@ def _description(description: NodeDescription) -> Iterator[str]:
         yield f"The machine reports more than {MAX_ROUTES} routes, or one that is not an IPv4 subnet."
     if len(description.ipv6_routes) > MAX_ROUTES or any(ipv6_network(text) is None for text in description.ipv6_routes):
         yield f"The machine reports more than {MAX_ROUTES} IPv6 routes, or one that is not an IPv6 subnet."
+    plain = description.plain_containers
+    if len(plain) > MAX_PLAIN_CONTAINERS or any(len(one.names) > MAX_PLAIN_CONTAINER_NAMES for one in plain):
+        yield f"The machine reports more than {MAX_PLAIN_CONTAINERS} plain containers, or one with too many names."
     problems_found = description.network_problems
     if len(problems_found) > MAX_PROBLEMS or any(len(text) > MAX_PROBLEM_LENGTH for text in problems_found):
         yield f"The machine reports more than {MAX_PROBLEMS} problems of its networks, or a very long one."

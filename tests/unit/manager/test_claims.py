@@ -134,6 +134,12 @@ async def test_a_machine_with_a_name_that_is_none_does_not_join(store: MemorySto
     assert not store.snapshot.nodes
 
 
+@pytest.mark.parametrize(("containers", "names"), [(65, 1), (1, 20_000)])
+def test_the_names_that_a_node_sends_to_all_others_are_bounded(containers: int, names: int) -> None:
+    description = NodeDescription(plain_containers=[{"names": ["a"] * names}] * containers)
+    assert "plain containers" in "".join(problems(description))
+
+
 def test_a_description_is_bounded() -> None:
     description = NodeDescription(hostname="n1")
     assert problems(description) == []
