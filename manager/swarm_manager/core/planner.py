@@ -28,6 +28,7 @@ from swarm_manager.core.orchestrate.rebalance import rebalance, wants_moves
 from swarm_manager.core.orchestrate.service import orchestrate
 from swarm_manager.core.orchestrate.sidecars import sidecars_of, with_partner
 from swarm_manager.core.orchestrate.start_order import waits_for
+from swarm_manager.core.schedule.network_faults import services_at_faults
 from swarm_manager.core.schedule.pipeline import place
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -155,7 +156,7 @@ def _scope_of(view: View, dirty: Collection[str]) -> _Scope:
         scope.services |= {task.service_id for task in view.tasks_on_node(node_id).values()}
     scope.retry_waiting |= bool(scope.nodes)
     if scope.retry_waiting:  # tasks may also move to where there is room now
-        scope.services |= {s.id for s in view.services.values() if wants_moves(view, s)}
+        scope.services |= {s.id for s in view.services.values() if wants_moves(view, s)} | services_at_faults(view)
     return scope
 
 

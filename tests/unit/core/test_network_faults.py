@@ -62,3 +62,13 @@ def test_a_fault_of_all_nodes_stops_nothing() -> None:
     cluster.update("web", replicas=2)
     cluster.run(30)
     assert len(cluster.tasks("web")) == len(cluster.running("web")) == 2
+
+
+def test_a_task_moves_as_soon_as_another_node_is_repaired() -> None:
+    cluster = with_host_port(1)
+    for node_id in ("n1", "n2"):
+        report(cluster, node_id, RULES_LOST)
+    cluster.run(30)
+    report(cluster, "n2", NetworkFaults())
+    cluster.run(30)
+    assert cluster.nodes_of("web") == ["n2"]

@@ -39,6 +39,14 @@ def should_move(view: View, task: Task) -> bool:
     return bool(avoid_faults(view, task, nodes, filters_for(view, with_current_placement(view, task))))
 
 
+def services_at_faults(view: View) -> set[str]:
+    """The ids of the services for which `should_move` may change when another node has room."""
+    faulty = ((key, facts) for key, facts in view.facts.items() if facts.has_network_faults)
+    return {
+        task.service_id for key, facts in faulty for task in view.tasks_on_node(key).values() if _concerns(facts, task)
+    }
+
+
 def _concerns(facts: NodeFacts, task: Task) -> bool:
     failing = facts.node.description.network_faults.network_ids
     return _has_dead_ports(facts, task) or any(attachment.network_id in failing for attachment in task.networks)
