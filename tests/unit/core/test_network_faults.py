@@ -55,6 +55,15 @@ def test_a_task_stays_when_the_other_nodes_are_full() -> None:
     assert cluster.tasks("web") == before
 
 
+def test_one_free_node_moves_one_task() -> None:
+    cluster = with_host_port(2)
+    for node_id in ("n1", "n2"):
+        report(cluster, node_id, RULES_LOST)
+    cluster.add_node("n3")
+    cluster.run(30)
+    assert (len(cluster.tasks("web")), cluster.nodes_of("web")) == (3, ["n2", "n3"])
+
+
 def test_a_fault_of_all_nodes_stops_nothing() -> None:
     cluster = with_host_port(1)
     for node_id in ("n1", "n2"):

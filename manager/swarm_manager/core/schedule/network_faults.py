@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from swarm_api.objects_pb2 import Task
-from swarm_api.types_pb2 import TASK_STATE_STARTING, PortConfig
+from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING, PortConfig
 
 from swarm_manager.core.schedule.filters import Filter, admits, filters_for, with_current_placement
 from swarm_manager.core.schedule.nodes import NodeInfo, placed_tasks
@@ -30,9 +30,15 @@ def should_move(view: View, task: Task) -> bool:
     facts = view.facts[task.node_id]
     if not facts.has_network_faults or task.shares_network_of or not _concerns(facts, task):
         return False
-    if task.status.state >= TASK_STATE_STARTING and not _has_dead_ports(facts, task):
-        return False  # its container has the networks, and keeps them also while the engine is down
-    counts = Counter(other.node_id for other in placed_tasks(view.tasks_of_service(task.service_id).values()))
+    tasks = view.tasks_of_service(task.service_id).values()
+    if task.status.state >= TASK_STATE_STARTING:
+        if not _has_dead_ports(facts, task):
+            return False  # its container has the networks, and keeps them also while the engine is down
+        if any(
+            t.replaces and t.desired_state <= TASK_STATE_RUNNING and t.status.state < TASK_STATE_RUNNING for t in tasks
+        ):
+            return False  # one at a time: the room elsewhere may be for just one
+    counts = Counter(other.node_id for other in placed_tasks(tasks))
     nodes = [NodeInfo(key, other, view.load_of(key)) for key, other in view.facts.items()]
     for info in nodes:
         info.of_service = counts[info.id]
