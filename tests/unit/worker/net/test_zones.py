@@ -207,3 +207,17 @@ def test_a_plain_container_takes_no_name_or_address_of_others() -> None:
     found = [list(made.find("10.128.1.1", "10.128.1.9", name).addresses) for name in names]
     assert found == [["10.128.1.130"], ["10.128.1.20"], [], [], []]
     assert made.find("10.128.1.1", "10.128.1.9", "130.1.128.10.in-addr.arpa").pointer == "tool"
+
+
+def test_ipv6_addresses_are_from_the_first_shared_network_that_has_them() -> None:
+    made = zones_of(
+        plan(
+            network("red", 1),
+            network("six", 2, ipv6_subnet="fd00::/64"),
+            service("red", "web", "10.128.1.20"),
+            service("six", "web", "10.128.2.20"),
+            task("client", ("red", "10.128.1.9"), ("six", "10.128.2.9")),
+        )
+    )
+    assert made.find("10.128.1.1", "10.128.1.9", "web").addresses == ["10.128.1.20"]
+    assert made.find("10.128.1.1", "10.128.1.9", "web", ipv6=True).addresses == ["fd00::14"]

@@ -24,7 +24,7 @@ class Responder:
         """The answer to a query that `client` sent to `gateway`; None when it takes `answer_later`."""
         if query.opcode != 0:
             return wire.status(query, wire.NOTIMP)
-        found = self.zones.find(gateway, client, query.name)
+        found = self.zones.find(gateway, client, query.name, ipv6=query.qtype == wire.AAAA)
         if found.verdict is Verdict.REFUSED:
             return wire.status(query, wire.REFUSED)
         if not found.is_certain:
@@ -35,10 +35,10 @@ class Responder:
 
     async def answer_later(self, query: wire.Query, gateway: str, client: str, *, tcp: bool) -> bytes:
         """The answer to a query for which others have to be asked, or given the time to answer."""
-        found = self.zones.find(gateway, client, query.name)
+        found = self.zones.find(gateway, client, query.name, ipv6=query.qtype == wire.AAAA)
         if not found.is_certain:  # the client's own resolver is another node's, or does not know its task yet
             await asyncio.sleep(_SECOND_DELAY_S)
-            found = self.zones.find(gateway, client, query.name)
+            found = self.zones.find(gateway, client, query.name, ipv6=query.qtype == wire.AAAA)
         if found.verdict is Verdict.FOREIGN:
             answer = await self._forward(query, found, client, tcp=tcp)
         else:
@@ -67,7 +67,5 @@ class Responder:
             # Clients use the first address: each answer begins with another one.
             start = next(self._turns[query.qtype]) % max(len(found.addresses), 1)
             rotated = [*found.addresses[start:], *found.addresses[:start]]
-            if query.qtype == wire.AAAA:
-                rotated = list(map(found.dual_stack.ipv6, rotated)) if found.dual_stack else []
             return wire.addresses(query, rotated, _TTL_S, limit_bytes)
         return wire.status(query, wire.NOERROR)  # the name exists, but has no record of this type

@@ -66,7 +66,6 @@ class Lookup:
     ports: Sequence[tuple[str, int]] = ()
     name_servers: Sequence[str] | None = None  # for FOREIGN; None: the node's
     is_certain: bool = False
-    dual_stack: DualStack | None = None  # for ANSWER: of the addresses' network, if that has IPv6
 
 
 class Zones:
@@ -107,7 +106,7 @@ class Zones:
     def gateways(self) -> frozenset[str]:
         return frozenset(self._by_gateway)
 
-    def find(self, gateway: str, address: str, name: str) -> Lookup:
+    def find(self, gateway: str, address: str, name: str, *, ipv6: bool = False) -> Lookup:
         """Look up a lower-case name for the client with this address, which sent its query to a gateway address."""
         asked = self._by_gateway.get(gateway)
         is_node = address in self._by_gateway
@@ -122,7 +121,7 @@ class Zones:
         # Without all of the client's networks, a name of another stack could be one that its own stack has elsewhere.
         scopes = Scope if client or is_node else (Scope.OWN_STACK, Scope.FULL_NAME)
         stack = self._names[asked].stack_of(self.networks[asked].owners.get(address, "").rpartition(".")[0])
-        found = self._owner(networks, name) if is_reverse else self._addresses(networks, stack, name, scopes)
+        found = self._owner(networks, name) if is_reverse else self._addresses(networks, stack, name, scopes, ipv6=ipv6)
         if found is None:
             found = self._not_found(networks, client, name)
         return replace(found, is_certain=True) if client or is_node else found
@@ -141,8 +140,12 @@ class Zones:
         part = self.networks[network].attachable_range
         return Client([network]) if part and is_in(address, [IPv4Network(part)]) else None
 
-    def _addresses(self, networks: Sequence[str], stack: str, name: str, scopes: Iterable[Scope]) -> Lookup | None:
+    def _addresses(
+        self, networks: Sequence[str], stack: str, name: str, scopes: Iterable[Scope], *, ipv6: bool
+    ) -> Lookup | None:
         port, service = _port_in(name)
+        if ipv6:
+            networks = sorted(networks, key=lambda network: network not in self._dual_stacks)
         for scope in scopes:
             for network in networks:
                 ports = self._names[network].find_port(port, service, stack, scope) if port else None
@@ -150,12 +153,10 @@ class Zones:
                     return Lookup(Verdict.PORTS, ports=ports, is_certain=scope is Scope.OWN_STACK)
                 addresses = self._names[network].find(name, stack, scope)
                 if addresses is not None:
-                    return Lookup(
-                        Verdict.ANSWER,
-                        addresses,
-                        is_certain=scope is Scope.OWN_STACK,
-                        dual_stack=self._dual_stacks.get(network),
-                    )
+                    if ipv6:
+                        subnets = self._dual_stacks.get(network)
+                        addresses = list(map(subnets.ipv6, addresses)) if subnets else []
+                    return Lookup(Verdict.ANSWER, addresses, is_certain=scope is Scope.OWN_STACK)
         return None
 
     def _owner(self, networks: Sequence[str], name: str) -> Lookup | None:
