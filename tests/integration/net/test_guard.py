@@ -207,3 +207,14 @@ def test_a_container_cannot_claim_an_address_for_itself(cluster: Cluster, tag: s
     n1.host.run([*thief, "python3", "-c", CLAIM, ends["victim"].address, mac_of(ends["thief"].address), tag])
     known = n1.sh(f"nsenter -t {pid(n1, 'task.client')} -n ip neigh show {ends['victim'].address}")
     assert mac_of(ends["victim"].address) in known
+
+
+def test_a_plain_container_that_joins_a_second_network_is_guarded_in_both(cluster: Cluster) -> None:
+    n1, _ = cluster.nodes
+    first, second = cluster.world.net(RED), cluster.world.net(Net(f"second{'0' * 19}", "10.128.9", 5009))
+    cluster.apply()
+    name = n1.idle(Endpoint("plain", first, first.address(11), 1, ""))
+    cluster.apply()
+    n1.host.run(["docker", "network", "connect", f"second.{second.id}", name])
+    cluster.apply()
+    assert n1.sh("nft list set bridge sw_ports ports").count("veth") == 2

@@ -149,10 +149,12 @@ class PortGuard:
             return new
         from swarm_worker.net.bridge_ports import by_place, namespaces_of
 
-        ports = {place: port for place, port in by_place(new).items() if place[0].startswith(naming.BRIDGE_PREFIX)}
-        if ports:
-            # Only plain containers join a further network while they run.
-            containers = self._driver.attachments({key for key, one in self.containers.items() if not one.is_plain})
+        # A plain container may join a further network while it runs, so all its ports are bound again.
+        plain = {key for key, container in self.containers.items() if container.is_plain}
+        places = by_place(new | {sender.port for key in plain for sender in self._senders[key]})
+        ports = {place: port for place, port in places.items() if place[0].startswith(naming.BRIDGE_PREFIX)}
+        if new.intersection(ports.values()):
+            containers = self._driver.attachments(self.containers.keys() - plain)
             namespaces = namespaces_of(container.pid for container in containers)
             for container in containers:
                 if found := _senders(container, namespaces.get(container.pid), ports):
