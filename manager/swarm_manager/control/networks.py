@@ -107,7 +107,7 @@ def _refuse_overlap(view: View, spec: NetworkSpec) -> None:
     ]
     for subnet, owner in taken:
         if subnet.overlaps(wanted):
-            raise _overlap_error(view, name, str(wanted), str(subnet), owner)
+            raise _overlap_error(view, spec, str(wanted), str(subnet), owner)
         if isinstance(owner, Network) and tunnel_subnet(subnet).overlaps(tunnel_subnet(wanted)):
             raise RefusedError(
                 f"Subnet {wanted} of network {name} cannot be used next to {subnet} of {described(view, owner)}: where "
@@ -117,22 +117,22 @@ def _refuse_overlap(view: View, spec: NetworkSpec) -> None:
 
 
 def _refuse_ipv6_overlap(view: View, spec: NetworkSpec) -> None:
-    name, wanted = spec.annotations.name, ipv6_config(spec).subnet
+    wanted = ipv6_config(spec).subnet
     for other in ipv6_overlap(view, wanted):
         if not other.pending_delete:
-            raise _overlap_error(view, name, wanted, other.ipv6_subnet, other)
+            raise _overlap_error(view, spec, wanted, other.ipv6_subnet, other)
     for subnet, node in routed_ipv6_subnets(view).items():
         if subnet.overlaps(ipaddress.IPv6Network(wanted)):
-            raise _overlap_error(view, name, wanted, str(subnet), node)
+            raise _overlap_error(view, spec, wanted, str(subnet), node)
 
 
-def _overlap_error(view: View, name: str, wanted: str, taken: str, owner: Network | Node) -> RefusedError:
-    who = described(view, owner)
-    whose = f", to which {who} has a route of its own" if isinstance(owner, Node) else f" of {who}"
-    return RefusedError(
-        f"Subnet {wanted} of network {name} overlaps {taken}{whose}; choose another, or name none and let the cluster "
-        "choose."
-    )
+def _overlap_error(view: View, spec: NetworkSpec, wanted: str, taken: str, owner: Network | Node) -> RefusedError:
+    whose, remedy = f" of {described(view, owner)}", "choose another, or name none and let the cluster choose"
+    if isinstance(owner, Node):
+        whose = f", to which {described(view, owner)} has a route of its own"
+    elif is_macvlan(spec):  # its subnet is not a matter of choice
+        remedy = "a subnet has one network: use that one (in a compose file, with 'external: true'), or remove it"
+    return RefusedError(f"Subnet {wanted} of network {spec.annotations.name} overlaps {taken}{whose}; {remedy}.")
 
 
 def _remove_unused(snapshot: Snapshot, changes: ChangeSetBuilder, network: Network) -> None:

@@ -114,6 +114,12 @@ def attachments(project: Project, names: Names, short: str, section: Section) ->
         options = Section(written_options, (*section.position, "networks", name), section.warnings)
         aliases = dict.fromkeys([short, *further, *options.take("aliases", [])])
         options.take("priority")
+        if address := options.take("ipv4_address"):
+            options.warnings.add(
+                (*options.position, "ipv4_address"),
+                "is not supported yet and has no effect: use the service's name, or in a macvlan network with one "
+                f"task, 'ip_range: {address}/32'.",
+            )
         options.finish()
         found.append(NetworkAttachmentConfig(target=names.networks[name], aliases=aliases))
     return found

@@ -120,12 +120,13 @@ def _macvlan(spec: NetworkSpec) -> Iterator[str]:
     if (mode := spec.driver_opts.get(_MACVLAN_MODE, "bridge")) not in _MACVLAN_MODES:
         yield f"The option {_MACVLAN_MODE} is {mode!r}; it is one of {', '.join(_MACVLAN_MODES)}."
     config = ipv4_config(spec)
-    if not (config.subnet and config.gateway and config.ip_range):
-        yield (
-            "A macvlan network needs the subnet and the gateway of the network that the nodes are connected to, and a "
-            "range of addresses that nothing else there uses: set '--subnet', '--gateway' and '--ip-range' (in a "
-            "compose file, under 'ipam')."
-        )
+    needed = {
+        "the subnet that the nodes are connected to ('--subnet'; compose: 'subnet')": config.subnet,
+        "the address of the subnet's router ('--gateway'; compose: 'gateway')": config.gateway,
+        "a range of addresses that nothing else there uses ('--ip-range'; compose: 'ip_range')": config.ip_range,
+    }
+    if missing := [what for what, given in needed.items() if not given]:
+        yield f"A macvlan network needs {' and '.join(missing)}."
     has_ipv6 = spec.ipv6 or ipv6_config(spec).subnet
     refused = {"be internal": spec.internal, "be attachable": spec.attachable, "have IPv6": has_ipv6}
     yield from (f"A macvlan network cannot {what}; use an overlay network." for what, asked in refused.items() if asked)

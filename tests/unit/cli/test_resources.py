@@ -143,6 +143,7 @@ MACVLAN = "--subnet 192.168.1.0/24 --gateway 192.168.1.1 --ip-range 192.168.1.2/
     [
         ("", "parent=eth0"),
         ("-o parent=eth0 --subnet 192.168.1.0/24", "a range of addresses that nothing else there uses"),
+        ("-o parent=eth0 --subnet 192.168.1.0/24 --gateway 192.168.1.1", "needs a range of addresses"),
         (f"{MACVLAN} --internal", "cannot be internal"),
         (f"{MACVLAN} --ipv6", "cannot have IPv6"),
         (f"{MACVLAN} -o encrypted", "no effect on macvlan networks"),
@@ -160,6 +161,7 @@ def test_a_macvlan_range_of_one_address_is_a_fixed_address(cluster: ServedCluste
     assert swarm("service", "create", "--name", "dns", "--network", "lan", "nginx:1").code == 0
     (endpoint,) = json.loads(swarm("network", "inspect", "lan", "--format", "json").out)[0]["endpoints"]
     assert endpoint["address"] == "192.168.1.2"
+    assert "use that one" in swarm("network", "create", "-d", "macvlan", *MACVLAN.split(), "second").err
 
 
 @pytest.mark.parametrize("noun", ["secret", "config"])

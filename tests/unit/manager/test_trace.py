@@ -147,3 +147,14 @@ async def test_no_network_can_be_added_to_a_service_with_a_network_mode() -> Non
     world.store.put(alone, service("shop_side", "service:shop_db", ""))
     assert "Use shop_db." in await world.trace("bob", "shop_side")
     assert "in place of" in await world.trace("bob", "10.0.0.11", alone.id)
+
+
+async def test_a_task_in_a_macvlan_network_learns_why_its_node_does_not_answer() -> None:
+    world = DeadNetwork()
+    lan, machine, source = Network(id="lan", subnet="192.168.1.0/24"), node("w3"), task("dns", node_id="w3")
+    lan.spec.annotations.name, lan.spec.driver = "lan", "macvlan"
+    machine.status.address = "192.168.1.3"
+    source.networks.add(network_id="lan", address="192.168.1.53")
+    world.store.put(lan, machine, source)
+    assert "macvlan" in await world.trace("alice", "192.168.1.3", source.id)
+    assert "macvlan" not in await world.trace("alice", "192.168.1.4", source.id)

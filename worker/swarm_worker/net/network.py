@@ -303,8 +303,8 @@ class NodeNetwork:
         interface = parent.partition(".")[0]  # the engine makes VLAN interfaces, such as eth0.10
         if not any(name in (parent, interface) for _, name in socket.if_nameindex()):
             raise NetworkError(
-                f"This node has no interface {interface} for the network {network.name}: add a constraint that keeps "
-                "its services on nodes that have one."
+                f"This node has no interface {interface} for the network {network.name}: correct its option "
+                f"{PARENT_OPTION}, or add a constraint that keeps its services on nodes that have one."
             )
         self._engine_networks.ensure(EngineNetwork.of_macvlan(network))
 

@@ -5,7 +5,7 @@ any address outside of the cluster: the trace says how it answers, which the con
 """
 
 from dataclasses import dataclass
-from ipaddress import IPv6Address
+from ipaddress import IPv6Address, ip_address, ip_network
 
 from swarm_api.addresses import is_ipv6
 from swarm_api.defaults import VXLAN_PORT, WIREGUARD_PORT
@@ -101,6 +101,14 @@ class Scope:
     def is_joined(self, network: Network) -> bool:
         """Whether the source is in this network."""
         return bool(self._attachment(self.source, network).address)
+
+    def is_own_node_by_macvlan(self, address: str) -> bool:
+        """Whether this is the address of the source's node, in a macvlan network of the source."""
+        node = self._view.nodes.get(self.source.node_id)
+        if node is None or not self._sees(node) or node.status.address != address:
+            return False
+        joined = (one for one in self._view.networks.values() if is_macvlan(one.spec) and self.is_joined(one))
+        return any(ip_address(address) in ip_network(network.subnet) for network in joined)
 
     def is_encrypted(self, network: Network) -> bool:
         """Whether the network's tunnels run in WireGuard."""

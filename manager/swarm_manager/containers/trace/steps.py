@@ -173,6 +173,9 @@ def of_other_address(scope: Scope, address: str, port: int, probe: Probe) -> Tra
     if not probe.mtu:
         remedy = "Add the service to a network that leads there; internal networks lead nowhere else."
         return broken(NETWORK, f"{scope.task(scope.source)} has no route to {address}.", remedy)
+    if not is_answered(probe) and scope.is_own_node_by_macvlan(address):
+        finding = f"{address} is the task's own node, which the kernel lets no container reach by macvlan."
+        return broken(ADDRESS, finding, "Use another node, or reach services by name in an overlay network.")
     if not is_answered(probe):
         remedy = "Check the address, the firewalls on the way, and that the task is not only in internal networks"
         return broken(

@@ -492,6 +492,7 @@ def test_ports_in_the_engine_s_own_networks(converted: Convert) -> None:
             "services.web.mac_address has no effect: the cluster gives containers their addresses.",
         ),
         ("cpu_rt_period: 5", "services.web.cpu_rt_period is not supported yet"),
+        ("networks: {default: {ipv4_address: 10.0.0.6}}", "'ip_range: 10.0.0.6/32'"),
         ("networks: {default: {ipv4_address: 10.0.0.5}}", "networks.default.ipv4_address is not supported yet"),
         ("volumes: ['/a:/a:z']", "services.web.volumes[0] has the option 'z'"),
         ("pull_policy: daily", "services.web.pull_policy is 'daily'"),
