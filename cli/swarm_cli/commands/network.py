@@ -27,10 +27,10 @@ _OPTION_HELP = f"Set a driver option: 'encrypted' or '{MTU_OPTION}=BYTES'; for m
 _COLUMNS = (
     Column("ID"),
     Column("NAME"),
-    Column("DRIVER", rank=3),
-    Column("SUBNET"),
-    Column("VNI", rank=2),
-    Column("INTERNAL"),
+    Column("DRIVER"),
+    Column("SUBNET", may_wrap=True),
+    Column("VNI", rank=3),
+    Column("INTERNAL", rank=2),
     Column("CREATED", rank=1),
 )
 
@@ -41,11 +41,13 @@ def network() -> None:
 
 
 @network.command("ls")
-@list_options("id", "name", "label")
+@list_options("id", "name", "label", "driver")
 def list_(filters: dict[str, list[str]]) -> None:
     """List networks."""
     session = current()
-    networks = session.client.networks.list(object_filter(filters))
+    networks: list[Network] = session.client.networks.list(object_filter(filters))
+    if drivers := filters.get("driver"):
+        networks = [one for one in networks if (one.spec.driver or OVERLAY) in drivers]
     session.show(ListNetworksResponse(networks=networks), lambda: network_table(networks))
 
 

@@ -1,5 +1,9 @@
 """The steps of `network trace`."""
 
+import shutil
+import sys
+import textwrap
+
 from swarm_api.enums import label
 from swarm_api.trace_pb2 import TraceStep
 
@@ -11,6 +15,15 @@ _COLORS = {TraceStep.RESULT_WARNING: "yellow", TraceStep.RESULT_BROKEN: "red"}
 def print_step(step: TraceStep) -> None:
     """A line with the stage, its result and the finding; the remedy below."""
     head = f"{label(TraceStep.Stage, step.stage):<10}{label(TraceStep.Result, step.result):<9}"
-    echo(head + one_line(step.finding), color=_COLORS.get(step.result))
+    echo(_fitted(head, step.finding), color=_COLORS.get(step.result))
     if step.remedy:
-        echo(" " * len(head) + one_line(step.remedy))
+        echo(_fitted(" " * len(head), step.remedy))
+
+
+def _fitted(head: str, text: str) -> str:
+    """On a terminal the text wraps in its column, unless it has a command, which must be copied in one piece."""
+    if not sys.stdout.isatty() or "'swarm-cli " in text:
+        return head + one_line(text)
+    width = max(shutil.get_terminal_size().columns - len(head), 1)
+    lines = textwrap.wrap(one_line(text), width, break_long_words=False, break_on_hyphens=False)
+    return head + ("\n" + " " * len(head)).join(lines)

@@ -8,13 +8,18 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
+import click
 import grpc
 import pytest
 from swarm_api.control_pb2 import CreateNetworkRequest, UpdateConfigRequest, UpdateSecretRequest
-from swarm_api.objects_pb2 import Node
+from swarm_api.objects_pb2 import Network, Node
 from swarm_api.spec.validation_network import is_encrypted
+from swarm_api.trace_pb2 import TraceStep
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
+from swarm_cli.commands.network import network_table
 from swarm_cli.render.nodes import note
+from swarm_cli.render.text import fitting
+from swarm_cli.render.trace import print_step
 from swarm_manager.ca.unlock_key import new_unlock_key, unlock_key_bytes
 from swarm_manager.offline.autolock import wait_for_unlock_key
 from swarm_manager.raft.storage.data_keys import KeyFile
@@ -135,6 +140,23 @@ def test_networks_with_ipv6(cluster: ServedCluster, swarm: Run) -> None:
     assert "overlaps fd00:1::/64" in swarm("network", "create", "--ipv6", "--subnet", "fd00:1::/48", "x").err
 
 
+def test_80_columns_show_the_driver_of_a_network_and_that_it_is_being_removed() -> None:
+    network = Network(id="x" * 25, subnet="10.129.16.0/20", ipv6_subnet="fda0:5cf7:69f2:fd58::/64", pending_delete=True)
+    network.spec.annotations.name = "shop_default"
+    assert {"overlay", "being removed"} <= set(fitting(network_table([network]), 80).rows[0])
+
+
+def test_a_trace_wraps_findings_but_not_commands(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("COLUMNS", "40")
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    remedy = "See 'swarm-cli service logs web'."
+    print_step(TraceStep(stage="STAGE_PORT", result="RESULT_OK", finding="It goes on to 10.129.0.6.", remedy=remedy))
+    lines = click.unstyle(capsys.readouterr().out).splitlines()
+    assert [line[19:] for line in lines] == ["It goes on to", "10.129.0.6.", remedy]
+
+
 MACVLAN = "--subnet 192.168.1.0/24 --gateway 192.168.1.1 --ip-range 192.168.1.2/32 -o parent=eth0"
 
 
@@ -162,6 +184,8 @@ def test_a_macvlan_range_of_one_address_is_a_fixed_address(cluster: ServedCluste
     (endpoint,) = json.loads(swarm("network", "inspect", "lan", "--format", "json").out)[0]["endpoints"]
     assert endpoint["address"] == "192.168.1.2"
     assert "use that one" in swarm("network", "create", "-d", "macvlan", *MACVLAN.split(), "second").err
+    assert " lan " in swarm("network", "ls", "-f", "driver=macvlan").out
+    assert " lan " not in swarm("network", "ls", "-f", "driver=overlay").out
 
 
 @pytest.mark.parametrize("noun", ["secret", "config"])
