@@ -5,6 +5,7 @@ from typing import Any
 import click
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.objects_pb2 import Service, UpdateStatus
+from swarm_api.spec.network_modes import is_network
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Share
 
@@ -282,8 +283,7 @@ def update(
         updated = session.client.services.rollback(name)
     else:
         before = session.client.services.get(name)
-        # A stored spec has the ids of the networks.
-        given["network_rm"] += tuple(session.client.networks.get(target).id for target in given["network_rm"])
+        given["network_rm"] = [_as_stored(target, before.spec) for target in given["network_rm"]]
 
         def change(spec: ServiceSpec) -> None:
             _apply(spec, given)
@@ -297,6 +297,15 @@ def update(
     wait_for(session, [updated.id], Wait(detach, quiet, timeout_s))
     if updated.HasField("canary") and not detach:
         _print_canary_hint(updated.id)
+
+
+def _as_stored(network: str, spec: ServiceSpec) -> str:
+    """What a stored spec calls this network: the cluster's are there by id. Unchanged if the service is not in it."""
+    targets = {attachment.target for attachment in spec.task.networks}
+    if network in targets or not is_network(network):
+        return network
+    network_id = current().client.networks.get(network).id
+    return network_id if network_id in targets else network
 
 
 def _print_canary_hint(service_id: str) -> None:

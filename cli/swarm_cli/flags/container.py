@@ -5,7 +5,7 @@ A flag with a single value has the same name in both commands.  A flag that may 
 """
 
 import copy
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -17,6 +17,7 @@ from swarm_api.syntax.csv_fields import split_pair
 from swarm_api.syntax.quantities import parse_size
 
 from swarm_cli.flags.param_type import SIZE, Number, ParamType, enum_choice
+from swarm_cli.render.output import warn
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -162,10 +163,7 @@ def apply_container_flags(container: ContainerSpec, flags: Mapping[str, Any]) ->
     for one in _LISTS:
         change_items(one.field_of(container), flags, one.stem, one.key)
     for one in _MAPS:
-        for key in flags.get(f"{one.stem}_rm") or ():
-            one.field_of(container).pop(key, None)
-        for key, value in flags.get(f"{one.stem}_add") or ():
-            one.field_of(container)[key] = value
+        change_pairs(one.field_of(container), flags, one.stem)
     _apply_capabilities(container, flags.get("cap_add") or (), flags.get("cap_drop") or ())
 
 
@@ -175,10 +173,28 @@ def change_items(field: Any, flags: Mapping[str, Any], stem: str, key: Callable[
     if not added and not removed:
         return
     gone = {item if isinstance(item, str) else key(item) for item in removed}
+    warn_of_absent(stem, gone, map(key, field))
     items = {key(item): copy.deepcopy(item) for item in field if key(item) not in gone}
     items.update((key(item), item) for item in added)
     del field[:]
     field.extend(items.values())
+
+
+def change_pairs(field: Any, flags: Mapping[str, Any], stem: str) -> None:
+    """Change a map field by the flags `stem`_add and `stem`_rm."""
+    removed = flags.get(f"{stem}_rm") or ()
+    warn_of_absent(stem, removed, field)
+    for key in removed:
+        field.pop(key, None)
+    for key, value in flags.get(f"{stem}_add") or ():
+        field[key] = value
+
+
+def warn_of_absent(stem: str, removed: Iterable[str], present: Iterable[str], what: str = "") -> None:
+    """Warn of each value of the flag `stem`_rm that removes nothing. Not an error: scripts may run twice."""
+    flag = stem.replace("_", "-")
+    for key in sorted(set(removed).difference(present)):
+        warn(f"--{flag}-rm has no effect: the service has no {what or flag} {key!r}.")
 
 
 def _apply_capabilities(container: ContainerSpec, added: Sequence[str], dropped: Sequence[str]) -> None:

@@ -4,24 +4,28 @@ A flag that is not given leaves its part of the spec unchanged, so both commands
 create is `--env-add` of update, and so on.
 """
 
+import itertools
 import shlex
 from collections.abc import Mapping
 from typing import Any
 
 from swarm_api.bounded_file import ENV_FILE_BYTES, read_bounded
-from swarm_api.enums import from_label
+from swarm_api.enums import from_label, label
 from swarm_api.spec.affinities import affinity_text
+from swarm_api.spec.constraints import parse_constraints, without_spacing
 from swarm_api.specs_pb2 import Placement, ServiceSpec, TaskSpec
 from swarm_api.syntax.placement import take_placement
 from swarm_api.types_pb2 import (
     EndpointSpec,
+    PortConfig,
     Resources,
     RestartPolicy,
     UpdateConfig,
 )
 
-from swarm_cli.flags.container import apply_container_flags, change_items
+from swarm_cli.flags.container import apply_container_flags, change_items, change_pairs, warn_of_absent
 from swarm_cli.flags.schedule import apply_schedule
+from swarm_cli.render.output import warn
 
 Flags = Mapping[str, Any]
 
@@ -102,10 +106,8 @@ def _apply_container(spec: ServiceSpec, flags: Flags) -> None:
 def _apply_attachments(spec: ServiceSpec, flags: Flags) -> None:
     """Labels, mounts, secrets, configs and networks."""
     container = spec.task.container
-    for labels, stem in ((spec.annotations.labels, "label"), (container.labels, "container_label")):
-        for key in flags.get(f"{stem}_rm") or ():
-            labels.pop(key, None)
-        labels.update(flags.get(f"{stem}_add") or ())
+    change_pairs(spec.annotations.labels, flags, "label")
+    change_pairs(container.labels, flags, "container_label")
     change_items(container.mounts, flags, "mount", lambda mount: mount.target)
     change_items(container.secrets, flags, "secret", lambda secret: secret.secret_name)
     change_items(container.configs, flags, "config", lambda config: config.config_name)
@@ -185,9 +187,17 @@ def _apply_update(config: UpdateConfig, prefix: str, flags: Flags, spec: Service
             setattr(config, name, value)
 
 
+def _apply_constraints(placement: Placement, flags: Flags) -> None:
+    removed = [without_spacing(text) for text in flags.get("constraint_rm") or ()]
+    change_items(placement.constraints, {**flags, "constraint_rm": removed}, "constraint", without_spacing)
+    for old, new in itertools.combinations(parse_constraints(placement.constraints, skip_unreadable=True), 2):
+        if old.excludes(new) or new.excludes(old):
+            warn(f"No node can meet both {old.text!r} and {new.text!r}; remove one: 'service update --constraint-rm'.")
+
+
 def _apply_placement(spec: ServiceSpec, flags: Flags) -> None:
     placement = spec.task.placement
-    change_items(placement.constraints, flags, "constraint")
+    _apply_constraints(placement, flags)
     change_items(placement.preferences, flags, "placement_pref", lambda preference: preference.descriptor)
     change_items(placement.affinities, flags, "affinity", affinity_text)
     if flags.get("replicas_max_per_node") is not None:
@@ -204,13 +214,18 @@ def _apply_placement(spec: ServiceSpec, flags: Flags) -> None:
         spec.rebalance = flags["rebalance"]
 
 
+def _target(port: PortConfig) -> str:
+    return f"{port.target_port}/{label(PortConfig.Protocol, port.protocol)}"
+
+
 def _apply_endpoint(spec: ServiceSpec, flags: Flags) -> None:
     if flags.get("endpoint_mode") is not None:
         spec.endpoint.mode = from_label(spec.endpoint.ResolutionMode, flags["endpoint_mode"])
     if flags.get("session_affinity") is not None:
         spec.endpoint.session_affinity = from_label(EndpointSpec.SessionAffinity, flags["session_affinity"])
     added = [port for ports in flags.get("publish_add") or () for port in ports]
-    gone = {(p.target_port, p.protocol) for ports in flags.get("publish_rm") or () for p in ports}
+    gone = {_target(port) for ports in flags.get("publish_rm") or () for port in ports}
+    warn_of_absent("publish", gone, map(_target, spec.endpoint.ports), "port with the target (the container's port)")
     replaced = {(p.published_port, p.protocol) for p in added if p.published_port}
     if flags.get("force_port"):
         if not added:
@@ -222,7 +237,7 @@ def _apply_endpoint(spec: ServiceSpec, flags: Flags) -> None:
     kept = [
         port
         for port in spec.endpoint.ports
-        if (port.target_port, port.protocol) not in gone and (port.published_port, port.protocol) not in replaced
+        if _target(port) not in gone and (port.published_port, port.protocol) not in replaced
     ]
     ports = EndpointSpec(ports=[*kept, *added]).ports
     del spec.endpoint.ports[:]

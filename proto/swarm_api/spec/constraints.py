@@ -59,6 +59,12 @@ class Constraint:
         have = value_of(node, self.key)
         return (have is not None and self.value.matches(have)) is self.equal
 
+    def excludes(self, other: "Constraint") -> bool:
+        """Whether this one requires a single value, which the other forbids: no node can meet both."""
+        if self.soft or other.soft or self.key != other.key or not (self.equal and self.value.is_literal):
+            return False
+        return other.value.matches(self.value.text) is not other.equal
+
 
 def value_of(node: Node, key: str) -> str | None:
     """A node's value for a key, normalized for comparison; None for a missing label."""
@@ -83,6 +89,12 @@ def parse_constraint(text: str) -> Constraint:
     except PatternError as error:
         raise ConstraintError(f"The constraint {text!r} has a value that cannot be used: {error}") from error
     return Constraint(text.strip(), key, found["operator"] == "==", pattern, bool(found["soft"]))
+
+
+def without_spacing(text: str) -> str:
+    """A constraint without the spaces around its parts, which mean nothing; any other text as it is."""
+    found = _FORM.fullmatch(text)
+    return "".join(found.groups()) if found else text
 
 
 def parse_constraints(texts: Iterable[str], *, skip_unreadable: bool = False) -> list[Constraint]:

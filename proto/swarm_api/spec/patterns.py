@@ -24,6 +24,7 @@ class Pattern:
 
     text: str
     matches: Callable[[str], bool] = field(compare=False, repr=False)
+    is_literal: bool = False  # it matches its own text and nothing else
 
 
 def parse_pattern(text: str) -> Pattern:
@@ -34,7 +35,7 @@ def parse_pattern(text: str) -> Pattern:
         return Pattern(text, _expression(text[1:-1]))
     if "*" in text:
         return Pattern(text, _glob(text))
-    return Pattern(text, text.__eq__)
+    return Pattern(text, text.__eq__, is_literal=True)
 
 
 def _expression(text: str) -> Callable[[str], bool]:

@@ -442,3 +442,32 @@ def test_inspect_shows_a_task_with_all_it_went_through(cluster: ServedCluster, s
 def test_errors_name_flags(flags: str, sentence: str, cluster: ServedCluster, swarm: Run) -> None:
     done = swarm("service", "create", "-d", "--name", "web", *flags.split())
     assert (done.code, sentence in done.err) == (1, True), done.err
+
+
+def test_a_mistyped_constraint_is_corrected(cluster: ServedCluster, swarm: Run) -> None:
+    swarm("service", "create", "-d", "--name", "web", "--constraint", "node.hostname == n11", "nginx:1")
+    update = ("service", "update", "-d", "web")
+    for compatible in ("node.hostname==n*", "node.hostname!=n2", "node.hostname==~n3", "node.role==worker"):
+        assert swarm(*update, "--constraint-add", compatible).err == ""
+    assert "No node can meet both" in swarm(*update, "--constraint-add", "node.hostname==n1").err
+    assert swarm(*update, "--constraint-rm", "node.hostname== n11").err == ""
+    assert "n11" not in swarm("service", "inspect", "web", "--format", "{{json .Spec}}").out
+
+
+@pytest.mark.parametrize(
+    ("stem", "given", "wrong", "right"),
+    [
+        ("publish", "8080:80", "8080", "80"),
+        ("label", "a=b", "b", "a"),
+        ("network", "one", "bridge", "one"),
+        ("network", "bridge", "one", "bridge"),
+    ],
+)
+def test_removing_what_a_service_does_not_have_is_a_warning(
+    stem: str, given: str, wrong: str, right: str, cluster: ServedCluster, swarm: Run
+) -> None:
+    swarm("network", "create", "one")
+    swarm("service", "create", "-d", "--name", "web", f"--{stem}", given, "nginx:1")
+    done = swarm("service", "update", "-d", "web", f"--{stem}-rm", wrong)
+    assert (done.code, f"--{stem}-rm has no effect" in done.err, f"'{wrong}" in done.err) == (0, True, True)
+    assert swarm("service", "update", "-d", "web", f"--{stem}-rm", right).err == ""
