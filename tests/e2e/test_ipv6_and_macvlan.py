@@ -202,6 +202,8 @@ def test_rules_come_back_and_nothing_is_left_after_leave(swarm: Swarm, hosts: li
     _, n2, other = hosts
     n2.run(["nft", "delete", "table", "ip6", "sw_ing"])
     swarm.wait(lambda: from_host(other, f"[{ipv6_of(n2)}]:8080").keys() == BOTH, "the published port", 90)
+    plain = n2.run(["docker", "run", "-d", "--network", "six", IMAGE]).stdout.strip()
     swarm.cli("leave", "--yes", host=n2)
+    assert [one["Id"] for one in n2.engine.containers()] == [plain]
     left = n2.run(["sh", "-c", "nft list tables; ip6tables -S FORWARD; ip -6 address"]).stdout
     assert not [word for word in ("sw_", "sw-", "swx-", "0x7377") if word in left], left

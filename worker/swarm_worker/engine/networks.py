@@ -64,6 +64,16 @@ class DockerNetworks:
         with self._lock:
             self._names.pop(network_id, None)
 
+    def disconnect_all(self, network_id: str) -> None:
+        """See `NetworkDriver.disconnect_all`."""
+        try:
+            if found := self._find(network_id):
+                with self._api.call(LONG_TIMEOUT_S) as client:
+                    for container_id in client.inspect_network(found["Id"])["Containers"]:
+                        client.disconnect_container_from_network(container_id, found["Id"], force=True)
+        except EngineError as problem:
+            raise DriverError(str(problem)) from problem
+
     def network_ids(self) -> list[str]:
         """See `NetworkDriver.network_ids`."""
         try:

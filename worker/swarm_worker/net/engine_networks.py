@@ -95,6 +95,9 @@ class NetworkDriver(Protocol):
     def remove(self, network_id: str) -> None:
         """Remove the network, if it exists. Raises DriverError when containers are attached."""
 
+    def disconnect_all(self, network_id: str) -> None:
+        """Take all running containers out of the network. They keep running."""
+
     def network_ids(self) -> Collection[str]:
         """The cluster's ids of the networks that the engine has, found by naming.NETWORK_ID_LABEL."""
 

@@ -42,6 +42,10 @@ class ImpatientDriver:
         """See `NetworkDriver.remove`."""
         self._call(self._driver.remove, network_id)
 
+    def disconnect_all(self, network_id: str) -> None:
+        """See `NetworkDriver.disconnect_all`."""
+        self._call(self._driver.disconnect_all, network_id)
+
     def network_ids(self) -> Collection[str]:
         """See `NetworkDriver.network_ids`."""
         return self._call(self._driver.network_ids)

@@ -180,6 +180,10 @@ class NodeNetwork:
         """Remove what a node has without any assignment, after apply() of none; return what failed."""
         steps = Steps()
         with self._lock:
+            if self._leaving:  # plain containers are in them, and nothing would remove them later
+                for network_id in sorted(self._leaving):
+                    steps.run(self._driver.disconnect_all, network_id)
+                steps.problems += self._carry_out(NetworkPlan(self._node_id), full=True)
             if not _has_overlay_devices():
                 steps.run(self._firewall.leave)
                 steps.run(self._settings.restore)
