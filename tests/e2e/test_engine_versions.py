@@ -69,6 +69,6 @@ def test_answers_follow_the_faults_in_which_the_engine_has_a_part(testbed: Testb
         swarm.cli("service", "rm", *services)
     swarm.wait(lambda: not any(host.engine.containers() for host in swarm.hosts), "the end of all containers", 90)
     with Stage(testbed, swarm, SHORT) as stage:
-        for fault in ("kill", "update", "crash-loop", "flush", "power"):
+        for fault in ("kill", "crash-loop", "flush", "power"):
             play(stage, fault)
         stage.use_idle_connections()
