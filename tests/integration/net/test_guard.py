@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from swarm_api.naming import TASK_ID_LABEL, bridge_name
 from swarm_api.tunnel_addresses import tunnel_address
 from swarm_worker.net import guard
 from swarm_worker.net.plan import mac_of
@@ -218,3 +219,17 @@ def test_a_plain_container_that_joins_a_second_network_is_guarded_in_both(cluste
     n1.host.run(["docker", "network", "connect", f"second.{second.id}", name])
     cluster.apply()
     assert n1.sh("nft list set bridge sw_ports ports").count("veth") == 2
+
+
+def test_a_task_of_which_only_one_port_was_there_at_first_is_guarded_at_both(cluster: Cluster) -> None:
+    n1, _ = cluster.nodes
+    first, second = cluster.world.net(RED), cluster.world.net(Net(f"second{'0' * 19}", "10.128.9", 5009))
+    cluster.apply()
+    n1.sh(f"docker run -d --name half -l {TASK_ID_LABEL}=half --network red000.{first.id} tools:local")
+    n1.sh(f"docker network connect second.{second.id} half")
+    port = n1.sh(f"ls /sys/class/net/{bridge_name(second.id)}/brif | grep veth")
+    for master, guarded in (("nomaster", 1), (f"master {bridge_name(second.id)}", 2)):  # as while the engine starts it
+        n1.sh(f"ip link set {port} {master}")
+        n1.invalidate()
+        cluster.apply()
+        assert n1.sh("nft list set bridge sw_ports ports").count("veth") == guarded

@@ -149,12 +149,17 @@ class PortGuard:
             return new
         from swarm_worker.net.bridge_ports import by_place, namespaces_of
 
-        # A plain container may join a further network while it runs, so all its ports are bound again.
-        plain = {key for key, container in self.containers.items() if container.is_plain}
-        places = by_place(new | {sender.port for key in plain for sender in self._senders[key]})
+        # Bound again with all their ports: plain containers, which may join a further network while they run, and
+        # those of which the engine had made only some ports when these were listed.
+        again = {
+            key
+            for key, container in self.containers.items()
+            if container.is_plain or len({sender.port for sender in self._senders[key]}) < len(container.interfaces)
+        }
+        places = by_place(new | {sender.port for key in again for sender in self._senders[key]})
         ports = {place: port for place, port in places.items() if place[0].startswith(naming.BRIDGE_PREFIX)}
         if new.intersection(ports.values()):
-            containers = self._driver.attachments(self.containers.keys() - plain)
+            containers = self._driver.attachments(self.containers.keys() - again)
             namespaces = namespaces_of(container.pid for container in containers)
             for container in containers:
                 if found := _senders(container, namespaces.get(container.pid), ports):
