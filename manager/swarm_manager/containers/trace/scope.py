@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from ipaddress import IPv6Address, ip_address, ip_network
 
 from swarm_api.addresses import is_ipv6
-from swarm_api.defaults import VXLAN_PORT, WIREGUARD_PORT
+from swarm_api.defaults import WIREGUARD_PORT
 from swarm_api.dual_stack import DualStack
 from swarm_api.kinds import SERVICE
 from swarm_api.naming import task_name
@@ -18,6 +18,7 @@ from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.trace_pb2 import PathEnd
 
 from swarm_manager.control.permitted import described, may_change, sees, visible
+from swarm_manager.core.allocate.port_ledger import vxlan_port
 from swarm_manager.core.dispatch.assignments import aliases_of, is_serving, stack_of
 from swarm_manager.core.state.snapshot import View
 
@@ -118,7 +119,7 @@ class Scope:
         """The UDP port that carries the network between nodes."""
         if self.is_encrypted(network):
             return WIREGUARD_PORT
-        return (self._view.cluster.spec.vxlan_port if self._view.cluster else 0) or VXLAN_PORT
+        return vxlan_port(self._view)
 
     def owner(self, address: str) -> Owner | None:
         """What has this address in an overlay network other than ingress."""

@@ -19,6 +19,11 @@ from swarm_manager.core.state.snapshot import View
 _SSH_PORT, _DNS_PORT = 22, 53
 
 
+def vxlan_port(view: View) -> int:
+    """The UDP port of the overlay networks."""
+    return (view.cluster.spec.vxlan_port if view.cluster is not None else 0) or VXLAN_PORT
+
+
 def cluster_ports(view: View) -> dict[str, str]:
     """The ports that no service may publish, by `port_key`, and what each is for."""
     found = {f"tcp/{_SSH_PORT}": "for ssh"}
@@ -26,8 +31,7 @@ def cluster_ports(view: View) -> dict[str, str]:
     for port in {API_PORT, *map(_api_port, view.nodes.values())}:
         found[f"tcp/{port}"] = "for the managers' API"
         found[f"tcp/{port + RAFT_PORT_OFFSET}"] = "for Raft between the managers"
-    vxlan_port = (view.cluster.spec.vxlan_port if view.cluster is not None else 0) or VXLAN_PORT
-    found[f"udp/{vxlan_port}"] = found[f"udp/{WIREGUARD_PORT}"] = "for the overlay networks"
+    found[f"udp/{vxlan_port(view)}"] = found[f"udp/{WIREGUARD_PORT}"] = "for the overlay networks"
     return found
 
 

@@ -12,7 +12,6 @@ import re
 from collections.abc import Iterator
 from functools import cached_property
 
-from swarm_api.defaults import VXLAN_PORT
 from swarm_api.dispatcher_pb2 import (
     Assignment,
     ConfigAssignment,
@@ -36,6 +35,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.allocate.gateways import networks_on_every_node
+from swarm_manager.core.allocate.port_ledger import vxlan_port
 from swarm_manager.core.dispatch.assignment_set import NOTHING, Differences, NodeAssignments, Shared
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, port_key, published_ports
 from swarm_manager.core.state.snapshot import View
@@ -151,7 +151,7 @@ def _network(view: View, network: Network, node_id: str) -> Assignment:
         gateway=network.gateways[node_id],
         internal=network.spec.internal,
         ingress=network.spec.ingress,
-        vxlan_port=(view.cluster.spec.vxlan_port if view.cluster is not None else 0) or VXLAN_PORT,
+        vxlan_port=vxlan_port(view),
         driver_opts=network.spec.driver_opts,
     )
     if is_encrypted(view.cluster, network):
