@@ -26,7 +26,7 @@ from swarm_manager.control.permitted import described, find, sees
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.writes import check_spec
-from swarm_manager.core.allocate.subnets import ipv6_overlap, routed_ipv6_subnets, routed_subnets
+from swarm_manager.core.allocate.subnets import routed_ipv6_subnets, routed_subnets
 from swarm_manager.core.dispatch.assignments import is_serving
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -101,8 +101,9 @@ def _refuse_addresses_of_nodes(view: View, ip_range: ipaddress.IPv4Network) -> N
 
 def _refuse_overlap(view: View, spec: NetworkSpec) -> None:
     name, wanted = spec.annotations.name, ipaddress.IPv4Network(ipv4_config(spec).subnet)
+    subnets = ((n.subnet or ipv4_config(n.spec).subnet, n) for n in view.networks.values() if not n.pending_delete)
     taken: list[tuple[ipaddress.IPv4Network, Network | Node]] = [
-        *((ipaddress.IPv4Network(n.subnet), n) for n in view.networks.values() if n.subnet and not n.pending_delete),
+        *((ipaddress.IPv4Network(subnet), network) for subnet, network in subnets if subnet),
         *(() if is_macvlan(spec) else routed_subnets(view).items()),
     ]
     for subnet, owner in taken:
@@ -118,9 +119,10 @@ def _refuse_overlap(view: View, spec: NetworkSpec) -> None:
 
 def _refuse_ipv6_overlap(view: View, spec: NetworkSpec) -> None:
     wanted = ipv6_config(spec).subnet
-    for other in ipv6_overlap(view, wanted):
-        if not other.pending_delete:
-            raise _overlap_error(view, spec, wanted, other.ipv6_subnet, other)
+    for other in view.networks.values():
+        taken = other.ipv6_subnet or ipv6_config(other.spec).subnet
+        if taken and not other.pending_delete and ipaddress.IPv6Network(taken).overlaps(ipaddress.IPv6Network(wanted)):
+            raise _overlap_error(view, spec, wanted, taken, other)
     for subnet, node in routed_ipv6_subnets(view).items():
         if subnet.overlaps(ipaddress.IPv6Network(wanted)):
             raise _overlap_error(view, spec, wanted, str(subnet), node)

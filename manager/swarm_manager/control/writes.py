@@ -11,7 +11,8 @@ Theory of operation
 
     Versions, names and ports that changed since the decision show as a conflict.  References do not: a service may
     begin to use a secret while its removal is being committed, and two services to depend on each other.  Nor do
-    permissions.  So a removal, a new dependency, and a change of a user, group or role are decided and committed alone.
+    subnets and permissions.  So a removal, a new dependency, a network that names its subnet, and a change of a user,
+    group or role are decided and committed alone.
 
     The change set carries the request's id and reply, which the state remembers.  When the same id comes again, its
     first reply is returned and nothing is done, so clients can repeat a request through a failover.  Objects in a
@@ -146,12 +147,13 @@ def _fingerprint(request: Message) -> bytes:
 def _needs_turn(change_set: ChangeSet, view: View) -> bool:
     """Whether the commit of another write could be wrong next to these changes.
 
-    Something goes away to which another object may refer, a service gets other dependencies, or a user may do less.
+    Something goes away to which another object may refer, a network claims a subnet, a service gets other dependencies,
+    or a user may do less.
     """
     if changes_access(change_set):
         return True
     for change in change_set.changes:
-        if change.delete or change.object.network.pending_delete:
+        if change.delete or change.object.network.pending_delete or change.object.network.spec.ipam:
             return True
         service = change.object.service
         known = view.services.get(change.id)
