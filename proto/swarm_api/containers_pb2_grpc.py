@@ -90,6 +90,11 @@ class ContainersStub:
                 request_serializer=swarm__api_dot_containers__pb2.SignalTaskRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_containers__pb2.SignalTaskResponse.FromString,
                 _registered_method=True)
+        self.PauseTask = channel.unary_unary(
+                '/swarm.v1.Containers/PauseTask',
+                request_serializer=swarm__api_dot_containers__pb2.PauseTaskRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.PauseTaskResponse.FromString,
+                _registered_method=True)
         self.ReadLogs = channel.stream_stream(
                 '/swarm.v1.Containers/ReadLogs',
                 request_serializer=swarm__api_dot_containers__pb2.ReadLogsRequest.SerializeToString,
@@ -194,6 +199,13 @@ class ContainersServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PauseTask(self, request, context):
+        """Freezes the processes of a task's container, or lets them continue. Repeating it has no further effect.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ReadLogs(self, request_iterator, context):
         """What the containers of services or tasks print. The first request selects them, and the answers name their logs. Each log is then read
         with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream ends when the caller
@@ -282,6 +294,11 @@ def add_ContainersServicer_to_server(servicer, server):
                     servicer.SignalTask,
                     request_deserializer=swarm__api_dot_containers__pb2.SignalTaskRequest.FromString,
                     response_serializer=swarm__api_dot_containers__pb2.SignalTaskResponse.SerializeToString,
+            ),
+            'PauseTask': grpc.unary_unary_rpc_method_handler(
+                    servicer.PauseTask,
+                    request_deserializer=swarm__api_dot_containers__pb2.PauseTaskRequest.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.PauseTaskResponse.SerializeToString,
             ),
             'ReadLogs': grpc.stream_stream_rpc_method_handler(
                     servicer.ReadLogs,
@@ -601,6 +618,33 @@ class Containers:
             '/swarm.v1.Containers/SignalTask',
             swarm__api_dot_containers__pb2.SignalTaskRequest.SerializeToString,
             swarm__api_dot_containers__pb2.SignalTaskResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PauseTask(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Containers/PauseTask',
+            swarm__api_dot_containers__pb2.PauseTaskRequest.SerializeToString,
+            swarm__api_dot_containers__pb2.PauseTaskResponse.FromString,
             options,
             channel_credentials,
             insecure,

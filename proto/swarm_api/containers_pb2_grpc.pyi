@@ -63,6 +63,8 @@ class ContainersStub:
     """Follows the way from a task's container to a name or an address on the nodes, and says where it breaks."""
     SignalTask: _grpc.UnaryUnaryMultiCallable[_containers_pb2.SignalTaskRequest, _containers_pb2.SignalTaskResponse]
     """Sends a signal to the first process of a task's container."""
+    PauseTask: _grpc.UnaryUnaryMultiCallable[_containers_pb2.PauseTaskRequest, _containers_pb2.PauseTaskResponse]
+    """Freezes the processes of a task's container, or lets them continue. Repeating it has no further effect."""
     ReadLogs: _grpc.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]
     """What the containers of services or tasks print. The first request selects them, and the answers name their logs. Each log is then read
     with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream ends when the caller
@@ -106,6 +108,8 @@ class ContainersAsyncStub(ContainersStub):
     """Follows the way from a task's container to a name or an address on the nodes, and says where it breaks."""
     SignalTask: _aio.UnaryUnaryMultiCallable[_containers_pb2.SignalTaskRequest, _containers_pb2.SignalTaskResponse]  # type: ignore[assignment]
     """Sends a signal to the first process of a task's container."""
+    PauseTask: _aio.UnaryUnaryMultiCallable[_containers_pb2.PauseTaskRequest, _containers_pb2.PauseTaskResponse]  # type: ignore[assignment]
+    """Freezes the processes of a task's container, or lets them continue. Repeating it has no further effect."""
     ReadLogs: _aio.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]  # type: ignore[assignment]
     """What the containers of services or tasks print. The first request selects them, and the answers name their logs. Each log is then read
     with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream ends when the caller
@@ -212,6 +216,14 @@ class ContainersServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_containers_pb2.SignalTaskResponse, _abc.Awaitable[_containers_pb2.SignalTaskResponse]]:
         """Sends a signal to the first process of a task's container."""
+
+    @_abc_1.abstractmethod
+    def PauseTask(
+        self,
+        request: _containers_pb2.PauseTaskRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_containers_pb2.PauseTaskResponse, _abc.Awaitable[_containers_pb2.PauseTaskResponse]]:
+        """Freezes the processes of a task's container, or lets them continue. Repeating it has no further effect."""
 
     @_abc_1.abstractmethod
     def ReadLogs(

@@ -12,6 +12,7 @@ PERMISSION_DENIED, UNAVAILABLE (no leader or no quorum; retry is safe), RESOURCE
 
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
+from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
@@ -2207,6 +2208,8 @@ class DeployStackRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     KEEP_REPLICAS_FIELD_NUMBER: _builtins.int
+    RECREATE_FIELD_NUMBER: _builtins.int
+    KEEP_SERVICES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """the compose file, for people"""
@@ -2229,6 +2232,14 @@ class DeployStackRequest(_message.Message):
     def keep_replicas(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """services that the file gives no number of replicas: existing ones keep theirs"""
 
+    @_builtins.property
+    def recreate(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """services whose tasks are replaced even if their containers do not change"""
+
+    @_builtins.property
+    def keep_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """services that `prune` leaves: the file has them, but they are not deployed now"""
+
     def __init__(
         self,
         *,
@@ -2242,14 +2253,158 @@ class DeployStackRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         request_id: _builtins.str = ...,
         keep_replicas: _abc.Iterable[_builtins.str] | None = ...,
+        recreate: _abc.Iterable[_builtins.str] | None = ...,
+        keep_services: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "dry_run", b"dry_run", "keep_replicas", b"keep_replicas", "name", b"name", "networks", b"networks", "prune", b"prune", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "dry_run", b"dry_run", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DeployStackRequest: _TypeAlias = DeployStackRequest  # noqa: Y015
+
+@_typing.final
+class RollbackStackRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """id, unique prefix of an id, or name"""
+    revision: _builtins.int
+    """0: the one before the latest"""
+    dry_run: _builtins.bool
+    request_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        revision: _builtins.int = ...,
+        dry_run: _builtins.bool = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "id", b"id", "request_id", b"request_id", "revision", b"revision"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RollbackStackRequest: _TypeAlias = RollbackStackRequest  # noqa: Y015
+
+@_typing.final
+class GetStackHistoryResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REVISIONS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def revisions(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.StackRevision]:
+        """newest first"""
+
+    def __init__(
+        self,
+        *,
+        revisions: _abc.Iterable[_objects_pb2.StackRevision] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["revisions", b"revisions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetStackHistoryResponse: _TypeAlias = GetStackHistoryResponse  # noqa: Y015
+
+@_typing.final
+class RemoveStackRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
+    KEEP_SERVICES_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """id, unique prefix of an id, or name"""
+    request_id: _builtins.str
+    @_builtins.property
+    def stop_grace_period(self) -> _duration_pb2.Duration:
+        """unset: that of each service"""
+
+    @_builtins.property
+    def keep_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """names of services that stay, with what they use and the stack itself"""
+
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        request_id: _builtins.str = ...,
+        stop_grace_period: _duration_pb2.Duration | None = ...,
+        keep_services: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "keep_services", b"keep_services", "request_id", b"request_id", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RemoveStackRequest: _TypeAlias = RemoveStackRequest  # noqa: Y015
+
+@_typing.final
+class TaskChange(_message.Message):
+    """What a deploy would do to one slot of a service."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Action:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _ActionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[TaskChange._Action.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        ACTION_UNSPECIFIED: TaskChange._Action.ValueType  # 0
+        ACTION_START: TaskChange._Action.ValueType  # 1
+        ACTION_RESTART: TaskChange._Action.ValueType  # 2
+        """another task takes its place"""
+        ACTION_MOVE: TaskChange._Action.ValueType  # 3
+        """the same, and its node does not admit the service any more"""
+        ACTION_STOP: TaskChange._Action.ValueType  # 4
+
+    class Action(_Action, metaclass=_ActionEnumTypeWrapper): ...
+    ACTION_UNSPECIFIED: TaskChange.Action.ValueType  # 0
+    ACTION_START: TaskChange.Action.ValueType  # 1
+    ACTION_RESTART: TaskChange.Action.ValueType  # 2
+    """another task takes its place"""
+    ACTION_MOVE: TaskChange.Action.ValueType  # 3
+    """the same, and its node does not admit the service any more"""
+    ACTION_STOP: TaskChange.Action.ValueType  # 4
+
+    ACTION_FIELD_NUMBER: _builtins.int
+    SLOT_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    WAITS_FOR_FIELD_NUMBER: _builtins.int
+    action: Global___TaskChange.Action.ValueType
+    slot: _builtins.int
+    node: _builtins.str
+    """the name of the node that has the task; empty for a new replica"""
+    waits_for: _builtins.str
+    """why no node could take the new task now"""
+    def __init__(
+        self,
+        *,
+        action: Global___TaskChange.Action.ValueType = ...,
+        slot: _builtins.int = ...,
+        node: _builtins.str = ...,
+        waits_for: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "node", b"node", "slot", b"slot", "waits_for", b"waits_for"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TaskChange: _TypeAlias = TaskChange  # noqa: Y015
 
 @_typing.final
 class StackChange(_message.Message):
@@ -2265,24 +2420,39 @@ class StackChange(_message.Message):
         ACTION_CREATED: StackChange._Action.ValueType  # 1
         ACTION_UPDATED: StackChange._Action.ValueType  # 2
         ACTION_REMOVED: StackChange._Action.ValueType  # 3
+        ACTION_RECREATED: StackChange._Action.ValueType  # 4
+        """a service keeps its spec, and gets other tasks"""
 
     class Action(_Action, metaclass=_ActionEnumTypeWrapper): ...
     ACTION_UNCHANGED: StackChange.Action.ValueType  # 0
     ACTION_CREATED: StackChange.Action.ValueType  # 1
     ACTION_UPDATED: StackChange.Action.ValueType  # 2
     ACTION_REMOVED: StackChange.Action.ValueType  # 3
+    ACTION_RECREATED: StackChange.Action.ValueType  # 4
+    """a service keeps its spec, and gets other tasks"""
 
     KIND_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     ACTION_FIELD_NUMBER: _builtins.int
     CHANGED_FIELD_NUMBER: _builtins.int
+    BEFORE_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    TASKS_FIELD_NUMBER: _builtins.int
     kind: _objects_pb2.ObjectKind.ValueType
     id: _builtins.str
     name: _builtins.str
     action: Global___StackChange.Action.ValueType
     changed: _builtins.str
-    """of a service that is updated: the first fields that differ"""
+    """of an object that is updated: the first fields that differ"""
+    @_builtins.property
+    def before(self) -> _specs_pb2.ServiceSpec:
+        """In a dry run, of a service that the caller may see. The specs have names in place of ids."""
+
+    @_builtins.property
+    def after(self) -> _specs_pb2.ServiceSpec: ...
+    @_builtins.property
+    def tasks(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskChange]: ...
     def __init__(
         self,
         *,
@@ -2291,10 +2461,13 @@ class StackChange(_message.Message):
         name: _builtins.str = ...,
         action: Global___StackChange.Action.ValueType = ...,
         changed: _builtins.str = ...,
+        before: _specs_pb2.ServiceSpec | None = ...,
+        after: _specs_pb2.ServiceSpec | None = ...,
+        tasks: _abc.Iterable[Global___TaskChange] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changed", b"changed", "id", b"id", "kind", b"kind", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "after", b"after", "before", b"before", "changed", b"changed", "id", b"id", "kind", b"kind", "name", b"name", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -305,9 +305,19 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.DeployStackRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.DeployStackResponse.FromString,
                 _registered_method=True)
+        self.GetStackHistory = channel.unary_unary(
+                '/swarm.v1.Control/GetStackHistory',
+                request_serializer=swarm__api_dot_control__pb2.GetRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.GetStackHistoryResponse.FromString,
+                _registered_method=True)
+        self.RollbackStack = channel.unary_unary(
+                '/swarm.v1.Control/RollbackStack',
+                request_serializer=swarm__api_dot_control__pb2.RollbackStackRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.DeployStackResponse.FromString,
+                _registered_method=True)
         self.RemoveStack = channel.unary_unary(
                 '/swarm.v1.Control/RemoveStack',
-                request_serializer=swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
+                request_serializer=swarm__api_dot_control__pb2.RemoveStackRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.RemoveStackResponse.FromString,
                 _registered_method=True)
         self.Watch = channel.unary_stream(
@@ -669,6 +679,19 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetStackHistory(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RollbackStack(self, request, context):
+        """Deploys an earlier revision as a new one, in one commit. It needs the permissions of that deploy.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def RemoveStack(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -974,9 +997,19 @@ def add_ControlServicer_to_server(servicer, server):
                     request_deserializer=swarm__api_dot_control__pb2.DeployStackRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.DeployStackResponse.SerializeToString,
             ),
+            'GetStackHistory': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetStackHistory,
+                    request_deserializer=swarm__api_dot_control__pb2.GetRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.GetStackHistoryResponse.SerializeToString,
+            ),
+            'RollbackStack': grpc.unary_unary_rpc_method_handler(
+                    servicer.RollbackStack,
+                    request_deserializer=swarm__api_dot_control__pb2.RollbackStackRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.DeployStackResponse.SerializeToString,
+            ),
             'RemoveStack': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveStack,
-                    request_deserializer=swarm__api_dot_control__pb2.RemoveRequest.FromString,
+                    request_deserializer=swarm__api_dot_control__pb2.RemoveStackRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.RemoveStackResponse.SerializeToString,
             ),
             'Watch': grpc.unary_stream_rpc_method_handler(
@@ -2464,6 +2497,60 @@ class Control:
             _registered_method=True)
 
     @staticmethod
+    def GetStackHistory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/GetStackHistory',
+            swarm__api_dot_control__pb2.GetRequest.SerializeToString,
+            swarm__api_dot_control__pb2.GetStackHistoryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RollbackStack(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/RollbackStack',
+            swarm__api_dot_control__pb2.RollbackStackRequest.SerializeToString,
+            swarm__api_dot_control__pb2.DeployStackResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
     def RemoveStack(request,
             target,
             options=(),
@@ -2478,7 +2565,7 @@ class Control:
             request,
             target,
             '/swarm.v1.Control/RemoveStack',
-            swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
+            swarm__api_dot_control__pb2.RemoveStackRequest.SerializeToString,
             swarm__api_dot_control__pb2.RemoveStackResponse.FromString,
             options,
             channel_credentials,

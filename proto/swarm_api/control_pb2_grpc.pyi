@@ -109,7 +109,10 @@ class ControlStub:
     ListStacks: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListStacksResponse]
     DeployStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.DeployStackRequest, _control_pb2.DeployStackResponse]
     """Creates or updates the objects of a compose file, in one commit; unchanged objects keep their version."""
-    RemoveStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveStackResponse]
+    GetStackHistory: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetStackHistoryResponse]
+    RollbackStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.RollbackStackRequest, _control_pb2.DeployStackResponse]
+    """Deploys an earlier revision as a new one, in one commit. It needs the permissions of that deploy."""
+    RemoveStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveStackRequest, _control_pb2.RemoveStackResponse]
     Watch: _grpc.UnaryStreamMultiCallable[_control_pb2.WatchRequest, _control_pb2.WatchMessage]
     """Streams every change from now on, or after `resume_from`: each one once, in order, whichever managers the caller resumes at.
     To miss nothing, list objects, then resume from the `version` of that list. UNAVAILABLE: continue on another manager, from the last
@@ -198,7 +201,10 @@ class ControlAsyncStub(ControlStub):
     ListStacks: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListStacksResponse]  # type: ignore[assignment]
     DeployStack: _aio.UnaryUnaryMultiCallable[_control_pb2.DeployStackRequest, _control_pb2.DeployStackResponse]  # type: ignore[assignment]
     """Creates or updates the objects of a compose file, in one commit; unchanged objects keep their version."""
-    RemoveStack: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveStackResponse]  # type: ignore[assignment]
+    GetStackHistory: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetStackHistoryResponse]  # type: ignore[assignment]
+    RollbackStack: _aio.UnaryUnaryMultiCallable[_control_pb2.RollbackStackRequest, _control_pb2.DeployStackResponse]  # type: ignore[assignment]
+    """Deploys an earlier revision as a new one, in one commit. It needs the permissions of that deploy."""
+    RemoveStack: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveStackRequest, _control_pb2.RemoveStackResponse]  # type: ignore[assignment]
     Watch: _aio.UnaryStreamMultiCallable[_control_pb2.WatchRequest, _control_pb2.WatchMessage]  # type: ignore[assignment]
     """Streams every change from now on, or after `resume_from`: each one once, in order, whichever managers the caller resumes at.
     To miss nothing, list objects, then resume from the `version` of that list. UNAVAILABLE: continue on another manager, from the last
@@ -610,9 +616,24 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         """Creates or updates the objects of a compose file, in one commit; unchanged objects keep their version."""
 
     @_abc_1.abstractmethod
+    def GetStackHistory(
+        self,
+        request: _control_pb2.GetRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.GetStackHistoryResponse, _abc.Awaitable[_control_pb2.GetStackHistoryResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def RollbackStack(
+        self,
+        request: _control_pb2.RollbackStackRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.DeployStackResponse, _abc.Awaitable[_control_pb2.DeployStackResponse]]:
+        """Deploys an earlier revision as a new one, in one commit. It needs the permissions of that deploy."""
+
+    @_abc_1.abstractmethod
     def RemoveStack(
         self,
-        request: _control_pb2.RemoveRequest,
+        request: _control_pb2.RemoveStackRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveStackResponse, _abc.Awaitable[_control_pb2.RemoveStackResponse]]: ...
 

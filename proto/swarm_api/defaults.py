@@ -18,6 +18,7 @@ CERTIFICATE_VALIDITY_S = 90 * 24 * 3600.0
 
 TASK_HISTORY_LIMIT = 5  # SwarmKit keeps 5
 SERVICE_HISTORY_LIMIT = 10
+STACK_HISTORY_LIMIT = 10
 SCHEDULE_HISTORY_LIMIT = 5  # runs of a scheduled job, and skipped ones
 
 RESTART_DELAY_S = 5.0  # SwarmKit's

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/images.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\"8\n\x0bImageOnNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\"F\n\x10LoadImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\"9\n\x11LoadImageResponse\x12\x12\n\nis_lacking\x18\x01 \x01(\x08\x12\x10\n\x08is_there\x18\x02 \x01(\x08\"8\n\x10SaveImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\"!\n\x11SaveImageResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"J\n\x10\x43opyImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\x12\x10\n\x08node_ids\x18\x02 \x03(\t\"3\n\x11\x43opyImageResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05\x65rror\x18\x02 \x01(\t2\xb1\x02\n\x06Images\x12\x65\n\tLoadImage\x12\x1a.swarm.v1.LoadImageRequest\x1a\x1b.swarm.v1.LoadImageResponse\"\x1b\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\xc0\xbc\x18\x01(\x01\x30\x01\x12_\n\tSaveImage\x12\x1a.swarm.v1.SaveImageRequest\x1a\x1b.swarm.v1.SaveImageResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node0\x01\x12_\n\tCopyImage\x12\x1a.swarm.v1.CopyImageRequest\x1a\x1b.swarm.v1.CopyImageResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/images.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\"8\n\x0bImageOnNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\"F\n\x10LoadImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\"9\n\x11LoadImageResponse\x12\x12\n\nis_lacking\x18\x01 \x01(\x08\x12\x10\n\x08is_there\x18\x02 \x01(\x08\"8\n\x10SaveImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\"!\n\x11SaveImageResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"J\n\x10\x43opyImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\x12\x10\n\x08node_ids\x18\x02 \x03(\t\"3\n\x11\x43opyImageResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05\x65rror\x18\x02 \x01(\t\":\n\x12RemoveImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\"\x15\n\x13RemoveImageResponse2\x96\x03\n\x06Images\x12\x65\n\tLoadImage\x12\x1a.swarm.v1.LoadImageRequest\x1a\x1b.swarm.v1.LoadImageResponse\"\x1b\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\xc0\xbc\x18\x01(\x01\x30\x01\x12_\n\tSaveImage\x12\x1a.swarm.v1.SaveImageRequest\x1a\x1b.swarm.v1.SaveImageResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node0\x01\x12_\n\tCopyImage\x12\x1a.swarm.v1.CopyImageRequest\x1a\x1b.swarm.v1.CopyImageResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node0\x01\x12\x63\n\x0bRemoveImage\x12\x1c.swarm.v1.RemoveImageRequest\x1a\x1d.swarm.v1.RemoveImageResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate nodeb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,6 +38,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_IMAGES'].methods_by_name['SaveImage']._serialized_options = b'\242\273\030\004user\262\273\030\013update node'
   _globals['_IMAGES'].methods_by_name['CopyImage']._loaded_options = None
   _globals['_IMAGES'].methods_by_name['CopyImage']._serialized_options = b'\242\273\030\004user\262\273\030\013update node'
+  _globals['_IMAGES'].methods_by_name['RemoveImage']._loaded_options = None
+  _globals['_IMAGES'].methods_by_name['RemoveImage']._serialized_options = b'\242\273\030\004user\262\273\030\013update node'
   _globals['_IMAGEONNODE']._serialized_start=58
   _globals['_IMAGEONNODE']._serialized_end=114
   _globals['_LOADIMAGEREQUEST']._serialized_start=116
@@ -52,6 +54,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_COPYIMAGEREQUEST']._serialized_end=414
   _globals['_COPYIMAGERESPONSE']._serialized_start=416
   _globals['_COPYIMAGERESPONSE']._serialized_end=467
-  _globals['_IMAGES']._serialized_start=470
-  _globals['_IMAGES']._serialized_end=775
+  _globals['_REMOVEIMAGEREQUEST']._serialized_start=469
+  _globals['_REMOVEIMAGEREQUEST']._serialized_end=527
+  _globals['_REMOVEIMAGERESPONSE']._serialized_start=529
+  _globals['_REMOVEIMAGERESPONSE']._serialized_end=550
+  _globals['_IMAGES']._serialized_start=553
+  _globals['_IMAGES']._serialized_end=959
 # @@protoc_insertion_point(module_scope)

@@ -49,6 +49,11 @@ class ImagesStub:
                 request_serializer=swarm__api_dot_images__pb2.CopyImageRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_images__pb2.CopyImageResponse.FromString,
                 _registered_method=True)
+        self.RemoveImage = channel.unary_unary(
+                '/swarm.v1.Images/RemoveImage',
+                request_serializer=swarm__api_dot_images__pb2.RemoveImageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.RemoveImageResponse.FromString,
+                _registered_method=True)
 
 
 class ImagesServicer:
@@ -76,6 +81,13 @@ class ImagesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RemoveImage(self, request, context):
+        """Removes an image from a node's engine, if it is there. FAILED_PRECONDITION: a service or a container uses it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ImagesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -93,6 +105,11 @@ def add_ImagesServicer_to_server(servicer, server):
                     servicer.CopyImage,
                     request_deserializer=swarm__api_dot_images__pb2.CopyImageRequest.FromString,
                     response_serializer=swarm__api_dot_images__pb2.CopyImageResponse.SerializeToString,
+            ),
+            'RemoveImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveImage,
+                    request_deserializer=swarm__api_dot_images__pb2.RemoveImageRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.RemoveImageResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -176,6 +193,33 @@ class Images:
             '/swarm.v1.Images/CopyImage',
             swarm__api_dot_images__pb2.CopyImageRequest.SerializeToString,
             swarm__api_dot_images__pb2.CopyImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Images/RemoveImage',
+            swarm__api_dot_images__pb2.RemoveImageRequest.SerializeToString,
+            swarm__api_dot_images__pb2.RemoveImageResponse.FromString,
             options,
             channel_credentials,
             insecure,

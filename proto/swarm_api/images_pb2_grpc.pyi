@@ -39,6 +39,8 @@ class ImagesStub:
     """What `docker save` writes for an image of a node."""
     CopyImage: _grpc.UnaryStreamMultiCallable[_images_pb2.CopyImageRequest, _images_pb2.CopyImageResponse]
     """Copies an image from one node to others, and answers for each when that has succeeded or failed."""
+    RemoveImage: _grpc.UnaryUnaryMultiCallable[_images_pb2.RemoveImageRequest, _images_pb2.RemoveImageResponse]
+    """Removes an image from a node's engine, if it is there. FAILED_PRECONDITION: a service or a container uses it."""
 
 @_typing.type_check_only
 class ImagesAsyncStub(ImagesStub):
@@ -51,6 +53,8 @@ class ImagesAsyncStub(ImagesStub):
     """What `docker save` writes for an image of a node."""
     CopyImage: _aio.UnaryStreamMultiCallable[_images_pb2.CopyImageRequest, _images_pb2.CopyImageResponse]  # type: ignore[assignment]
     """Copies an image from one node to others, and answers for each when that has succeeded or failed."""
+    RemoveImage: _aio.UnaryUnaryMultiCallable[_images_pb2.RemoveImageRequest, _images_pb2.RemoveImageResponse]  # type: ignore[assignment]
+    """Removes an image from a node's engine, if it is there. FAILED_PRECONDITION: a service or a container uses it."""
 
 class ImagesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -78,5 +82,13 @@ class ImagesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_images_pb2.CopyImageResponse], _abc.AsyncIterator[_images_pb2.CopyImageResponse]]:
         """Copies an image from one node to others, and answers for each when that has succeeded or failed."""
+
+    @_abc_1.abstractmethod
+    def RemoveImage(
+        self,
+        request: _images_pb2.RemoveImageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_images_pb2.RemoveImageResponse, _abc.Awaitable[_images_pb2.RemoveImageResponse]]:
+        """Removes an image from a node's engine, if it is there. FAILED_PRECONDITION: a service or a container uses it."""
 
 def add_ImagesServicer_to_server(servicer: ImagesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -52,6 +52,11 @@ def name_error(name: str, what: str) -> str | None:
     return None
 
 
+def name_in_stack(stack: str, short: str) -> str:
+    """What the cluster calls an object that a compose file names `short`."""
+    return f"{stack}_{short}"
+
+
 def node_name(node: "Node") -> str:
     """What people call a node: the name it was given, else its host name, else its id."""
     from swarm_api.node_claims import hostname_of

@@ -5,6 +5,7 @@ The replicated objects: each has a spec (desired) and a status (observed)."""
 
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
+from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
@@ -483,6 +484,7 @@ class ContainerStatus(_message.Message):
     OOM_KILLED_FIELD_NUMBER: _builtins.int
     HEALTH_FIELD_NUMBER: _builtins.int
     LAST_OUTPUT_FIELD_NUMBER: _builtins.int
+    PAUSED_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -491,6 +493,8 @@ class ContainerStatus(_message.Message):
     """last output of the health check, when it is not healthy"""
     last_output: _builtins.str
     """its last lines, when it failed; empty if its log cannot be read"""
+    paused: _builtins.bool
+    """its processes are frozen"""
     def __init__(
         self,
         *,
@@ -500,10 +504,11 @@ class ContainerStatus(_message.Message):
         oom_killed: _builtins.bool = ...,
         health: _builtins.str = ...,
         last_output: _builtins.str = ...,
+        paused: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "exit_code", b"exit_code", "health", b"health", "last_output", b"last_output", "oom_killed", b"oom_killed", "pid", b"pid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "exit_code", b"exit_code", "health", b"health", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -640,6 +645,7 @@ class Task(_message.Message):
     MOVED_FIELD_NUMBER: _builtins.int
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
     SHARES_NETWORK_OF_FIELD_NUMBER: _builtins.int
+    STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     slot: _builtins.int
@@ -680,6 +686,10 @@ class Task(_message.Message):
     def bind_roots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Under the policy `restricted`: the folders that its mounts may not leave by a link. Set when the task is created."""
 
+    @_builtins.property
+    def stop_grace_period(self) -> _duration_pb2.Duration:
+        """Of a task whose service was removed with a grace period: it replaces that of the spec."""
+
     def __init__(
         self,
         *,
@@ -701,10 +711,11 @@ class Task(_message.Message):
         moved: _builtins.bool = ...,
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
         shares_network_of: _builtins.str = ...,
+        stop_grace_period: _duration_pb2.Duration | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "desired_state", b"desired_state", "endpoint", b"endpoint", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "replaces", b"replaces", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "desired_state", b"desired_state", "endpoint", b"endpoint", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "replaces", b"replaces", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1033,6 +1044,7 @@ class Service(_message.Message):
     CANARY_FIELD_NUMBER: _builtins.int
     REBALANCE_ASKED_AT_FIELD_NUMBER: _builtins.int
     RESTART_ASKED_AT_FIELD_NUMBER: _builtins.int
+    STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -1072,6 +1084,10 @@ class Service(_message.Message):
     def restart_asked_at(self) -> _timestamp_pb2.Timestamp:
         """When a user requested a restart: tasks from before are replaced, as in an update. Cleared when it is complete."""
 
+    @_builtins.property
+    def stop_grace_period(self) -> _duration_pb2.Duration:
+        """With `pending_delete`: how long its containers have to stop; unset: as their specs say."""
+
     def __init__(
         self,
         *,
@@ -1090,10 +1106,11 @@ class Service(_message.Message):
         canary: Global___Canary | None = ...,
         rebalance_asked_at: _timestamp_pb2.Timestamp | None = ...,
         restart_asked_at: _timestamp_pb2.Timestamp | None = ...,
+        stop_grace_period: _duration_pb2.Duration | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "spec", b"spec", "spec_version", b"spec_version", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "history", b"history", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "history", b"history", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1327,6 +1344,7 @@ class Stack(_message.Message):
     META_FIELD_NUMBER: _builtins.int
     ANNOTATIONS_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     source: _builtins.str
     """the compose file as it was deployed"""
@@ -1336,6 +1354,10 @@ class Stack(_message.Message):
     def annotations(self) -> _types_pb2.Annotations:
         """name = the stack's name"""
 
+    @_builtins.property
+    def history(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackRevision]:
+        """newest first, bounded; only GetStackHistory returns it"""
+
     def __init__(
         self,
         *,
@@ -1343,14 +1365,58 @@ class Stack(_message.Message):
         meta: _types_pb2.Meta | None = ...,
         annotations: _types_pb2.Annotations | None = ...,
         source: _builtins.str = ...,
+        history: _abc.Iterable[Global___StackRevision] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "id", b"id", "meta", b"meta", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "history", b"history", "id", b"id", "meta", b"meta", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Stack: _TypeAlias = Stack  # noqa: Y015
+
+@_typing.final
+class StackRevision(_message.Message):
+    """A stack as a deploy or a rollback left it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    CREATED_AT_FIELD_NUMBER: _builtins.int
+    CHANGED_BY_FIELD_NUMBER: _builtins.int
+    SUMMARY_FIELD_NUMBER: _builtins.int
+    REQUEST_FIELD_NUMBER: _builtins.int
+    DATA_IDS_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    """from 1"""
+    changed_by: _builtins.str
+    summary: _builtins.str
+    """what it changed, for people"""
+    request: _builtins.bytes
+    """The DeployStackRequest that restores it, without secrets and configs, compressed with zlib. Never in a reply."""
+    @_builtins.property
+    def created_at(self) -> _timestamp_pb2.Timestamp: ...
+    @_builtins.property
+    def data_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the versions of its secrets and configs. Never in a reply"""
+
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        created_at: _timestamp_pb2.Timestamp | None = ...,
+        changed_by: _builtins.str = ...,
+        summary: _builtins.str = ...,
+        request: _builtins.bytes = ...,
+        data_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed_by", b"changed_by", "created_at", b"created_at", "data_ids", b"data_ids", "number", b"number", "request", b"request", "summary", b"summary"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StackRevision: _TypeAlias = StackRevision  # noqa: Y015
 
 @_typing.final
 class UserCertificate(_message.Message):

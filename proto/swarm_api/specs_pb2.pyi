@@ -725,12 +725,17 @@ Global___ReplicatedService: _TypeAlias = ReplicatedService  # noqa: Y015
 class GlobalService(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    STOPPED_FIELD_NUMBER: _builtins.int
+    stopped: _builtins.bool
+    """it has no tasks until it is started"""
     def __init__(
         self,
+        *,
+        stopped: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["stopped", b"stopped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

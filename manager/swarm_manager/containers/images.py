@@ -13,6 +13,7 @@ from swarm_api.images_pb2 import (
     ImageOnNode,
     LoadImageRequest,
     LoadImageResponse,
+    RemoveImageRequest,
     SaveImageRequest,
     SaveImageResponse,
 )
@@ -21,10 +22,10 @@ from swarm_api.objects_pb2 import Node
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.containers.use_audit import Record, UseAudit
-from swarm_manager.control.permitted import find, require
+from swarm_manager.control.permitted import described, find, require
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import BadRequestError, ManagerError, RefusedError
 from swarm_manager.store.interface import Store
 from swarm_manager.store.lookup import shown_name
@@ -74,6 +75,18 @@ class ImageRpcs:
             async with aclosing(self._copies(image, others)) as copies:
                 async for copied in copies:
                     yield copied
+
+    async def RemoveImage(self, request: RemoveImageRequest) -> bytes:
+        """Remove an image from a node, unless a service has it: without a registry, the node could not get it back."""
+        name = request.image.name.removesuffix(":latest")
+        if not name:
+            raise BadRequestError("which image? the request names it")
+        async with self._recorded_node(request.image) as node:
+            view = self._store.snapshot
+            for service in view.services.values():
+                if not service.pending_delete and service.spec.task.container.image.removesuffix(":latest") == name:
+                    raise RefusedError(f"The image {name} is in use by {described(view, service)}.")
+            return await answer_of(self._nodes, node.id, "RemoveImage", request)
 
     async def _copies(self, image: ImageOnNode, node_ids: list[str]) -> AsyncGenerator[CopyImageResponse]:
         """Copy an image to several nodes; an answer as each is done."""

@@ -19,6 +19,7 @@ from swarm_api.containers_pb2 import (
     GetArchiveRequest,
     ListProcessesRequest,
     NodeUsage,
+    PauseTaskRequest,
     ProcessOutput,
     PutArchiveRequest,
     ReadLogsRequest,
@@ -169,6 +170,12 @@ class ContainerRpcs:
         task = await self._task(request.task_id, "exec", "task")
         async with self._audit.recorded(task, verb="exec"):
             return await self._answer_of(task.node_id, request)
+
+    async def PauseTask(self, request: PauseTaskRequest) -> bytes:
+        """Freeze the processes of a task's container, or let them continue."""
+        task = await self._task(request.task_id, "exec", "task")
+        async with self._audit.recorded(task, verb="exec"):
+            return await self._answer_of(task.node_id, PauseTaskRequest(task_id=task.id, paused=request.paused))
 
     async def ReadLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse | bytes]:
         """What the containers of tasks print."""

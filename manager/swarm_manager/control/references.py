@@ -3,14 +3,16 @@
 from collections.abc import Container, Iterable, Iterator
 from typing import Any, cast
 
-from swarm_api.kinds import Kind, O, Stored, kind_of, name_of
+from swarm_api.kinds import Kind, O, Stored, is_leaving, kind_of, name_of
+from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.similar_names import did_you_mean
 from swarm_api.spec.networks import is_macvlan
-from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
+from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
 
 from swarm_manager.control.permitted import described, sees, visible
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import AlreadyExistsError, NotFoundError, RefusedError
 from swarm_manager.store.lookup import first_few
@@ -42,6 +44,25 @@ def resolve(view: View, kind: Kind[O], text: str, user: str, known: Container[st
         hint = did_you_mean(text, map(name_of, visible(view, kind))) or "; create it first."
         raise NotFoundError(f"{user} names the {kind.noun} {text!r}, which does not exist{hint}")
     return cast("O", found)
+
+
+def with_names(view: View, spec: ServiceSpec) -> ServiceSpec:
+    """A stored spec as a request has it: with the names of its networks, secrets and configs, without their ids."""
+    named = copy_of(spec)
+    for attachment in cluster_attachments(named.task):
+        if (network := view.networks.get(attachment.target)) is not None:
+            attachment.target = name_of(network)
+    for secret in named.task.container.secrets:
+        secret.ClearField("secret_id")
+    for config in named.task.container.configs:
+        config.ClearField("config_id")
+    return named
+
+
+def members_of(objects: Iterable[Any], stack: str) -> list[Any]:
+    """The objects that belong to a stack and were not removed, by name."""
+    own = (obj for obj in objects if obj.spec.annotations.labels.get(STACK_LABEL) == stack and not is_leaving(obj))
+    return sorted(own, key=name_of)
 
 
 def users_of(view: View, object_id: str) -> list[Service]:

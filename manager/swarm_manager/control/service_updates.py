@@ -165,8 +165,14 @@ def restarted_task(service: Service, task: Task) -> Task:
 
 def rolled_back(service: Service, to_version: int, at: Timestamp) -> Service:
     """The service with its previous spec, or that of a kept version, and a rollback to it started; ends a canary."""
+    return returned_to(service, _kept_spec(service, to_version) if to_version else _previous_spec(service), at)
+
+
+def returned_to(service: Service, spec: ServiceSpec, at: Timestamp) -> Service:
+    """The service with a rollback to this spec started by the caller; ends a canary."""
     changed = copy_of(service)
-    changed.spec.CopyFrom(_kept_spec(service, to_version) if to_version else _previous_spec(service))
+    changed.spec.CopyFrom(spec)
+    changed.spec_changed_by = caller_name()
     start_over(service, changed)
     changed.ClearField("canary")
     changed.update_status.CopyFrom(

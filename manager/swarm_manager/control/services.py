@@ -90,7 +90,6 @@ class ServiceRpcs(ResourceServicer):
                 changed.spec.CopyFrom(resolve_spec(snapshot, changed.spec, service))
                 if changed.spec == service.spec:
                     return UpdateServiceResponse(service=service)
-                changed.spec_changed_by = caller_name()
             else:
                 spec = resolve_spec(snapshot, request.spec, service)
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))

@@ -11,89 +11,115 @@ from typing import Any, cast
 from swarm_api.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
+    GetRequest,
+    GetStackHistoryResponse,
     ListRequest,
     ListStacksResponse,
-    RemoveRequest,
+    RemoveStackRequest,
     RemoveStackResponse,
+    RollbackStackRequest,
     StackChange,
     StackSummary,
 )
 from swarm_api.ids import new_id
-from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, Kind, O, Stored, kind_of, name_of
+from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, Kind, O, Stored, kind_of, name_of, redacted
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Stack
 from swarm_api.spec.field_diff import changed_fields
+from swarm_api.spec.modes import is_job
 from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 
-from swarm_manager.control import permitted
+from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.data_objects import new_data_object
 from swarm_manager.control.networks import new_network
 from swarm_manager.control.permitted import find, sees, select, visible
-from swarm_manager.control.references import users_of
+from swarm_manager.control.references import members_of, users_of
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
-from swarm_manager.control.service_updates import with_spec
+from swarm_manager.control.service_updates import restarted, returned_to, with_spec
 from swarm_manager.control.services import new_service
+from swarm_manager.control.stack_plan import add_details
 from swarm_manager.control.versions import plan_update
-from swarm_manager.control.writes import check_spec, write
+from swarm_manager.control.writes import Decide, check_spec, write
+from swarm_manager.core.orchestrate.spec_changes import is_replacing
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.transaction import Transaction
-from swarm_manager.errors import AlreadyExistsError, RefusedError
+from swarm_manager.errors import AlreadyExistsError, BadRequestError, RefusedError
+from swarm_manager.rpc.auth import caller_name
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 
 class StackRpcs(ServicerBase):
-    """ListStacks, DeployStack, RemoveStack."""
+    """ListStacks, DeployStack, GetStackHistory, RollbackStack, RemoveStack."""
 
     async def ListStacks(self, request: ListRequest) -> ListStacksResponse:
         """All stacks, and how many services each has."""
         view = await self._view(stale=request.stale)
         chosen = select(view, view.stacks.values(), request.filter)
-        counts = [len(_members(visible(view, SERVICE), stack.annotations.name)) for stack in chosen]
-        summaries = [StackSummary(stack=stack, services=n) for stack, n in zip(chosen, counts, strict=True)]
+        counts = [len(members_of(visible(view, SERVICE), stack.annotations.name)) for stack in chosen]
+        summaries = [StackSummary(stack=redacted(stack), services=n) for stack, n in zip(chosen, counts, strict=True)]
         return ListStacksResponse(stacks=summaries, version=view.index)
 
     async def DeployStack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Create what is missing and update what changed; with `dry_run`, only return the changes."""
         check_spec(request)
-        if request.dry_run:
-            snapshot, changes = await self._store.read(), ChangeSetBuilder()
-            planned = Deployment(snapshot, changes, request).run()
-            permitted.check(snapshot, changes)
-            return planned
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
             return Deployment(snapshot, changes, request).run()
 
-        return await write(self._store, request, DeployStackResponse, decide)
+        return await self._deploy(request, decide)
 
-    async def RemoveStack(self, request: RemoveRequest) -> RemoveStackResponse:
+    async def GetStackHistory(self, request: GetRequest) -> GetStackHistoryResponse:
+        """The revisions that are kept of a stack, without their contents."""
+        view = await self._view(stale=request.stale)
+        response = GetStackHistoryResponse(revisions=stack_history.revisions_of(view, find(view, STACK, request.id)))
+        for revision in response.revisions:
+            revision.ClearField("request")
+            revision.ClearField("data_ids")
+        return response
+
+    async def RollbackStack(self, request: RollbackStackRequest) -> DeployStackResponse:
+        """Deploy an earlier revision; with `dry_run`, only return the changes."""
+
+        def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
+            revision = stack_history.find_revision(snapshot, find(snapshot, STACK, request.id), request.revision)
+            return Deployment(snapshot, changes, stack_history.restoring(snapshot, revision), revision.number).run()
+
+        return await self._deploy(request, decide)
+
+    async def RemoveStack(self, request: RemoveStackRequest) -> RemoveStackResponse:
         """Remove a stack's services, networks, secrets and configs, except what other services use."""
+        if request.stop_grace_period.ToNanoseconds() < 0:
+            raise BadRequestError("The time that containers have to stop must not be negative.")
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> RemoveStackResponse:
-            stack = find(snapshot, STACK, request.id)
-            return RemoveStackResponse(changes=_remove_members(snapshot, changes, stack))
+            return RemoveStackResponse(changes=_remove_members(snapshot, changes, request))
 
         return await write(self._store, request, RemoveStackResponse, decide)
 
-
-def _members(objects: Iterable[Any], stack: str) -> list[Any]:
-    """The objects that belong to a stack and were not removed, by name."""
-    own = [
-        obj
-        for obj in objects
-        if obj.spec.annotations.labels.get(STACK_LABEL) == stack and not getattr(obj, "pending_delete", False)
-    ]
-    return sorted(own, key=name_of)
+    async def _deploy(
+        self, request: DeployStackRequest | RollbackStackRequest, decide: Decide[DeployStackResponse]
+    ) -> DeployStackResponse:
+        if not request.dry_run:
+            return await write(self._store, request, DeployStackResponse, decide)
+        snapshot, changes = await self._store.read(), ChangeSetBuilder(now=self._store.clock.read().now)
+        planned = decide(snapshot, changes)
+        permitted.check(snapshot, changes)
+        add_details(planned, snapshot, changes.change_set)
+        return planned
 
 
 class Deployment:
     """One deploy request, decided on one snapshot."""
 
-    def __init__(self, snapshot: Snapshot, changes: ChangeSetBuilder, request: DeployStackRequest) -> None:
+    def __init__(
+        self, snapshot: Snapshot, changes: ChangeSetBuilder, request: DeployStackRequest, restores: int = 0
+    ) -> None:
+        """`restores`: the number of the revision that the request is of, in a rollback."""
+        self._restores = restores
         self._before = snapshot
         self._txn = Transaction(snapshot)  # the snapshot with the changes so far
         self._changes = changes
@@ -104,7 +130,6 @@ class Deployment:
     def run(self) -> DeployStackResponse:
         """Decide all of it; raises ManagerError when any part is not possible."""
         request = self._request
-        stack_id = self._deploy_stack()
         for network in request.networks:
             self._deploy_network(self._labelled(network))
         for secret in request.secrets:
@@ -116,9 +141,10 @@ class Deployment:
             self._deploy_service(self._labelled(service))
         if request.prune:
             self._prune()
-        members = _members(self._txn.services.values(), request.name)  # only now all are as they will be
+        members = members_of(self._txn.services.values(), request.name)  # only now all are as they will be
         refuse_cycle(self._txn, members)
         refuse_unfit_partners(self._txn, members)
+        stack_id = self._deploy_stack()
         for follower in self._followers.values():
             self._changes.follow(follower)
             if sees(self._txn)(follower):
@@ -126,18 +152,27 @@ class Deployment:
         return DeployStackResponse(stack_id=stack_id, changes=self._summary)
 
     def _deploy_stack(self) -> str:
-        found = self._txn.id_of_name(STACK.number, self._request.name)
-        if found is None:
-            stack = Stack(id=new_id(), source=self._request.source)
-            stack.annotations.name = self._request.name
-            self._changes.create(stack)
-            return stack.id
-        known = self._txn.stacks[found]
-        if known.source != self._request.source:
-            changed = copy_of(known)
-            changed.source = self._request.source
-            self._changes.update(changed)
-        return found
+        """Store the stack's own object, with a new revision if a member has changed; its id."""
+        request, changes = self._request, self._changes
+        known = self._before.named(STACK, request.name)
+        stack = Stack(id=new_id()) if known is None else copy_of(known)
+        stack.annotations.name, stack.source = request.name, request.source
+        if summary := stack_history.summary_of(self._summary):
+            earlier = [] if known is None else stack_history.revisions_of(self._before, known)
+            revision = stack_history.next_revision(self._txn, request, earlier)
+            revision.summary = f"rollback to {self._restores}: {summary}" if self._restores else summary
+            revision.changed_by = caller_name()
+            revision.created_at.CopyFrom(changes.now)
+            del stack.history[:]
+            used_bytes = changes.change_set.ByteSize() + stack.ByteSize()
+            stack.history.extend(stack_history.trimmed([revision, *earlier], used_bytes))
+        if known is None:
+            changes.create(stack)
+        elif stack != known:
+            changes.update(stack)
+        # The audit log names only the first objects of a large change.
+        changes.change_set.changes.sort(key=lambda change: change.kind != STACK.number)
+        return stack.id
 
     def _labelled(self, spec: Any) -> Any:
         copy = copy_of(spec)
@@ -147,10 +182,9 @@ class Deployment:
     def _existing(self, kind: Kind[O], name: str) -> O | None:
         """The stack's own object of this name; None when there is none. Raises when it belongs to others."""
         permitted.require(self._txn, ["create", "update"], kind.noun, name)
-        found = self._txn.id_of_name(kind.number, name)
-        if found is None:
+        obj: Any = self._txn.named(kind, name)
+        if obj is None:
             return None
-        obj: Any = self._txn.get(kind.number, found)
         owner = obj.spec.annotations.labels.get(STACK_LABEL)
         if owner != self._request.name:
             whose = f"belongs to the stack {owner}" if owner else "belongs to no stack"
@@ -171,7 +205,7 @@ class Deployment:
             changed.spec.attachable = True
             self._changes.update(changed)
             self._txn.put(NETWORK.number, changed)
-            self._note(changed, StackChange.ACTION_UPDATED)
+            self._note(changed, StackChange.ACTION_UPDATED, "attachable")
         else:
             raise RefusedError(
                 f"The network {name} cannot be changed while it exists; remove the stack {self._request.name} and "
@@ -192,7 +226,7 @@ class Deployment:
         if update.replaced is not None:
             self._txn.put(kind.number, update.replaced)
         self._txn.put(kind.number, update.current)
-        self._note(update.current, StackChange.ACTION_UPDATED)
+        self._note(update.current, StackChange.ACTION_UPDATED, changed_fields(existing.spec, spec))
         # The request's own services find the new version by its name; other users are updated here.
         requested = {spec.annotations.name for spec in self._request.services}
         for user in update.users:
@@ -203,9 +237,9 @@ class Deployment:
     def _release_ports(self) -> None:
         """Free the ports that the stack's services give up, so that others of the request can have them."""
         wanted = {spec.annotations.name: set(map(port_key, spec.endpoint.ports)) for spec in self._request.services}
-        for service in _members(self._txn.services.values(), self._request.name):
+        for service in members_of(self._txn.services.values(), self._request.name):
             kept = wanted.get(service.spec.annotations.name)
-            if kept is None and not self._request.prune:
+            if kept is None and (not self._request.prune or name_of(service) in self._request.keep_services):
                 continue
             named = {port_key(port) for port in service.spec.endpoint.ports if port.published_port}
             given_up = set(published_ports(service)) if kept is None else named - kept
@@ -215,7 +249,7 @@ class Deployment:
     def _deploy_service(self, spec: ServiceSpec) -> None:
         found = self._existing(SERVICE, spec.annotations.name)
         existing = None if found is None else self._before.services.get(found.id)
-        if existing is None:
+        if found is None or existing is None:
             self._create(new_service(self._txn, spec))
             return
         if spec.annotations.name in self._request.keep_replicas and existing.spec.HasField("replicated"):
@@ -223,18 +257,30 @@ class Deployment:
             spec.replicated.replicas = had.replicas or had.stopped_replicas or spec.replicated.replicas
         # Restarts that were forced by hand stay counted, so a deploy that changes nothing restarts nothing.
         spec.task.force_update = max(spec.task.force_update, existing.spec.task.force_update)
-        changed = with_spec(existing, resolve_spec(self._txn, spec, existing), self._changes.now)
+        changed = self._with_spec(existing, resolve_spec(self._txn, spec, existing))
         if changed is existing:
             self._note(existing, StackChange.ACTION_UNCHANGED)
             return
+        changed.endpoint.CopyFrom(found.endpoint)  # without the ports that it gave up: others get them in this commit
         self._changes.update(changed)
         self._txn.put(SERVICE.number, changed)
-        self._note(changed, StackChange.ACTION_UPDATED)
-        self._summary[-1].changed = changed_fields(existing.spec, changed.spec)
+        action = StackChange.ACTION_RECREATED if changed.spec == existing.spec else StackChange.ACTION_UPDATED
+        self._note(changed, action, changed_fields(existing.spec, changed.spec))
+
+    def _with_spec(self, service: Service, spec: ServiceSpec) -> Service:
+        """The service with the spec, on its way there by an update, a rollback or a restart."""
+        at = self._changes.now
+        gets_new_tasks = is_replacing(service.spec, spec) and not is_job(spec)
+        if gets_new_tasks and self._restores:
+            return returned_to(service, spec, at)
+        changed = with_spec(service, spec, at)
+        if not gets_new_tasks and spec.annotations.name in self._request.recreate:
+            return restarted(changed, caller_name(), at)
+        return changed
 
     def _prune(self) -> None:
-        kept = {spec.annotations.name for spec in self._request.services}
-        for service in _members(self._txn.services.values(), self._request.name):
+        kept = {spec.annotations.name for spec in self._request.services} | set(self._request.keep_services)
+        for service in members_of(self._txn.services.values(), self._request.name):
             if service.spec.annotations.name not in kept and not service.spec.task.one_off:
                 self._followers.pop(service.id, None)
                 removed = leaving(self._before.services[service.id])
@@ -247,8 +293,8 @@ class Deployment:
         self._txn.put(kind_of(obj).number, obj)
         self._note(obj, StackChange.ACTION_CREATED)
 
-    def _note(self, obj: Stored, action: "StackChange.Action.ValueType") -> None:
-        self._summary.append(_change(obj, action))
+    def _note(self, obj: Stored, action: "StackChange.Action.ValueType", changed: str = "") -> None:
+        self._summary.append(_change(obj, action, changed))
 
 
 def _attachable(spec: NetworkSpec) -> NetworkSpec:
@@ -266,23 +312,31 @@ def _without_ports(service: Service, keys: set[str]) -> Service:
     return copy
 
 
-def _change(obj: Stored, action: "StackChange.Action.ValueType") -> StackChange:
-    return StackChange(kind=kind_of(obj).number, id=obj.id, name=name_of(obj), action=action)
+def _change(obj: Stored, action: "StackChange.Action.ValueType", changed: str = "") -> StackChange:
+    return StackChange(kind=kind_of(obj).number, id=obj.id, name=name_of(obj), action=action, changed=changed)
 
 
-def _remove_members(snapshot: Snapshot, changes: ChangeSetBuilder, stack: Stack) -> list[StackChange]:
+def _remove_members(snapshot: Snapshot, changes: ChangeSetBuilder, request: RemoveStackRequest) -> list[StackChange]:
+    stack = find(snapshot, STACK, request.id)
     name = stack.annotations.name
-    services = _members(snapshot.services.values(), name)
+    permitted.require(snapshot, ["remove"], STACK.noun, name)
+    members = members_of(snapshot.services.values(), name)
+    services = [service for service in members if name_of(service) not in request.keep_services]
     own_ids = {service.id for service in services}
 
     def unused(objects: Iterable[Any]) -> list[Any]:
         """The stack's objects that no other service uses."""
-        return [o for o in _members(objects, name) if all(user.id in own_ids for user in users_of(snapshot, o.id))]
+        return [o for o in members_of(objects, name) if all(user.id in own_ids for user in users_of(snapshot, o.id))]
 
     networks = unused(snapshot.networks.values())
     data_objects = [*unused(snapshot.secrets.values()), *unused(snapshot.configs.values())]
     for obj in (*services, *networks):
-        changes.update(leaving(obj))
-    for obj in (*data_objects, stack):
+        removed = leaving(obj)
+        if isinstance(removed, Service) and request.HasField("stop_grace_period"):
+            removed.stop_grace_period.CopyFrom(request.stop_grace_period)
+        changes.update(removed)
+    for obj in data_objects:
         changes.delete(obj)
+    if len(services) == len(members):
+        changes.delete(stack)
     return [_change(obj, StackChange.ACTION_REMOVED) for obj in (*services, *networks, *data_objects)]

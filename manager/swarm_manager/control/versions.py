@@ -8,8 +8,8 @@ Theory of operation
     update settings say, and a rollback of a service brings back the version that its spec had then.
 
     An old version is kept as long as something can need it: a live task, or a service's spec, previous spec, history
-    or stable spec during a canary.  The next update of the name, and its removal, delete the versions that nothing
-    needs.  A service pinned to an old version (`NAME@VERSION`) does not follow.
+    or stable spec during a canary, or a revision of its stack.  The next update of the name, and its removal, delete
+    the versions that nothing needs.  A service pinned to an old version (`NAME@VERSION`) does not follow.
 """
 
 from collections.abc import Iterator
@@ -48,6 +48,7 @@ class DataUpdate(Generic[D]):
             changes.update(self.current)
             return
         needed = {found for container in _containers(view) for found in data_references(container)}
+        needed.update(one for stack in view.stacks.values() for revision in stack.history for one in revision.data_ids)
         for version in (*versions_of(view, self.current), self.replaced):
             if version.id not in needed:
                 changes.delete(version)

@@ -24,6 +24,7 @@ from swarm_api.containers_pb2 import (
     ListProcessesResponse,
     NodeUsage,
     PathStat,
+    PauseTaskRequest,
     ProcessInput,
     ProcessOutput,
     PutArchiveRequest,
@@ -61,6 +62,10 @@ class Containers:
     def signal(self, task_id: str, signal: str) -> None:
         """Send a signal, by name or number, to the first process of a task's container."""
         self._call(lambda stub: stub.SignalTask, SignalTaskRequest(task_id=task_id, signal=signal))
+
+    def pause(self, task_id: str, *, paused: bool = True) -> None:
+        """Freeze the processes of a task's container, or let them continue. A paused task receives no traffic."""
+        self._call(lambda stub: stub.PauseTask, PauseTaskRequest(task_id=task_id, paused=paused))
 
     def delete_volume_data(self, volume: str, node_id: str) -> None:
         """Delete what a node has under a volume's name; PreconditionError when a container there uses it."""

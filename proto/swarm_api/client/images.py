@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 import grpc
 
 from swarm_api.client.channel import ManagerConnection, answers_of, broken_stream
-from swarm_api.images_pb2 import CopyImageRequest, CopyImageResponse, ImageOnNode, LoadImageRequest
+from swarm_api.images_pb2 import CopyImageRequest, CopyImageResponse, ImageOnNode, LoadImageRequest, RemoveImageRequest
 from swarm_api.images_pb2_grpc import ImagesStub
 
 
@@ -42,6 +42,10 @@ class Images:
     def copy(self, image: ImageOnNode, node_ids: Iterable[str] = ()) -> Iterator[CopyImageResponse]:
         """Copy an image from its node to others, by default to all that are ready; an answer when each is done."""
         yield from answers_of(self._stub().CopyImage(CopyImageRequest(image=image, node_ids=node_ids)))
+
+    def remove(self, image: ImageOnNode) -> None:
+        """Remove an image from a node, if it is there; PreconditionError when a service or a container uses it."""
+        self._connection.call_on(lambda channel: ImagesStub(channel).RemoveImage, RemoveImageRequest(image=image))
 
     def _stub(self) -> ImagesStub:
         return ImagesStub(self._connection.channel(self._connection.current()))

@@ -17,6 +17,7 @@ from swarm_api.client.listing import Listing
 from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, Kind, O
 from swarm_api.objects_pb2 import Config, Network, Node, Secret, Service, Task, Volume
+from swarm_api.spec import modes
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec
 from swarm_api.types_pb2 import Share, TaskState
 
@@ -186,7 +187,8 @@ class Services(_Resource):
         """Set the number of replicas; ValueError for a service that is not replicated."""
 
         def change(spec: ServiceSpec) -> None:
-            _is_replicated(spec, "scaled")
+            if spec.WhichOneof("mode") not in ("replicated", None):
+                raise ValueError(f"{spec.annotations.name} is not replicated, so it cannot be scaled.")
             spec.replicated.replicas = replicas
             spec.replicated.stopped_replicas = 0
 
@@ -198,10 +200,10 @@ class Services(_Resource):
         def change(spec: ServiceSpec) -> None:
             if spec.HasField("schedule"):
                 spec.schedule.suspended = True
-            elif _is_replicated(spec, "stopped; 'swarm-cli service rm' removes it"):
-                running = spec.replicated.replicas if spec.HasField("replicated") else 1
-                spec.replicated.stopped_replicas = running or spec.replicated.stopped_replicas
-                spec.replicated.replicas = 0
+            elif modes.is_job(spec):
+                raise ValueError(f"{name} is a job, so it cannot be stopped; 'swarm-cli service rm' removes it.")
+            else:
+                modes.stop(spec)
 
         return self.edit(name, change)
 
@@ -211,12 +213,12 @@ class Services(_Resource):
         def change(spec: ServiceSpec) -> None:
             if spec.HasField("schedule"):
                 spec.schedule.suspended = False
-            elif _is_replicated(spec, "started again") and spec.HasField("replicated") and not spec.replicated.replicas:
-                if not spec.replicated.stopped_replicas:
-                    own = spec.annotations.name
-                    raise ValueError(f"{own} was never stopped, but scaled to 0: 'swarm-cli service scale {own}=N'.")
-                spec.replicated.replicas = spec.replicated.stopped_replicas
-                spec.replicated.stopped_replicas = 0
+            elif modes.is_job(spec):
+                raise ValueError(f"{name} is a job; 'swarm-cli service restart' runs it again.")
+            elif modes.is_scaled_to_zero(spec):
+                raise ValueError(f"{name} was never stopped, but scaled to 0: 'swarm-cli service scale {name}=N'.")
+            else:
+                modes.start(spec)
 
         return self.edit(name, change)
 
@@ -236,13 +238,6 @@ class Services(_Resource):
         """Remove a service and its tasks; returns its id."""
         request = api.RemoveRequest(id=name, request_id=new_id())
         return self._connection.call(lambda stub: stub.RemoveService, request).id
-
-
-def _is_replicated(spec: ServiceSpec, done: str) -> bool:
-    """True, or ValueError: what is not replicated cannot be `done`."""
-    if spec.WhichOneof("mode") not in ("replicated", None):
-        raise ValueError(f"{spec.annotations.name} is not replicated, so it cannot be {done}.")
-    return True
 
 
 class Rebalancing(_Resource):
@@ -394,7 +389,21 @@ class Stacks(_Resource):
         stamped.request_id = stamped.request_id or new_id()
         return self._connection.call(lambda stub: stub.DeployStack, stamped)
 
-    def remove(self, name: str) -> Sequence[api.StackChange]:
-        """Remove a stack and its objects; returns the changes."""
-        request = api.RemoveRequest(id=name, request_id=new_id())
+    def history(self, name: str) -> api.GetStackHistoryResponse:
+        """The revisions that are kept of a stack, newest first."""
+        return self._connection.call(lambda stub: stub.GetStackHistory, api.GetRequest(id=name))
+
+    def rollback(self, name: str, revision: int = 0, *, dry_run: bool = False) -> api.DeployStackResponse:
+        """Deploy a revision again, by default the one before the latest; otherwise as `deploy`."""
+        request = api.RollbackStackRequest(id=name, revision=revision, dry_run=dry_run, request_id=new_id())
+        return self._connection.call(lambda stub: stub.RollbackStack, request)
+
+    def remove(self, name: str, *, grace_s: int | None = None, keep: Iterable[str] = ()) -> Sequence[api.StackChange]:
+        """Remove a stack and its objects, except the services named in `keep` and what they use; returns the changes.
+
+        `grace_s` replaces the time that the containers have to stop.
+        """
+        request = api.RemoveStackRequest(id=name, keep_services=keep, request_id=new_id())
+        if grace_s is not None:
+            request.stop_grace_period.FromSeconds(grace_s)
         return list(self._connection.call(lambda stub: stub.RemoveStack, request).changes)

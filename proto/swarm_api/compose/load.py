@@ -38,6 +38,7 @@ class Project:
     lookup: Lookup
     warnings: list[str] = field(default_factory=list)
     problems: dict[str, list[str]] = field(default_factory=dict)  #: by service; see `reference_problems`
+    defined: tuple[str, ...] = ()  #: all services of the files, whatever their profiles
 
     @property
     def services(self) -> dict[str, dict[str, Any]]:
@@ -97,9 +98,10 @@ def load(
     unset: dict[str, None] = {}
     merged = _merged(documents, folder, lookup, unset)
     data = merged.data = _without_tags(merged.data)
+    defined = tuple(data.get("services") or ())
     _apply_profiles(data, profiles or re.findall(r"[^,\s]+", lookup("COMPOSE_PROFILES") or ""), enabled)
     source = "\n---\n".join(text for text, _ in read)
-    project = Project(project_name, folder, data, merged, source, lookup)
+    project = Project(project_name, folder, data, merged, source, lookup, defined=defined)
     project.problems = reference_problems(merged, data)
     if project.problems and not is_for_convert:
         raise ComposeError(*chain.from_iterable(project.problems.values()))

@@ -1,4 +1,4 @@
-"""What follows from the mode of a service."""
+"""What follows from the mode of a service, and how a service of each mode is stopped."""
 
 from swarm_api.specs_pb2 import ServiceSpec
 
@@ -6,3 +6,26 @@ from swarm_api.specs_pb2 import ServiceSpec
 def is_job(spec: ServiceSpec) -> bool:
     """Whether the service's tasks run to completion."""
     return spec.WhichOneof("mode") in ("replicated_job", "global_job")
+
+
+def stop(spec: ServiceSpec) -> None:
+    """Change the spec of a replicated or global service to have no tasks until `start`."""
+    if spec.HasField("global"):
+        getattr(spec, "global").stopped = True
+    else:
+        running = spec.replicated.replicas if spec.HasField("replicated") else 1
+        spec.replicated.stopped_replicas = running or spec.replicated.stopped_replicas
+        spec.replicated.replicas = 0
+
+
+def start(spec: ServiceSpec) -> None:
+    """Undo `stop`; any other spec stays as it is."""
+    if spec.HasField("global"):
+        getattr(spec, "global").stopped = False
+    elif spec.replicated.stopped_replicas and not spec.replicated.replicas:
+        spec.replicated.replicas, spec.replicated.stopped_replicas = spec.replicated.stopped_replicas, 0
+
+
+def is_scaled_to_zero(spec: ServiceSpec) -> bool:
+    """Whether the service has no replicas, and `start` would give it none."""
+    return spec.HasField("replicated") and not spec.replicated.replicas and not spec.replicated.stopped_replicas

@@ -141,7 +141,7 @@ def ask(door: Door) -> Ask:
                 raw = await door.handle(caller, path, request.SerializeToString())
             except StatusError as error:
                 return error
-            return getattr(api, f"{rpc}Response", api.RemoveResponse).FromString(raw)
+            return getattr(api, f"{rpc.replace('Rollback', 'Deploy')}Response", api.RemoveResponse).FromString(raw)
 
         return await asyncio.create_task(run())
 
@@ -174,7 +174,10 @@ async def test_what_one_may_not_see_is_answered_like_what_does_not_exist(ask: As
     asked = set()
     for path, rule in RULES.items():
         rpc = path.rpartition("/")[2]
-        noun, request_type = re.sub("^(Get|Update|Remove)", "", rpc).lower(), cast("Any", rule.request_type)
+        noun, request_type = (
+            re.sub("^(Get|Update|Remove|Rollback)|History$", "", rpc).lower(),
+            cast("Any", rule.request_type),
+        )
         if noun not in NAMESPACED or "id" not in request_type.DESCRIPTOR.fields_by_name:
             continue
         for name in ("blog" if noun == "stack" else f"blog_{noun}", f"{noun}-blog", f"{noun}-bl"):
@@ -182,7 +185,7 @@ async def test_what_one_may_not_see_is_answered_like_what_does_not_exist(ask: As
             hidden, missing = [await ask("bob", rpc, request_type(id=text)) for text in (name, other)]
             assert refused(hidden, missing.code).replace(name, other) == str(missing)
         asked.add(rpc)
-    assert len(asked) == 6 + 3 + 6, "get, update and remove what can be"
+    assert len(asked) == 7 + 4 + 6, "get, update and remove what can be"
 
 
 @pytest.mark.parametrize("rpc", sorted(path.rpartition("/")[2] for path in RULES if "Control" in path))
@@ -377,7 +380,20 @@ async def test_no_one_adds_to_the_stack_of_others(ask: Ask, store: MemoryStore) 
     moved = api.UpdateServiceRequest(id="shop_service", spec=store.snapshot.services["service-shop"].spec)
     moved.spec.annotations.labels[STACK_LABEL] = "blog"
     assert "'update stack' in namespace blog" in refused(await ask("bob", "UpdateService", moved))
-    assert isinstance(await ask("bea", "RemoveStack", api.RemoveRequest(id="blog")), api.RemoveStackResponse)
+    assert isinstance(await ask("bea", "RemoveStack", api.RemoveStackRequest(id="blog")), api.RemoveStackResponse)
+
+
+async def test_a_rollback_needs_the_permissions_of_its_changes(ask: Ask, store: MemoryStore) -> None:
+    """The stack is from before there were revisions."""
+    store.put(role("stacks", "get *", "update stack"), person("sam", "stacks@shop"))
+    await ask("bob", "DeployStack", api.DeployStackRequest(name="shop", prune=True))
+    history = await ask("vera", "GetStackHistory", api.GetRequest(id="shop"))
+    assert [(one.number, one.changed_by) for one in history.revisions] == [(2, "bob"), (1, "")]
+    for who in ("vera", "sam"):
+        for dry_run in (True, False):
+            refused(await ask(who, "RollbackStack", api.RollbackStackRequest(id="shop", dry_run=dry_run)))
+    done = await ask("bob", "RollbackStack", api.RollbackStackRequest(id="shop"))
+    assert store.snapshot.named(SERVICE, "shop_service"), done
 
 
 async def test_each_object_of_a_stack_is_checked(ask: Ask, store: MemoryStore) -> None:
@@ -644,7 +660,7 @@ async def test_whatever_a_deployer_sends_nothing_changes_outside_of_its_namespac
     own = [obj for kind in (NETWORK, SECRET, CONFIG, SERVICE) for obj in store.snapshot.all_of(kind.number)]
     specs: dict[str, Any] = {type(obj).__name__: obj.spec for obj in own if obj.id.endswith("shop")}  # type: ignore[union-attr]
     deploy = api.DeployStackRequest(name="shop", prune=True, services=[specs["Service"]], configs=[specs["Config"]])
-    models: list[tuple[str, Message]] = [("DeployStack", deploy), ("RemoveStack", api.RemoveRequest(id="shop"))]
+    models: list[tuple[str, Message]] = [("DeployStack", deploy), ("RemoveStack", api.RemoveStackRequest(id="shop"))]
     for noun, spec in specs.items():
         models.append((f"Create{noun}", getattr(api, f"Create{noun}Request")(spec=spec)))
         models.append((f"Remove{noun}", api.RemoveRequest(id=f"shop_{noun.lower()}")))

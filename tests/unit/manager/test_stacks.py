@@ -1,22 +1,29 @@
 """Stacks: all of a compose file in one commit."""
 
+import asyncio
+import random
+from typing import Any
+
 import pytest
 from swarm_api.control_pb2 import (
     CreateNetworkRequest,
     CreateServiceRequest,
     DeployStackRequest,
     DeployStackResponse,
+    GetRequest,
     ListRequest,
-    RemoveRequest,
+    RemoveStackRequest,
+    RollbackStackRequest,
     StackChange,
 )
+from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import ObjectKind
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.core.state.objects import copy_of
-from swarm_manager.errors import AlreadyExistsError, BadRequestError, NotFoundError, RefusedError
+from swarm_manager.errors import AlreadyExistsError, BadRequestError, ManagerError, NotFoundError, RefusedError
 
 from tests.unit.manager.stores import MemoryStore, cluster
 
@@ -230,12 +237,12 @@ async def test_removing_a_stack_leaves_what_others_use(control: ControlRpcs, sto
     guest = service("guest")
     guest.task.networks.add(target="shop_default")
     await control.CreateService(CreateServiceRequest(spec=guest))
-    removed = (await control.RemoveStack(RemoveRequest(id="shop"))).changes
+    removed = (await control.RemoveStack(RemoveStackRequest(id="shop"))).changes
     assert {change.name for change in removed} == {"shop_key", "shop_web", "shop_db"}
     assert store.snapshot.id_of_name(ObjectKind.OBJECT_KIND_NETWORK, "shop_default") is not None
     assert not store.snapshot.stacks
     with pytest.raises(NotFoundError):
-        await control.RemoveStack(RemoveRequest(id="shop"))
+        await control.RemoveStack(RemoveStackRequest(id="shop"))
 
 
 async def test_an_external_network_is_used_by_name(control: ControlRpcs, store: MemoryStore) -> None:
@@ -282,3 +289,75 @@ async def test_a_stack_that_keeps_a_service_keeps_its_port(control: ControlRpcs)
     request.prune = False
     with pytest.raises(RefusedError, match="8091/tcp is already published by service shop_a"):
         await deploy(control, request)
+
+
+async def numbers(control: ControlRpcs) -> list[int]:
+    return [one.number for one in (await control.GetStackHistory(GetRequest(id="shop"))).revisions]
+
+
+async def test_revisions_and_the_secrets_they_keep_are_bounded(control: ControlRpcs, store: MemoryStore) -> None:
+    request = shop()
+    del request.services[1]  # so that only revisions need the old versions
+    for number in range(1, 21):
+        request.secrets[0].data = b"%d" % number
+        await deploy(control, request)
+    assert (await numbers(control), len(store.snapshot.secrets)) == (list(range(20, 10, -1)), 11)
+    await control.RollbackStack(RollbackStackRequest(id="shop", revision=11))
+    assert [one.spec.data for one in store.snapshot.secrets.values() if not one.replaced_by] == [b"11"]
+
+
+async def test_revisions_leave_room_for_the_deploy(control: ControlRpcs, store: MemoryStore) -> None:
+    request = shop()
+    for number in range(1, 11):
+        request.source, request.services[0].replicated.replicas = random.Random(number).randbytes(60_000).hex(), number
+        await deploy(control, request)
+        assert store.proposed[-1].ByteSize() < MAX_OBJECT_SIZE_BYTES
+    assert (await numbers(control))[:2] == [10, 9]
+
+
+async def test_no_reply_has_the_contents_of_a_revision(control: ControlRpcs) -> None:
+    await deploy(control, shop())
+    (revision,) = (await control.GetStackHistory(GetRequest(id="shop"))).revisions
+    assert not revision.request and not (await control.ListStacks(ListRequest())).stacks[0].stack.history
+
+
+async def test_a_rollback_that_is_sent_twice_is_one_commit(control: ControlRpcs, store: MemoryStore) -> None:
+    await deploy(control, with_ports(a=8091, b=8092))
+    await deploy(control, with_ports(a=8092, c=8091))
+    before, request = store.snapshot.index, RollbackStackRequest(id="shop", request_id="r")
+    assert await control.RollbackStack(request) == await control.RollbackStack(request)
+    assert (store.snapshot.index, await numbers(control)) == (before + 1, [3, 2, 1])
+
+
+async def test_a_rollback_that_clashes_changes_nothing(control: ControlRpcs, store: MemoryStore) -> None:
+    await deploy(control, with_ports(a=8091, b=8092))
+    await deploy(control, with_ports(a=8093, b=8094))
+    await deploy(control, DeployStackRequest(name="blog", services=[service("blog_web", 8092)]))
+    before = store.snapshot
+    with pytest.raises(RefusedError, match="8092/tcp is already published by service blog_web"):
+        await control.RollbackStack(RollbackStackRequest(id="shop"))
+    assert store.snapshot is before
+
+
+@pytest.mark.parametrize("at_once", [False, True])
+@pytest.mark.parametrize("what", ["port", "service", "network", "secret", "subnet"])
+async def test_of_two_stacks_that_clash_one_leaves_nothing(
+    control: ControlRpcs, store: MemoryStore, monkeypatch: pytest.MonkeyPatch, what: str, at_once: bool
+) -> None:
+    first, second = shop(), DeployStackRequest(name="blog", services=[service("blog_db")])
+    second.services.append(service("shop_web" if what == "service" else "blog_web", 8080 if what == "port" else 0))
+    second.networks.add().annotations.name = "shop_default" if what == "network" else "blog_default"
+    second.secrets.add(data=b"x").annotations.name = "shop_key" if what == "secret" else "blog_key"
+    for request in (first, second) if what == "subnet" else ():
+        request.networks[0].ipam.add(subnet="10.77.0.0/24")
+    propose = MemoryStore.propose
+
+    async def slowly(*arguments: Any) -> Any:
+        await asyncio.sleep(0)  # the other request is decided meanwhile
+        return await propose(*arguments)
+
+    if at_once:
+        monkeypatch.setattr(MemoryStore, "propose", slowly)
+    _, refusal = await asyncio.gather(deploy(control, first), deploy(control, second), return_exceptions=True)
+    assert isinstance(refusal, ManagerError) and "shop_" in str(refusal), refusal
+    assert [name for name in store.snapshot.names if "blog" in name] == []

@@ -7,6 +7,7 @@ from swarm_api.control_pb2 import (
     CreateServiceRequest,
     DeployStackRequest,
     RemoveRequest,
+    RemoveStackRequest,
     StackChange,
     UpdateConfigRequest,
     UpdateSecretRequest,
@@ -219,6 +220,6 @@ async def test_removing_the_stack_removes_old_versions_too(control: ControlRpcs,
     own = user_of("shop_key", name="shop_web")
     await control.DeployStack(stack(b"one", own))
     await control.DeployStack(stack(b"two", own))
-    assert len(store.snapshot.secrets) == 3  # key, key@..., lock
-    await control.RemoveStack(RemoveRequest(id="shop"))
+    assert len(store.snapshot.secrets) == 4  # key and lock, and what the first revision had of each
+    await control.RemoveStack(RemoveStackRequest(id="shop"))
     assert not store.snapshot.secrets

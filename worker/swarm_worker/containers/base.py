@@ -1,14 +1,21 @@
 """What all RPCs of the Containers service need: the task's container, and the engine."""
 
+import asyncio
+import time
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Protocol
 
 from swarm_api.background_tasks import BackgroundTasks
 
-from swarm_worker.core.events import Container, Event, Phase
+from swarm_worker.core.events import Container, Event, Phase, Step
 from swarm_worker.core.record import TaskRecord
+from swarm_worker.engine.api import SHORT_TIMEOUT_S
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
+
+_REMOVAL_TIMEOUT_S = 10.0
+_POLL_INTERVAL_S = 0.05
 
 
 class Tasks(Protocol):
@@ -36,6 +43,18 @@ class ContainerRpcs:
         self._engine = engine
         self._tasks = tasks
         self._background = BackgroundTasks()
+
+    async def _delete(self, path: str) -> None:
+        """Delete an image or a volume; one that is gone already is fine.
+
+        A task is reported as ended before its container is removed, and until then the container holds both.
+        """
+        deadline = time.monotonic() + _REMOVAL_TIMEOUT_S
+        while any(one.current_step is Step.REMOVE for one in self._tasks.records) and time.monotonic() < deadline:  # noqa: ASYNC110 - the core has no event for it
+            await asyncio.sleep(_POLL_INTERVAL_S)
+        with suppress(NotFoundError):
+            async with self._engine.request("DELETE", path, timeout_s=SHORT_TIMEOUT_S) as response:
+                await response.read()
 
     async def _pid(self, task_id: str) -> int:
         """The first process of the task's container, which runs."""

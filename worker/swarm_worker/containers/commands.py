@@ -14,6 +14,8 @@ from swarm_api.containers_pb2 import (
     AttachRequest,
     ExecRequest,
     ExecStart,
+    PauseTaskRequest,
+    PauseTaskResponse,
     ProcessEnd,
     ProcessInput,
     ProcessOutput,
@@ -40,7 +42,7 @@ _POLL_INTERVAL_S = 1.0
 
 
 class CommandRpcs(ContainerRpcs):
-    """Exec, Attach and SignalTask."""
+    """Exec, Attach, SignalTask and PauseTask."""
 
     async def Exec(self, requests: AsyncIterator[ExecRequest]) -> AsyncGenerator[ProcessOutput, None]:
         """Run a command; it is hung up when the caller leaves before its end."""
@@ -99,6 +101,13 @@ class CommandRpcs(ContainerRpcs):
         container = self._running(request.task_id)
         await self._engine.post(f"/containers/{container.id}/kill", signal=request.signal or "KILL")
         return SignalTaskResponse()
+
+    async def PauseTask(self, request: PauseTaskRequest) -> PauseTaskResponse:
+        """Freeze the task's processes, or let them continue."""
+        path = f"/containers/{self._running(request.task_id).id}"
+        if (await self._engine.get(f"{path}/json"))["State"]["Paused"] != request.paused:
+            await self._engine.post(f"{path}/{'pause' if request.paused else 'unpause'}")
+        return PauseTaskResponse()
 
     async def _create(self, start: ExecStart) -> str:
         """Prepare the command; its path in the engine's API."""

@@ -8,6 +8,8 @@ from swarm_api.images_pb2 import (
     ImageOnNode,
     LoadImageRequest,
     LoadImageResponse,
+    RemoveImageRequest,
+    RemoveImageResponse,
     SaveImageRequest,
     SaveImageResponse,
 )
@@ -19,7 +21,7 @@ _PART_SIZE_BYTES = 256 * 1024
 
 
 class ImageRpcs(ContainerRpcs):
-    """LoadImage and SaveImage."""
+    """LoadImage, SaveImage and RemoveImage."""
 
     async def LoadImage(self, requests: AsyncIterator[LoadImageRequest]) -> AsyncIterator[LoadImageResponse]:
         """Take an image over, unless the engine has it."""
@@ -35,6 +37,11 @@ class ImageRpcs(ContainerRpcs):
         async with self._engine.request("GET", path) as response:
             async for part in response.content.iter_chunked(_PART_SIZE_BYTES):
                 yield SaveImageResponse(data=part)
+
+    async def RemoveImage(self, request: RemoveImageRequest) -> RemoveImageResponse:
+        """Remove the name, and the image if it has no other."""
+        await self._delete(f"/images/{quote(request.image.name, safe='')}")
+        return RemoveImageResponse()
 
     async def _has(self, image: ImageOnNode) -> bool:
         """Whether the engine has exactly this image under this name."""

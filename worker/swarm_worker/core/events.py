@@ -39,6 +39,7 @@ class Container:
     health_output: str = ""  # of the last check that failed
     last_output: str = ""  # its last lines, if it failed; not in a list of containers
     was_stopped: bool = False  # something sent it a signal to end, or may have; its exit code alone does not tell
+    paused: bool = False
     stop_signal: str = "SIGTERM"
     stop_grace_s: float = 10.0
 
@@ -158,6 +159,15 @@ class HealthChanged:
 
 
 @dataclass(frozen=True, slots=True)
+class PauseChanged:
+    """A container's processes were frozen, or continue."""
+
+    task_id: str
+    container_id: str
+    paused: bool
+
+
+@dataclass(frozen=True, slots=True)
 class TimerFired:
     """The delay of the `effects.StartTimer` with the same number has passed."""
 
@@ -184,6 +194,7 @@ Event = (
     | ContainerExited
     | ContainerGone
     | HealthChanged
+    | PauseChanged
     | TimerFired
     | UserConnected
 )

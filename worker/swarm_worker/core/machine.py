@@ -40,6 +40,7 @@ class Machine:
             events.ContainerExited: self._on_exited,
             events.ContainerGone: self._on_gone,
             events.HealthChanged: self._on_health,
+            events.PauseChanged: self._on_pause,
             events.TimerFired: self._on_timer,
             events.UserConnected: self._on_user,
         }
@@ -205,6 +206,14 @@ class Machine:
         record.container = replace(record.container, health=event.health, health_output=event.output)
         return self._plan([event.task_id])
 
+    def _on_pause(self, event: events.PauseChanged) -> list[Effect]:
+        record = self._record_of(event.task_id, event.container_id)
+        if record is None or record.container is None:
+            return []
+        record.container = replace(record.container, paused=event.paused)
+        record.report()
+        return self._plan([event.task_id])
+
     def _on_timer(self, event: events.TimerFired) -> list[Effect]:
         record = self.records.get(event.task_id)
         if record is None or record.timer != event.number or record.stop is Stop.NOT_REQUESTED:
@@ -265,6 +274,8 @@ def _reconcile(record: TaskRecord, container: Container | None) -> None:
             if known.phase is Phase.EXITED:  # its event told for sure how it ended
                 container = replace(container, was_stopped=known.was_stopped)
         record.container, record.started = container, True
+        if known is not None and known.paused != container.paused:
+            record.report()
 
 
 def _newer(known: Container | None, answer: Container) -> Container:

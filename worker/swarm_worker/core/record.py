@@ -62,6 +62,8 @@ class TaskRecord:
     @property
     def grace_s(self) -> float:
         """How long its process may take to end after the stop signal."""
+        if self.task.HasField("stop_grace_period"):
+            return self.task.stop_grace_period.ToTimedelta().total_seconds()
         spec = self.task.spec.container
         if spec.HasField("stop_grace_period"):
             return spec.stop_grace_period.ToTimedelta().total_seconds()
@@ -93,6 +95,7 @@ class TaskRecord:
             status.container.container_id, status.container.pid = container.id, container.pid
             status.container.exit_code, status.container.oom_killed = container.exit_code, container.oom_killed
             status.container.last_output = container.last_output
+            status.container.paused = container.paused and self.running
             if container.health is Health.UNHEALTHY:
                 status.container.health = container.health_output
         if self.state == TaskState.TASK_STATE_RUNNING:

@@ -13,6 +13,7 @@ Json = dict[str, Any]
 
 _PHASES = {"created": Phase.CREATED, "running": Phase.RUNNING, "paused": Phase.RUNNING, "restarting": Phase.RUNNING}
 _HEALTH = {"starting": Health.STARTING, "healthy": Health.HEALTHY, "unhealthy": Health.UNHEALTHY}
+_DEFAULT_RETRIES = 3  # Docker's
 LAST_LINES = 8
 _MAX_LINE_LENGTH = 250  # each manager keeps them in memory for every failed task
 _ESCAPE_SEQUENCES = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|[@-Z\\^_])")
@@ -32,7 +33,8 @@ def container(inspected: Json) -> Container:
         exit_code=state.get("ExitCode") or 0,
         oom_killed=bool(state.get("OOMKilled")),
         error=state.get("Error") or "",
-        health=health(state),
+        paused=bool(state.get("Paused")),
+        health=Health.HEALTHY if is_check_interrupted(inspected) else health(state),
         health_output=health_output(state),
         stop_signal=config.get("StopSignal") or "SIGTERM",
         stop_grace_s=float(grace if grace is not None else STOP_GRACE_PERIOD_S),
@@ -48,6 +50,14 @@ def endpoints(inspected: Json) -> dict[str, Json]:
 def health(state: Json) -> Health:
     """The result of its health check; NONE when it has none."""
     return _HEALTH.get((state.get("Health") or {}).get("Status", ""), Health.NONE)
+
+
+def is_check_interrupted(inspected: Json) -> bool:
+    """Whether the engine calls a container unhealthy only because of a pause, as it does until a check succeeds."""
+    state = inspected["State"]
+    retries = (inspected["Config"].get("Healthcheck") or {}).get("Retries") or _DEFAULT_RETRIES
+    is_unhealthy = bool(state.get("Running")) and health(state) is Health.UNHEALTHY
+    return is_unhealthy and state["Health"].get("FailingStreak", retries) < retries
 
 
 def health_output(state: Json, limit: int = 400) -> str:

@@ -30,6 +30,7 @@ from swarm_worker.core.events import (
     Health,
     HealthChanged,
     ListingBegan,
+    PauseChanged,
     Phase,
 )
 from swarm_worker.engine import parse
@@ -67,6 +68,7 @@ class EngineWatch:
         self._listing = threading.Lock()  # one list at a time: ListingBegan and EngineUp come in pairs
         self._stream: Any = None
         self._signaled: set[str] = set()  # containers that were sent a signal to end
+        self._interrupted: dict[str, str] = {}  # container id -> task id; see `_poll_interrupted_checks`
         self._backoff_s = MIN_BACKOFF_S
         self._thread = threading.Thread(target=self._run, name="engine-watch", daemon=True)
         self._pinger = threading.Thread(target=self._ping_loop, name="engine-ping", daemon=True)
@@ -109,6 +111,13 @@ class EngineWatch:
             if self._stream is not None and (why := self._ping_error()):
                 self._notify(EngineDown(why))
                 self._close_stream()  # so that `_run` opens it again when the engine is back
+            elif self._stream is not None:
+                self._poll_interrupted_checks()
+
+    def _poll_interrupted_checks(self) -> None:
+        """After a pause the engine calls a container unhealthy already, so no event says when it really is."""
+        for container_id, task_id in list(self._interrupted.items()):
+            self._notify_health(task_id, container_id, "")
 
     def _ping_error(self) -> str:
         """Ping the engine; why it does not answer, or an empty string."""
@@ -121,7 +130,7 @@ class EngineWatch:
 
     def _events(self) -> Iterator[dict[str, Any]]:
         self._api.negotiate()
-        filters = self._filters("kill", "die", "destroy", "health_status")
+        filters = self._filters("kill", "die", "destroy", "health_status", "pause", "unpause")
         with self._api.translated_errors(), contextlib.closing(self._api.events_client()) as client:
             self._stream = client.events(decode=True, filters=filters)
             try:
@@ -177,7 +186,11 @@ class EngineWatch:
             self._notify(self._exit_event(task_id, container_id, int(attributes.get("exitCode") or 0)))
             self._signaled.discard(container_id)
         elif action == "destroy":
+            self._interrupted.pop(container_id, None)
             self._notify(ContainerGone(task_id, container_id))
+        elif action in ("pause", "unpause"):
+            self._interrupted[container_id] = task_id
+            self._notify(PauseChanged(task_id, container_id, action == "pause"))
         elif action.startswith("health_status"):
             self._notify_health(task_id, container_id, action)
 
@@ -203,7 +216,13 @@ class EngineWatch:
 
     def _inspect(self, container_id: str) -> Container:
         with self._api.call(SHORT_TIMEOUT_S) as client:
-            return parse.container(client.inspect_container(container_id))
+            inspected = client.inspect_container(container_id)
+        container = parse.container(inspected)
+        if parse.is_check_interrupted(inspected):
+            self._interrupted[container_id] = container.task_id
+        else:
+            self._interrupted.pop(container_id, None)
+        return container
 
 
 def _ends(event: dict[str, Any]) -> bool:

@@ -26,9 +26,10 @@ from swarm_worker.core.events import (
     EngineUp,
     HealthChanged,
     ListingBegan,
+    PauseChanged,
 )
 
-RuntimeEvent = ListingBegan | EngineUp | EngineDown | ContainerExited | ContainerGone | HealthChanged
+RuntimeEvent = ListingBegan | EngineUp | EngineDown | ContainerExited | ContainerGone | HealthChanged | PauseChanged
 
 
 class EngineError(Exception):

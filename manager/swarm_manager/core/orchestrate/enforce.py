@@ -36,10 +36,13 @@ class NodeRules:
         self._constraints = _parse(list(placement.constraints))
         self._platforms = list(placement.platforms)
         self._is_replicated = service.spec.HasField("replicated")
+        self._is_stopped = getattr(service.spec, "global").stopped
         self._keeps_disconnected = service.spec.task.on_disconnect == TaskSpec.ON_DISCONNECT_KEEP
 
     def admit(self, node: Node) -> bool:
-        """Whether the service's constraints and platforms allow the node."""
+        """Whether the service's constraints and platforms allow the node; a stopped global service allows none."""
+        if self._is_stopped:
+            return False
         return all(c.soft or c.matches(node) for c in self._constraints) and platform_fits(node, self._platforms)
 
     def verdict(self, view: View, task: Task) -> Stay:

@@ -47,13 +47,23 @@ def reap_service(txn: PlanningTransaction, service_id: str, service: Service | N
     """
     is_stopping = False
     for task in list(txn.tasks_of_service(service_id).values()):
-        leaving = _orphan_if_unreachable(txn, txn.set_desired(task, TASK_STATE_REMOVE))
+        leaving = _orphan_if_unreachable(txn, txn.set_desired(_with_grace(txn, task, service), TASK_STATE_REMOVE))
         if _is_deletable(leaving):
             txn.delete(OBJECT_KIND_TASK, leaving.id)
         elif not txn.node_is_gone(leaving.node_id):
             is_stopping = True
     if service is not None and not is_stopping:
         txn.delete(OBJECT_KIND_SERVICE, service_id)
+
+
+def _with_grace(txn: PlanningTransaction, task: Task, service: Service | None) -> Task:
+    """The task with the grace period that its service was removed with, if there is one."""
+    if service is None or not service.HasField("stop_grace_period") or task.HasField("stop_grace_period"):
+        return task
+    changed = copy_of(task)
+    changed.stop_grace_period.CopyFrom(service.stop_grace_period)
+    txn.put(OBJECT_KIND_TASK, changed)
+    return changed
 
 
 def reap_networks(txn: PlanningTransaction) -> None:

@@ -19,7 +19,7 @@ from enum import Enum
 
 from swarm_api.defaults import UPDATE_MONITOR_S
 from swarm_api.naming import node_name
-from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Task, UpdateStatus
+from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task, UpdateStatus
 from swarm_api.types_pb2 import (
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,
@@ -37,6 +37,7 @@ from swarm_manager.core.orchestrate.spec_changes import is_replacing, spec_befor
 from swarm_manager.core.orchestrate.start_order import missing_dependency
 from swarm_manager.core.schedule.pipeline import fits_without, waits_for_node
 from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
 
 #: The states in which an update replaces or monitors tasks.
@@ -306,15 +307,21 @@ class Update:
     def _restart_dependents(self) -> None:
         """Restart the services that want that after this one's tasks were replaced, unless theirs are newer."""
         txn, service = self._reconciler.txn, self._reconciler.service
-        began_ns, names = ns(service.update_status.started_at), {service.id, service.spec.annotations.name}
-        for dependent_id in sorted(set().union(*(txn.dependents.get(name, ()) for name in names))):
-            dependent = txn.services[dependent_id]
-            tasks = txn.tasks_of_service(dependent_id).values()
-            is_older = any(is_live(task) and created_ns(task) < began_ns for task in tasks)
-            if is_older and any(needed.restart and needed.service in names for needed in dependent.spec.depends_on):
+        began_ns = ns(service.update_status.started_at)
+        for dependent in restarted_with(txn, service):
+            if any(
+                is_live(task) and created_ns(task) < began_ns for task in txn.tasks_of_service(dependent.id).values()
+            ):
                 restarted = copy_of(dependent)
                 restarted.restart_asked_at.CopyFrom(service.update_status.started_at)
                 txn.put(OBJECT_KIND_SERVICE, restarted)
+
+
+def restarted_with(view: View, service: Service) -> list[Service]:
+    """The services that depend on this one with `restart`."""
+    names = {service.id, service.spec.annotations.name}
+    dependents = (view.services[one] for one in sorted(set().union(*(view.dependents.get(name, ()) for name in names))))
+    return [one for one in dependents if any(need.restart and need.service in names for need in one.spec.depends_on)]
 
 
 def _monitored_since_ns(task: Task) -> int:

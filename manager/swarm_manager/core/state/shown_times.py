@@ -27,6 +27,7 @@ CLUSTER_TIMES = frozenset(
         "Service.rebalance_asked_at",
         "Service.restart_asked_at",
         "SpecRevision.replaced_at",
+        "StackRevision.created_at",
         "StateSince.since",
         "Task.start_after",
         "TaskStatus.running_since",

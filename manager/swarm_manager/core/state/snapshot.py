@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, fields
 from typing import NoReturn, cast
 
 from immutables import Map
-from swarm_api.kinds import KINDS, Stored, is_leaving
+from swarm_api.kinds import KINDS, Kind, O, Stored, is_leaving
 from swarm_api.naming import INGRESS_NETWORK, node_name
 from swarm_api.node_claims import hostname_of
 from swarm_api.objects_pb2 import (
@@ -151,6 +151,14 @@ class View:
     def id_of_name(self, kind: int, name: str) -> str | None:
         """The id of the object of a kind with this name. Nodes are not found this way, as they may share a name."""
         return self.names.get(f"{KINDS[kind].noun}/{name}")
+
+    def named(self, kind: Kind[O], name: str) -> O | None:
+        """The object with exactly this name; never a node, or one that is being removed."""
+        return cast("O | None", self.get(kind.number, self.id_of_name(kind.number, name) or ""))
+
+    def referred_to(self, kind: Kind[O], text: str) -> O | None:
+        """The object with this whole id, else with this name: what a reference in a spec means."""
+        return cast("O | None", self.get(kind.number, text)) or self.named(kind, text)
 
     def ids_matching(self, kind: int, text: str) -> list[str]:
         """Sorted ids of the objects that `text` may refer to: by id, else by name, else by a prefix of the id.

@@ -1,0 +1,126 @@
+"""The revisions of a stack.
+
+Theory of operation
+    A deploy that changes an object records the whole stack as it leaves it, in the same commit.  The record is the
+    request that would deploy this state, so a rollback is a deploy, with all its checks and permissions.
+
+    Secrets and configs are recorded by id: their data exist once, as old versions (`versions.py`), and are gone when a
+    user removes them.
+
+    The revisions are part of the stack's object, so they share a Raft entry with the deploy.  They are compressed, and
+    the oldest ones are dropped when there are too many, or when they would take more than half of the room left.
+"""
+
+import zlib
+from collections.abc import Collection, Sequence
+
+from swarm_api.control_pb2 import DeployStackRequest, StackChange
+from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, STACK_HISTORY_LIMIT
+from swarm_api.enums import label
+from swarm_api.kinds import NETWORK, SERVICE, name_of
+from swarm_api.naming import IMAGE_ID_LABEL
+from swarm_api.objects_pb2 import Stack, StackRevision
+from swarm_api.spec.modes import start
+from swarm_api.spec.validation_network import effective
+from swarm_api.specs_pb2 import ServiceSpec
+
+from swarm_manager.control.references import members_of, with_names
+from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import NotFoundError, RefusedError
+from swarm_manager.store.lookup import first_few
+
+
+def revisions_of(view: View, stack: Stack) -> list[StackRevision]:
+    """Newest first. Of a stack that is older than revisions, the present state is the first."""
+    if stack.history:
+        return list(stack.history)
+    first = _recorded(view, name_of(stack), stack.source, ())
+    first.MergeFrom(StackRevision(number=1, created_at=stack.meta.updated_at))
+    return [first]
+
+
+def next_revision(after: View, request: DeployStackRequest, earlier: Sequence[StackRevision]) -> StackRevision:
+    """The stack in the state `after` the request, which may have named only some of its services."""
+    unnumbered = set(_request_of(earlier[0]).keep_replicas if earlier else ())
+    unnumbered -= {spec.annotations.name for spec in request.services}
+    revision = _recorded(after, request.name, request.source, {*unnumbered, *request.keep_replicas})
+    revision.number = earlier[0].number + 1 if earlier else 1
+    return revision
+
+
+def trimmed(revisions: Sequence[StackRevision], used_bytes: int) -> list[StackRevision]:
+    """The newest revisions that are kept, at least one, in an entry that has `used_bytes` without them."""
+    kept = list(revisions[:STACK_HISTORY_LIMIT])
+    while len(kept) > 1 and sum(one.ByteSize() for one in kept) > (MAX_OBJECT_SIZE_BYTES - used_bytes) // 2:
+        kept.pop()
+    return kept
+
+
+def summary_of(changes: Sequence[StackChange]) -> str:
+    """`created shop_db; updated shop_key, shop_web`; empty when no spec changes."""
+    return "; ".join(
+        f"{label(StackChange.Action, action)} {first_few(names)}"
+        for action in (StackChange.ACTION_CREATED, StackChange.ACTION_UPDATED, StackChange.ACTION_REMOVED)
+        if (names := [change.name for change in changes if change.action == action])
+    )
+
+
+def find_revision(view: View, stack: Stack, number: int) -> StackRevision:
+    """The revision with this number, or for 0 the one before the latest; ManagerError when it is not kept."""
+    kept = {revision.number: revision for revision in revisions_of(view, stack)}
+    if not number and len(kept) == 1:
+        raise RefusedError(f"Stack {name_of(stack)} has no earlier revision to go back to.")
+    if number and number not in kept:
+        raise NotFoundError(f"Stack {name_of(stack)} has no revision {number}; kept are: {', '.join(map(str, kept))}.")
+    return kept[number or max(kept) - 1]
+
+
+def restoring(view: View, revision: StackRevision) -> DeployStackRequest:
+    """The request that takes the stack from its present state to the revision."""
+    request = _request_of(revision)
+    missing = [spec for spec in request.networks if view.named(NETWORK, spec.annotations.name) is None]
+    del request.networks[:]  # one that exists cannot be changed back
+    request.networks.extend(missing)
+    for data_id in revision.data_ids:
+        if (secret := view.secrets.get(data_id)) is not None:
+            request.secrets.append(secret.spec)
+            request.secrets[-1].annotations.name = permission_name(secret)
+        elif (config := view.configs.get(data_id)) is not None:
+            request.configs.append(config.spec)
+            request.configs[-1].annotations.name = permission_name(config)
+    for spec in request.services:
+        _pin_built_image(view, spec)
+    return request
+
+
+def _pin_built_image(view: View, spec: ServiceSpec) -> None:
+    """Name a built image by its id, unless the service has it now: a later build has taken its tag."""
+    wanted, service = spec.task.container, view.named(SERVICE, spec.annotations.name)
+    image_id = wanted.labels.get(IMAGE_ID_LABEL)
+    present = (ServiceSpec() if service is None else service.spec).task.container
+    if image_id and (present.image, present.labels.get(IMAGE_ID_LABEL)) != (wanted.image, image_id):
+        wanted.image = image_id
+
+
+def _recorded(view: View, stack: str, source: str, keep_replicas: Collection[str]) -> StackRevision:
+    services = [one for one in members_of(view.services.values(), stack) if not one.spec.task.one_off]
+    request = DeployStackRequest(
+        name=stack,
+        source=source,
+        prune=True,
+        networks=map(effective, members_of(view.networks.values(), stack)),
+        services=(with_names(view, service.spec) for service in services),
+        keep_replicas=(name for name in map(name_of, services) if name in keep_replicas),
+    )
+    for spec in request.services:
+        start(spec)  # as every deploy does
+    data_objects = members_of((*view.secrets.values(), *view.configs.values()), stack)
+    return StackRevision(
+        request=zlib.compress(request.SerializeToString()),
+        data_ids=(one.id for one in data_objects if not one.replaced_by),
+    )
+
+
+def _request_of(revision: StackRevision) -> DeployStackRequest:
+    return DeployStackRequest.FromString(zlib.decompress(revision.request))

@@ -1,0 +1,37 @@
+"""What a dry run says of each service: its spec before and after, and what happens to its tasks."""
+
+from swarm_api.control_pb2 import DeployStackResponse, StackChange
+from swarm_api.ids import new_id
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.store_pb2 import ChangeSet
+
+from swarm_manager.control.permitted import sees
+from swarm_manager.control.references import with_names
+from swarm_manager.core.forecast import forecast
+from swarm_manager.core.state.machine import Conflict, apply
+from swarm_manager.core.state.snapshot import Snapshot
+from swarm_manager.errors import RefusedError
+from swarm_manager.time_zones import zone_of
+
+
+def add_details(response: DeployStackResponse, before: Snapshot, change_set: ChangeSet) -> None:
+    """Complete the answer to a deploy with these changes; RefusedError when the state would not accept them."""
+    after, outcome = apply(before, before.index + 1, change_set)
+    if isinstance(outcome, Conflict):
+        raise RefusedError(outcome.reason)
+    changed = {change.id for change in change_set.changes if change.kind == SERVICE.number}
+    listed, is_visible = {change.id: change for change in response.changes}, sees(before)
+    for service_id, tasks in forecast(after, changed, iter(new_id, ""), zone_of).items():
+        service = after.services[service_id]
+        if not is_visible(service):
+            continue
+        change = listed.get(service_id) or response.changes.add(
+            kind=SERVICE.number, id=service_id, name=name_of(service)
+        )
+        change.tasks.extend(tasks)
+        if change.action == StackChange.ACTION_UNCHANGED:
+            change.action = StackChange.ACTION_RECREATED
+        if change.action == StackChange.ACTION_UPDATED:
+            change.before.CopyFrom(with_names(before, before.services[service_id].spec))
+        if change.action in (StackChange.ACTION_CREATED, StackChange.ACTION_UPDATED):
+            change.after.CopyFrom(with_names(after, service.spec))
