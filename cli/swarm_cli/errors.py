@@ -11,6 +11,7 @@ from swarm_api.compose import ComposeError
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2
+EXIT_WOULD_CHANGE = 2  # of a plan, as Terraform's
 EXIT_NO_MANAGER = 3
 EXIT_NOT_CONVERGED = 4
 EXIT_INTERRUPTED = 130

@@ -31,7 +31,7 @@ _SYNONYMS = {
 #: What docker and docker compose have without a noun, and kubectl and nomad have elsewhere.
 ELSEWHERE = {
     "build": "up --build", "create": "service create", "deploy": "stack deploy", "drain": "node drain",
-    "help": "--help", "inspect": "service inspect", "kill": "task kill", "port": "service port",
+    "help": "--help", "inspect": "service inspect", "history": "stack history", "plan": "stack plan",
     "promote": "node promote", "pull": "up --pull always", "rm": "service rm",
     "rollback": "service rollback", "update": "service update",
 }  # fmt: skip
@@ -64,6 +64,11 @@ ENTRIES = {
     "stop": Entry(f"{_COMMANDS}.project:stop", "Stop the project's tasks.", _PROJECT),
     "start": Entry(f"{_COMMANDS}.project:start", "Start the project's tasks again.", _PROJECT),
     "restart": Entry(f"{_COMMANDS}.project:restart", "Replace the project's tasks.", _PROJECT),
+    "kill": Entry(f"{_COMMANDS}.project:kill", "Send a signal to the project's tasks.", _PROJECT),
+    "pause": Entry(f"{_COMMANDS}.project:pause", "Freeze the project's tasks.", _PROJECT),
+    "unpause": Entry(f"{_COMMANDS}.project:unpause", "Let the project's paused tasks continue.", _PROJECT),
+    "port": Entry(f"{_COMMANDS}.project:port", "Show where a service's port is published.", _PROJECT),
+    "ls": Entry(f"{_COMMANDS}.stack:list_", "List the projects in the cluster.", _PROJECT),
     "down": Entry(f"{_COMMANDS}.project:down", "Remove the project from the cluster.", _PROJECT),
     "exec": Entry(f"{_COMMANDS}.exec:exec_", "Run a command in a task's container.", "Containers"),
     "attach": Entry(f"{_COMMANDS}.exec:attach", "Connect to a task's process.", "Containers"),
@@ -81,7 +86,7 @@ ENTRIES = {
     "image": Entry(f"{_COMMANDS}.image:image", "Put images on the nodes.", "Objects"),
     "volume": Entry(f"{_COMMANDS}.volume:volume", "Manage volumes.", "Objects"),
     "secret": Entry(f"{_COMMANDS}.data_objects:secret", "Manage secrets.", "Objects"),
-    "config": Entry(f"{_COMMANDS}.data_objects:config", "Manage configs.", "Objects"),
+    "config": Entry(f"{_COMMANDS}.config:config", "Manage configs, or print the compose file.", "Objects"),
     "user": Entry(f"{_COMMANDS}.users:user", "Manage users.", "Access"),
     "group": Entry(f"{_COMMANDS}.users:group", "Manage groups of users.", "Access"),
     "role": Entry(f"{_COMMANDS}.users:role", "Manage roles.", "Access"),
@@ -107,8 +112,9 @@ def _print_version(ctx: click.Context, param: click.Parameter, value: bool) -> N
     cls=LazyGroup,
     entries=ENTRIES,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
-    epilog="Exit codes: 0 success, 1 request failed, 2 usage error, 3 no manager reachable or no quorum, 4 not "
-    "converged in time, or incomplete. Set SWARM_DEBUG=1 to print the traceback of an unexpected error.",
+    epilog="Exit codes: 0 success, 1 request failed, 2 usage error, or a plan with changes, 3 no manager reachable or "
+    "no quorum, 4 not converged in time, or incomplete. Set SWARM_DEBUG=1 to print the traceback"
+    " of an unexpected error.",
 )
 @click.option(
     "--manager",
@@ -134,6 +140,10 @@ def _print_version(ctx: click.Context, param: click.Parameter, value: bool) -> N
 @click.option(
     "--run-dir", metavar="DIR", help="Node's socket directory. Default: $RAFTSWARM_RUN_DIR, or /run/raftswarm."
 )
+@click.option("--file", "-f", "files", multiple=True, metavar="FILE", help="Compose file, for a project's commands.")
+@click.option("--project-name", "-p", metavar="NAME", help="Stack name, for a project's commands.")
+@click.option("--profile", "profiles", multiple=True, help="Compose profile, for a project's commands.")
+@click.option("--env-file", "env_files", multiple=True, metavar="FILE", help="Variables, for a project's commands.")
 @click.option(
     "--version",
     is_flag=True,
@@ -145,11 +155,13 @@ def _print_version(ctx: click.Context, param: click.Parameter, value: bool) -> N
 @click.pass_context
 def cli(
     ctx: click.Context,
+    /,
     managers: tuple[str, ...],
     context: str | None,
     output_format: str,
     state_dir: str | None,
     run_dir: str | None,
+    **project: str | tuple[str, ...] | None,
 ) -> None:
     """Manage a Raftswarm cluster.
 
@@ -158,6 +170,12 @@ def cli(
     """
     ctx.obj = Session(managers, context, state_dir, run_dir, output_format)
     ctx.call_on_close(ctx.obj.close)
+    if given := {name: value for name, value in project.items() if value}:  # compose has them before the command
+        name = str(ctx.invoked_subcommand)
+        command = cast("click.Group", ctx.command).get_command(ctx, name)
+        if command is None or not project.keys() <= {param.name for param in command.params}:
+            raise click.UsageError(f"The options of a compose project have no effect on '{name}'")
+        ctx.default_map = {name: given}
 
 
 def main() -> NoReturn:

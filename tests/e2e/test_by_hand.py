@@ -41,6 +41,43 @@ def test_up_ps_scale_and_down_in_a_folder(swarm: Swarm, folder: Path) -> None:
     assert "shop_web" not in swarm.cli("service", "ls").stdout
 
 
+STUBBORN = """\
+services:
+  web:
+    image: busybox:local
+    command: sh -c 'trap "echo hung up" HUP; while true; do sleep 0.2; done'
+    stop_grace_period: 1h
+    healthcheck: {test: "test ! -e /sick", interval: 1s}
+"""
+
+
+def test_pause_kill_and_down_with_a_timeout(swarm: Swarm, folder: Path) -> None:
+    def compose(*words: str) -> str:
+        return swarm.cli("-f", folder / "compose.yml", "-p", "hard", *words).stdout
+
+    def states() -> list[str]:
+        listing = ["docker", "ps", "--filter", "name=hard_web", "--format", "{{.State}}"]
+        return [state for host in swarm.hosts for state in host.run(listing).stdout.split()]
+
+    def is_serving() -> bool:
+        return any(one["serving"] for one in swarm.ask("network", "inspect", "hard_default")[0]["endpoints"])
+
+    (folder / "compose.yml").write_text(STUBBORN)
+    compose("up", "-d", "--wait")
+    first = compose("ps", "-q")
+    assert compose("pause") == compose("pause", "web") == "hard_web.1\n"
+    swarm.wait(lambda: "Paused" in compose("ps"), "the report of the pause", 60)
+    assert (states(), is_serving()) == (["paused"], False)
+    compose("unpause")
+    swarm.wait(is_serving, "traffic for the task", 60)
+    compose("kill", "-s", "SIGHUP")
+    swarm.wait(lambda: "hung up" in compose("logs", "web"), "the signal", 60)
+    assert compose("ps", "-a", "-q") == first
+    compose("pause")
+    compose("down", "-t", "1")  # else it would take an hour
+    assert states() == []
+
+
 def test_the_python_client_example(swarm: Swarm) -> None:
     python = Path(sys.executable)
     done = swarm.hosts[0].run([python, CHECKOUT / "examples" / "client.py", "--image", "rnn-redis:1"], timeout_s=120)

@@ -1,32 +1,23 @@
 """Deploying and removing stacks, for `stack deploy|rm` and for `up` and `down`."""
 
-from collections.abc import Collection, Sequence
+import dataclasses
+from collections.abc import Collection
 
+import click
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.load import Project
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, StackChange
-from swarm_api.enums import label
+from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import ObjectKind
-from swarm_api.syntax.field_names import in_keys
 
 from swarm_cli.actions.push_images import make_images, note_images
 from swarm_cli.actions.wait import Wait, wait_for, wait_until_stopped
+from swarm_cli.errors import EXIT_WOULD_CHANGE
+from swarm_cli.local import docker
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import warn
-from swarm_cli.render.text import Cell, Column, Table, print_table
+from swarm_cli.render.stacks import show_changes, show_plan
 from swarm_cli.session import Session
-
-_STYLES = {
-    StackChange.ACTION_CREATED: "green",
-    StackChange.ACTION_UPDATED: "yellow",
-    StackChange.ACTION_REMOVED: "red",
-    StackChange.ACTION_UNCHANGED: "dim",
-}
-_NOT_DONE = {
-    StackChange.ACTION_CREATED: "Would create",
-    StackChange.ACTION_UPDATED: "Would update",
-    StackChange.ACTION_REMOVED: "Would remove",
-}
 
 
 def deploy(
@@ -37,50 +28,56 @@ def deploy(
     *,
     prune: bool = False,
     dry_run: bool = False,
-    build: bool = False,
+    build: bool | None = None,
     replace: Collection[str] = (),
 ) -> None:
     """Deploy a project as `stack`, print the changes, and wait until the services run.
 
-    With `build`, the images of all services that have a build are made again; the tasks of the services in `replace`
-    are replaced also if nothing changes.
+    `build`: whether the images of services that have a build are made; None: those that are missing.  The tasks of the
+    services in `replace` are replaced also if nothing changes.  Ends as `conclude` does.
     """
     conversion = convert(project, stack, prune=prune, dry_run=dry_run)
     for warning in conversion.warnings:
         warn(warning)
-    for one in () if build else conversion.builds:
+    request = conversion.request
+    request.recreate.extend(name_in_stack(stack, short) for short in replace)
+    request.keep_services.extend(
+        name_in_stack(stack, short) for short in project.defined if short not in project.services
+    )
+    for one in conversion.builds if build is None else ():
         if one.is_named:
             warn(f"The image {one.image} of {one.service} is not built here; 'up --build' builds it.")
+    if build and dry_run and conversion.builds:
+        warn("A dry run builds nothing, so it does not show the tasks that a new image would replace.")
     if conversion.builds:
-        _provide_images(session, conversion, always=build)
-    response = session.client.stacks.deploy(conversion.request)
-    names = {f"{stack}_{short}" for short in replace}
-    recreated = [one.id for one in response.changes if one.name in names and _is_unchanged_service(one)]
-    if session.format == "table" and not wait.quiet:
-        show_changes(response.changes, dry_run=dry_run, recreated=recreated)
-    elif session.format != "table":
+        _provide_images(session, conversion, build=build)
+    conclude(session, session.client.stacks.deploy(request), wait, dry_run=dry_run)
+
+
+def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool) -> None:
+    """Print the changes, and wait until the services run; a dry run that has changes exits with EXIT_WOULD_CHANGE."""
+    if session.format != "table":
         print_document(response, session.format)
-    if dry_run:
-        return
-    for service_id in recreated:
-        session.client.services.restart(service_id)
-    wait_for(session, running_services(response), wait)
+    elif not wait.quiet:
+        (show_plan if dry_run else show_changes)(response.changes)
+    if not dry_run:
+        wait_for(session, running_services(response), wait)
+    elif any(change.action != StackChange.ACTION_UNCHANGED for change in response.changes):
+        raise click.exceptions.Exit(EXIT_WOULD_CHANGE)
 
 
-def _provide_images(session: Session, conversion: Conversion, *, always: bool) -> None:
+def _provide_images(session: Session, conversion: Conversion, *, build: bool | None) -> None:
     """Build images and put them on the nodes, unless this is a dry run, and note them in the request."""
-    request = conversion.request
+    request, builds, always = conversion.request, conversion.builds, bool(build)
+    if build is False:  # what this machine lacks, the nodes must have
+        builds = [one if docker.has_image(one.image) else dataclasses.replace(one, is_named=True) for one in builds]
     if not request.dry_run:
         trial = DeployStackRequest()
         trial.CopyFrom(request)
         trial.dry_run = True
         session.client.stacks.deploy(trial)  # what the managers refuse should not cost minutes of building
-        make_images(session, conversion.builds, always=always)
-    note_images(session, conversion.builds, request, built=always and not request.dry_run)
-
-
-def _is_unchanged_service(change: StackChange) -> bool:
-    return change.kind == ObjectKind.OBJECT_KIND_SERVICE and change.action == StackChange.ACTION_UNCHANGED
+        make_images(session, builds, always=always)
+    note_images(session, builds, request, built=always and not request.dry_run)
 
 
 def running_services(response: DeployStackResponse) -> list[str]:
@@ -92,25 +89,17 @@ def running_services(response: DeployStackResponse) -> list[str]:
     ]
 
 
-def show_changes(changes: Sequence[StackChange], *, dry_run: bool = False, recreated: Collection[str] = ()) -> None:
-    """Print a line for each change: `Updated  service  demo_web  image`, or `Would update` it.
-
-    `recreated` are the ids of services that have not changed, and get new tasks.
-    """
-    table = Table([Column(""), Column(""), Column(""), Column("", may_wrap=True)], has_header=False)
-    for change in changes:
-        if change.id in recreated:
-            action = Cell("Would recreate" if dry_run else "Recreated", "yellow")
-        else:
-            done = label(StackChange.Action, change.action).capitalize()
-            action = Cell(_NOT_DONE.get(change.action, done) if dry_run else done, _STYLES.get(change.action, ""))
-        table.add(action, label(ObjectKind, change.kind), change.name, in_keys(change.changed, str)[0])
-    print_table(table)
-
-
-def remove(session: Session, stack: str, *, detach: bool, timeout_s: float) -> None:
-    """Remove a stack, print what is removed, and wait until its containers are gone."""
-    changes = session.client.stacks.remove(stack)
+def remove(
+    session: Session,
+    stack: str,
+    *,
+    detach: bool,
+    timeout_s: float,
+    grace_s: int | None = None,
+    keep: Collection[str] = (),
+) -> None:
+    """Remove a stack as `Stacks.remove` does, print what is removed, and wait until its containers are gone."""
+    changes = session.client.stacks.remove(stack, grace_s=grace_s, keep=keep)
     show_changes(changes)
     ids = [change.id for change in changes if change.kind == ObjectKind.OBJECT_KIND_SERVICE]
     wait_until_stopped(session, ids, Wait(detach, timeout_s=timeout_s))

@@ -1,28 +1,44 @@
-"""`up`, `ps`, `logs`, `scale`, `stop`, `start`, `restart`, `down`: the compose file of the working folder."""
+"""The commands of docker compose, such as `up`, `ps` and `down`: for the compose file of the working folder."""
 
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from typing import Any
 
 import click
 from swarm_api.client.errors import NotFoundError
+from swarm_api.client.resources import make_filter
+from swarm_api.compose.convert import convert
+from swarm_api.compose.load import Project
 from swarm_api.compose.selection import selected, with_settings
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import StackChange
-from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME
+from swarm_api.enums import from_label
+from swarm_api.kinds import name_of
+from swarm_api.naming import STACK_LABEL, container_name, name_in_stack, task_name
+from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Service
+from swarm_api.similar_names import did_you_mean
+from swarm_api.spec.modes import is_job, is_scaled_to_zero
+from swarm_api.states import is_over, is_wanted
+from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
 
-from swarm_cli.actions.deploy import deploy, remove, show_changes
+from swarm_cli.actions.deploy import deploy, remove
+from swarm_cli.actions.remove_images import remove_images
 from swarm_cli.actions.remove_volumes import remove_volume
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import project_task_options, show_tasks
 from swarm_cli.actions.wait import Wait, wait_for, wait_until_stopped
 from swarm_cli.commands.service import parse_targets, scale_one
-from swarm_cli.commands.service_running import change
-from swarm_cli.commands.stack import show_stack_tasks, stack_services
-from swarm_cli.flags.common import each, format_option, object_filter, removal_options, wait_options
+from swarm_cli.commands.service_running import change, port_argument, show_ports
+from swarm_cli.commands.stack import stack_services
+from swarm_cli.errors import CliError
+from swarm_cli.flags.common import each, format_option, object_filter, removal_options, wait_limits, wait_options
+from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import ProjectChoice, project_log_options, project_options
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
+from swarm_cli.render.stacks import show_changes
 from swarm_cli.session import current
 
+_MAX_GRACE_S = 24 * 3600
 _some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 
 
@@ -36,10 +52,16 @@ _some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 @click.option(
     "--remove-orphans", "--prune", "prune", is_flag=True, help="Remove services that are no longer in the compose file."
 )
-@click.option("--dry-run", is_flag=True, help="Print the changes without making them.")
-@click.option("--build", is_flag=True, help="Build all images that the file can build, and put them on the nodes.")
+@click.option("--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them.")
+@click.option(
+    "--build/--no-build",
+    default=None,
+    help="Build all images that the file can build, or none. Default: those that are missing.",
+)
 @format_option
-@wait_options
+@click.option("--detach", "-d", is_flag=True, help="Exit immediately instead of waiting for tasks to run.")
+@click.option("--wait", "must_wait", is_flag=True, help="Wait until the tasks run and are healthy, even with --detach.")
+@partial(wait_limits, aliases=["--wait-timeout"])
 def up(
     services: tuple[str, ...],
     project: ProjectChoice,
@@ -49,8 +71,9 @@ def up(
     pull: str | None,
     prune: bool,
     dry_run: bool,
-    build: bool,
+    build: bool | None,
     detach: bool,
+    must_wait: bool,
     quiet: bool,
     timeout_s: float,
 ) -> None:
@@ -58,14 +81,12 @@ def up(
 
     With SERVICE, deploy only that service and those that it depends on.
     """
-    if services and prune:
-        raise click.UsageError("--remove-orphans is for the whole file; leave out the names of services")
     if no_deps and not services:
         raise click.UsageError("--no-deps needs the names of services")
     loaded = with_settings(project.load(services, is_for_deploy=True), dict(parse_targets(scales)), pull)
     if services:
         loaded = selected(loaded, services, with_dependencies=not no_deps)
-    wait = Wait(detach, quiet, timeout_s)
+    wait = Wait(detach and not must_wait, quiet, timeout_s)
     replace = (services or loaded.services) if force_recreate else ()  # as in compose, not what those depend on
     deploy(current(), loaded, loaded.name, wait, prune=prune, dry_run=dry_run, build=build, replace=replace)
 
@@ -73,18 +94,15 @@ def up(
 @click.command()
 @_some_services
 @project_options
+@click.option("--all", "-a", "show_all", is_flag=True, help="Include tasks that have ended and were replaced.")
 @project_task_options
-def ps(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> None:
+def ps(services: tuple[str, ...], project: ProjectChoice, show_all: bool, **options: Any) -> None:
     """List the tasks of this folder's compose project.
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    stack, client = project.stack(), current().client
-    if services:
-        ids = [client.services.get(f"{stack}_{service}").id for service in services]
-        show_tasks(current(), client.tasks.list(service_ids=ids), **options)
-    else:
-        show_stack_tasks(stack, **options)
+    tasks = current().client.tasks.list(service_ids=[one.id for one in _services(project, services)])
+    show_tasks(current(), [task for task in tasks if show_all or is_wanted(task) or not is_over(task)], **options)
 
 
 @click.command()
@@ -96,9 +114,8 @@ def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> N
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    stack = project.stack()
-    selection = LogSelection(services=[f"{stack}_{service}" for service in services]) if services else None
-    show_logs(current(), selection or LogSelection(stack=stack), **options)
+    selection = LogSelection(services=[one.id for one in _services(project, services)]) if services else None
+    show_logs(current(), selection or LogSelection(stack=project.stack()), **options)
 
 
 @click.command()
@@ -108,8 +125,8 @@ def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> N
 def scale(targets: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Scale services of this folder's compose project."""
     parsed = parse_targets(targets)
-    stack = project.stack()
-    ids = [scale_one(f"{stack}_{service}", replicas).id for service, replicas in parsed]
+    found = _services(project, [short for short, _ in parsed])
+    ids = [scale_one(name_of(service), replicas).id for service, (_, replicas) in zip(found, parsed, strict=True)]
     wait_for(current(), ids, Wait(detach, quiet, timeout_s))
 
 
@@ -122,7 +139,7 @@ def stop(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet:
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    wait_until_stopped(current(), change(_full_names(project, services), "stop"), Wait(detach, quiet, timeout_s))
+    wait_until_stopped(current(), _change(project, services, "stop"), Wait(detach, quiet, timeout_s))
 
 
 @click.command()
@@ -134,7 +151,7 @@ def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    wait_for(current(), change(_full_names(project, services), "start"), Wait(detach, quiet, timeout_s))
+    wait_for(current(), _change(project, services, "start"), Wait(detach, quiet, timeout_s))
 
 
 @click.command()
@@ -146,33 +163,171 @@ def restart(services: tuple[str, ...], project: ProjectChoice, detach: bool, qui
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    wait_for(current(), change(_full_names(project, services), "restart"), Wait(detach, quiet, timeout_s))
+    wait_for(current(), _change(project, services, "restart"), Wait(detach, quiet, timeout_s))
 
 
-def _full_names(project: ProjectChoice, services: tuple[str, ...]) -> tuple[str, ...]:
-    """The services' names in the cluster; without any, those of the whole stack."""
+def _change(project: ProjectChoice, services: Sequence[str], verb: str) -> list[str]:
+    """Stop, start or restart services; their ids. Of the whole project, those for which the verb means something."""
+    chosen = []
+    for service in _services(project, services):
+        runs_once = is_job(service.spec) and not service.spec.HasField("schedule")
+        if services or verb == "restart" or not (runs_once or is_scaled_to_zero(service.spec)):
+            chosen.append(name_of(service))
+        elif runs_once:
+            warn(f"{name_of(service)} is a job, which runs to its end; it is left as it is.")
+    return change(tuple(chosen), verb)
+
+
+def _services(project: ProjectChoice, names: Sequence[str]) -> list[Service]:
+    """The project's services with these names in the compose file, or all; CliError when one is not deployed."""
     stack = project.stack()
-    if services:
-        return tuple(f"{stack}_{service}" for service in services)
-    return tuple(one.spec.annotations.name for one in stack_services(stack))
+    deployed = {
+        name_of(one): one for one in stack_services(stack) if not one.pending_delete and not one.spec.task.one_off
+    }
+    wanted = [name_in_stack(stack, short) for short in names]
+    for name in wanted:
+        if name not in deployed:
+            raise CliError(f"There is no service {name!r}{did_you_mean(name, deployed) or f' in the stack {stack}.'}")
+    if not deployed:
+        raise CliError(f"The services of the stack {stack} are being removed; 'swarm-cli up' deploys them again.")
+    return [deployed[name] for name in wanted or deployed]
+
+
+@click.command()
+@_some_services
+@project_options
+@click.option("--signal", "-s", default="KILL", show_default=True, help="Signal to send, by name or number.")
+def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None:
+    """Send a signal to the tasks of this folder's compose project.
+
+    A task that ends because of it is replaced as its restart policy says; after 'stop' it is not. SERVICE is a name in
+    the compose file. Default: all services.
+    """
+    states = (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING)
+    _each_task(
+        _services(project, services), "signal", partial(current().client.containers.signal, signal=signal), states
+    )
+
+
+@click.command()
+@_some_services
+@project_options
+def pause(services: tuple[str, ...], project: ProjectChoice) -> None:
+    """Freeze the processes of this folder's compose project until 'unpause'.
+
+    Paused tasks receive no traffic. SERVICE is a name in the compose file. Default: all services.
+    """
+    _each_task(_services(project, services), "pause", current().client.containers.pause)
+
+
+@click.command()
+@_some_services
+@project_options
+def unpause(services: tuple[str, ...], project: ProjectChoice) -> None:
+    """Let the paused processes of this folder's compose project continue.
+
+    SERVICE is a name in the compose file. Default: all services.
+    """
+    _each_task(_services(project, services), "unpause", partial(current().client.containers.pause, paused=False))
+
+
+def _each_task(
+    services: Sequence[Service],
+    what: str,
+    act: Callable[[str], None],
+    states: Collection[int] = (TaskState.TASK_STATE_RUNNING,),
+) -> None:
+    """Call `act` with the id of each of the services' tasks in these states, except on nodes that are down."""
+    client = current().client
+    lost = {node.id for node in client.nodes.list() if node.status.state == NodeState.NODE_STATE_DOWN}
+    listed = client.tasks.list(service_ids=[one.id for one in services])
+    tasks = {container_name(task): task for task in listed if task.status.state in states and task.node_id not in lost}
+    if not tasks:
+        echo("No task runs.", err=True)
+
+    def act_on(name: str) -> None:
+        act(tasks[name].id)
+        echo(task_name(tasks[name]))
+
+    each(list(tasks), what, act_on)
+
+
+@click.command()
+@click.argument("service")
+@port_argument
+@project_options
+@click.option("--protocol", type=click.Choice(["tcp", "udp", "sctp"]), help="Protocol of the port. Default: tcp.")
+@click.option("--index", type=Number(min=1), help="Slot of the task whose node is printed.")
+@format_option
+def port(
+    service: str, target: PortConfig | None, project: ProjectChoice, protocol: str | None, index: int | None
+) -> None:
+    """Show where a port of a service in this folder's compose project is published."""
+    if protocol is not None:
+        if target is None:
+            raise click.UsageError("--protocol needs a port")
+        target.protocol = from_label(PortConfig.Protocol, protocol)
+    show_ports(_services(project, [service])[0], target, index)
 
 
 @click.command()
 @project_options
 @click.option("--volumes", "-v", "with_volumes", is_flag=True, help="Also delete the project's volumes and their data.")
-@removal_options
-def down(project: ProjectChoice, with_volumes: bool, detach: bool, timeout_s: float) -> None:
-    """Remove everything that 'up' created, except volumes."""
-    if with_volumes and detach:
-        raise click.UsageError("--volumes waits until the containers have stopped; leave out --detach")
-    stack = project.stack()
+@click.option(
+    "--rmi",
+    type=click.Choice(["local", "all"]),
+    help="Also remove images: those built without a name of their own, or all.",
+)
+@click.option("--remove-orphans", is_flag=True, help="Also remove services that are no longer in the compose file.")
+@click.option(
+    "--timeout",
+    "-t",
+    "grace_s",
+    type=click.IntRange(0, _MAX_GRACE_S),
+    metavar="SECONDS",
+    help="Time that containers have to stop before they are killed. Default: their stop_grace_period.",
+)
+@partial(removal_options, timeout_flag="--wait-timeout")
+def down(
+    project: ProjectChoice,
+    with_volumes: bool,
+    rmi: str | None,
+    remove_orphans: bool,
+    grace_s: int | None,
+    detach: bool,
+    timeout_s: float,
+) -> None:
+    """Remove everything that 'up' created, except volumes and images.
+
+    With --project-name and without --file, all services of the stack are removed.
+    """
+    if detach and (with_volumes or rmi):
+        flag = "--volumes" if with_volumes else "--rmi"
+        raise click.UsageError(f"{flag} waits until the containers have stopped; leave out --detach")
+    has_file = bool(project.files or not project.name)
+    loaded = project.load() if has_file or rmi else None
+    stack = loaded.name if loaded else project.stack()
+    conversion = convert(loaded, stack) if loaded and rmi else None
+    orphans = _orphans(loaded) if loaded and has_file and not remove_orphans else []
+    if orphans:
+        warn(f"Not in the compose file, so not removed: {', '.join(orphans)}; 'down --remove-orphans' removes them.")
     try:
-        remove(current(), stack, detach=detach, timeout_s=timeout_s)
+        limit_s = timeout_s and timeout_s + (grace_s or 0)
+        remove(current(), stack, detach=detach, timeout_s=limit_s, grace_s=grace_s, keep=orphans)
     except NotFoundError:  # scripts begin with 'down'; and volumes may be left from before
         echo(f"The project {stack} is not deployed.", err=True)
     if with_volumes:
         own = current().client.volumes.list(object_filter({"label": [f"{STACK_LABEL}={stack}"]}))
         each([one.spec.annotations.name for one in own], "removal", _remove_volume)
+    if conversion is not None:
+        remove_images(current(), conversion, only_unnamed=rmi == "local")
+
+
+def _orphans(project: Project) -> list[str]:
+    """The names of the stack's services that the compose file does not have."""
+    defined = {name_in_stack(project.name, short) for short in project.defined}
+    deployed = current().client.services.list(make_filter(labels={STACK_LABEL: project.name}))
+    return sorted({name_of(one) for one in deployed if not one.pending_delete and not one.spec.task.one_off} - defined)
 
 
 def _remove_volume(name: str) -> None:

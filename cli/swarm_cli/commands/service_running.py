@@ -75,19 +75,26 @@ def _parse_port(text: str) -> PortConfig:
     return PortConfig(target_port=int(number), protocol=from_label(PortConfig.Protocol, protocol or "tcp"))
 
 
+port_argument = click.argument("target", type=ParamType("port", _parse_port), metavar="[PORT[/PROTO]]", required=False)
+
+
 @click.command()
 @click.argument("name", type=SERVICE, metavar="SERVICE")
-@click.argument("target", type=ParamType("port", _parse_port), metavar="[PORT[/PROTO]]", required=False)
+@port_argument
 @format_option
 def port(name: str, target: PortConfig | None) -> None:
     """Show where the published ports of a service answer.
 
     A port of the ingress network answers on every node; the address is that of a node with a running task.
     """
+    show_ports(current().client.services.get(name), target)
+
+
+def show_ports(service: Service, target: PortConfig | None, slot: int | None = None) -> None:
+    """Print where the service's ports answer, or only `target`, or only for one task; CliError when none does."""
     session = current()
-    service = session.client.services.get(name)
     table = Table([Column("PORT"), Column("ADDRESS")])
-    for published, address in _addresses(service):
+    for published, address in _addresses(service, slot):
         if target is None or (published.target_port, published.protocol) == (target.target_port, target.protocol):
             protocol = label(PortConfig.Protocol, published.protocol)
             table.add(f"{published.target_port}/{protocol}", f"{address}:{published.published_port}", of=published)
@@ -100,15 +107,17 @@ def port(name: str, target: PortConfig | None) -> None:
         session.show([{"port": row[0], "address": row[1]} for row in table.rows], lambda: table)
 
 
-def _addresses(service: Service) -> Iterator[tuple[PortConfig, str]]:
+def _addresses(service: Service, slot: int | None) -> Iterator[tuple[PortConfig, str]]:
     """Each published port with the address of a node where it answers; those in mode `host` once for each task."""
     client = current().client
     addresses = {node.id: node.status.address for node in client.nodes.list()}
     tasks = client.tasks.list(service_ids=[service.id], desired_states=[TaskState.TASK_STATE_RUNNING])
-    running = [task for task in tasks if task.status.state == TaskState.TASK_STATE_RUNNING]
+    running = [
+        task for task in tasks if task.status.state == TaskState.TASK_STATE_RUNNING and slot in (None, task.slot)
+    ]
     for published in service.endpoint.ports:
         if running and published.publish_mode == PortConfig.PUBLISH_MODE_INGRESS:
-            yield published, addresses.get(running[0].node_id, "")
+            yield published, published.host_ip or addresses.get(running[0].node_id, "")
     for task in running:
         for published in task.status.host_ports:
             yield published, published.host_ip or addresses.get(task.node_id, "")

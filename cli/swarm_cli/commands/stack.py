@@ -6,25 +6,36 @@ import click
 from swarm_api.client.resources import make_filter
 from swarm_api.compose.canonical import canonical
 from swarm_api.compose.convert import convert
-from swarm_api.compose.load import sanitized
+from swarm_api.compose.load import Project, sanitized
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import ListStacksResponse
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.similar_names import did_you_mean
 
+from swarm_cli.actions.deploy import conclude, remove
 from swarm_cli.actions.deploy import deploy as deploy_project
-from swarm_cli.actions.deploy import remove
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import show_tasks, task_options
 from swarm_cli.actions.wait import Wait
 from swarm_cli.errors import CliError
-from swarm_cli.flags.common import each, format_option, list_options, object_filter, removal_options, wait_options
+from swarm_cli.flags.common import (
+    each,
+    format_option,
+    list_options,
+    object_filter,
+    reading_options,
+    removal_options,
+    wait_options,
+    wide_option,
+)
 from swarm_cli.flags.object_names import STACK
+from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import ProjectChoice, file_options
 from swarm_cli.render.document import format_document
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.services import service_table
+from swarm_cli.render.stacks import history_table
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.times import ago
 from swarm_cli.session import current
@@ -43,7 +54,7 @@ def stack() -> None:
     *_COMPOSE_FILE, multiple=True, required=True, metavar="FILE", help="Compose file; '-' for standard input."
 )
 @click.option("--prune", is_flag=True, help="Remove services that are no longer in the compose file.")
-@click.option("--dry-run", is_flag=True, help="Print the changes without making them.")
+@click.option("--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them.")
 @file_options
 @format_option
 @wait_options
@@ -69,6 +80,60 @@ def deploy(
     deploy_project(current(), project, name, Wait(detach, quiet, timeout_s), prune=prune, dry_run=dry_run)
 
 
+@stack.command("plan")
+@click.argument("name", metavar="[STACK]", required=False)
+@click.option(
+    *_COMPOSE_FILE,
+    multiple=True,
+    metavar="FILE",
+    help="Compose file; '-' for standard input. Default: that of this folder.",
+)
+@click.option("--prune", is_flag=True, help="Include the removal of services that are no longer in the compose file.")
+@file_options
+@format_option
+def plan(
+    name: str | None, files: tuple[str, ...], prune: bool, profiles: tuple[str, ...], env_files: tuple[str, ...]
+) -> None:
+    """Show what a deploy would change.
+
+    It prints each field that differs, and the tasks that would start, restart, move and stop. The exit code is 0 when
+    nothing would change, and 2 otherwise. The default STACK is the compose project's name.
+    """
+    project = ProjectChoice(files, name and sanitized(name), profiles, env_files).load(is_for_deploy=True)
+    deploy_project(current(), project, name or project.name, Wait(), prune=prune, dry_run=True)
+
+
+@stack.command("history")
+@click.argument("name", type=STACK, metavar="STACK")
+@reading_options
+@wide_option
+def history(name: str) -> None:
+    """Show the revisions of a stack.
+
+    Each deploy or rollback that changes something makes one.
+    """
+    found = current().client.stacks.history(name)
+    current().show(found, lambda: history_table(found.revisions))
+
+
+@stack.command("rollback")
+@click.argument("name", type=STACK, metavar="STACK")
+@click.option(
+    "--to", type=Number(min=1), help="Revision to return to, as 'stack history' prints it. Default: the previous one."
+)
+@click.option("--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them.")
+@format_option
+@wait_options
+def rollback(name: str, to: int | None, dry_run: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
+    """Roll a whole stack back to an earlier revision.
+
+    Services, secrets and configs return to what they were, and services that came later are removed. The data in
+    volumes stay as they are.
+    """
+    response = current().client.stacks.rollback(name, to or 0, dry_run=dry_run)
+    conclude(current(), response, Wait(detach, quiet, timeout_s), dry_run=dry_run)
+
+
 @stack.command("config")
 @click.option(
     *_COMPOSE_FILE,
@@ -84,7 +149,11 @@ def config(files: tuple[str, ...], profiles: tuple[str, ...], env_files: tuple[s
     Variables, merged files, env files and short forms are written out. The result deploys to the same stack, from any
     folder of this machine.
     """
-    project = ProjectChoice(files, None, profiles, env_files).load()
+    print_project(ProjectChoice(files, None, profiles, env_files).load())
+
+
+def print_project(project: Project) -> None:
+    """Print the project in full, after its warnings; ComposeError when it could not be deployed."""
     for warning in convert(project, project.name).warnings:
         warn(warning)
     form = "yaml" if current().format == "table" else current().format
@@ -116,11 +185,6 @@ def list_(filters: dict[str, list[str]]) -> None:
 @task_options
 def ps(name: str, **options: Any) -> None:
     """List the tasks of a stack."""
-    show_stack_tasks(name, **options)
-
-
-def show_stack_tasks(name: str, **options: Any) -> None:
-    """Print the tasks of a stack; CliError when there is no such stack."""
     session, services = current(), stack_services(name)
     show_tasks(session, session.client.tasks.list(service_ids=[one.id for one in services]), **options)
 

@@ -113,10 +113,11 @@ def wait_options(command: _Command) -> _Command:
     )
 
 
-def wait_limits(command: _Command) -> _Command:
-    """`--quiet` and `--timeout` of commands that may wait."""
+def wait_limits(command: _Command, aliases: Sequence[str] = ()) -> _Command:
+    """`--quiet` and `--timeout`, also named `aliases`, of commands that may wait."""
     command = click.option(
         "--timeout",
+        *aliases,
         "timeout_s",
         type=click.FloatRange(min=0),
         default=DEFAULT_TIMEOUT_S,
@@ -127,10 +128,10 @@ def wait_limits(command: _Command) -> _Command:
     return click.option("--quiet", "-q", is_flag=True, help="Suppress progress output.")(command)
 
 
-def removal_options(command: _Command) -> _Command:
+def removal_options(command: _Command, timeout_flag: str = "--timeout") -> _Command:
     """`--detach` and `--timeout` of commands that remove a stack."""
     command = click.option(
-        "--timeout",
+        timeout_flag,
         "timeout_s",
         type=click.FloatRange(min=0),
         default=60.0,

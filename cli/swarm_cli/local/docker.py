@@ -17,6 +17,17 @@ def image_id(name: str) -> str:
     return found.stdout.strip()
 
 
+def has_image(name: str) -> bool:
+    """Whether this machine has Docker, and the image."""
+    return shutil.which("docker") is not None and bool(image_id(name))
+
+
+def remove_image(name: str) -> str:
+    """Remove an image of this machine; why Docker refuses, or an empty string."""
+    done = subprocess.run([_docker(), "image", "rm", name], capture_output=True, text=True, check=False)
+    return done.stderr.strip() if done.returncode else ""
+
+
 def build(name: str, arguments: Sequence[str], dockerfile: str) -> None:
     """Build an image as `name`; `docker build` itself shows the progress, and what is wrong."""
     command = [_docker(), "build", "--tag", name, *arguments]

@@ -68,13 +68,19 @@ def diff_table(before: SpecRevision, after: SpecRevision, changes: Iterable[Fiel
     versions = (Column(f"VERSION {one.version.index}", may_wrap=True) for one in (before, after))
     table = Table([Column("FIELD"), *versions])
     for change in changes:
-        table.add(change.field, Cell(_value(change.old), "red"), Cell(_value(change.new), "green"), of=change._asdict())
+        table.add(
+            change.field,
+            Cell(value_text(change.old), "red"),
+            Cell(value_text(change.new), "green"),
+            of=change._asdict(),
+        )
     return table
 
 
-def _value(value: Any) -> str:
+def value_text(value: Any) -> str:
+    """A field's value on one line."""
     if isinstance(value, list):
-        return ", ".join(map(_value, value))
+        return ", ".join(map(value_text, value))
     if isinstance(value, dict):
-        return ", ".join(f"{key}={_value(one)}" for key, one in value.items() if one not in ("", [], {}, 0, False))
+        return ", ".join(f"{key}={value_text(one)}" for key, one in value.items() if one not in ("", [], {}, 0, False))
     return "" if value is None else str(value)

@@ -51,7 +51,11 @@ def task_table(
         is_of_update = is_wanted(task) and task.service_id in outdated
         age = "old" if task.spec_version.index in outdated.get(task.service_id, ()) else "new"
         version = [age if is_of_update else ""] if with_version else []
-        state = state_name(task.status.state).capitalize()
+        state = (
+            "Paused"
+            if task.status.container.paused and not is_over(task)
+            else state_name(task.status.state).capitalize()
+        )
         loss = _loss(task, nodes)
         most = _SHORT if slot in explained else _LONG
         table.add(

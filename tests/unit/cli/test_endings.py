@@ -33,7 +33,7 @@ def test_done_is_0(cluster: ServedCluster, swarm: Run) -> None:
         ("service inpsect web", "There is no command 'swarm-cli service inpsect'; did you mean 'inspect'?"),
         ("service sp web", "There is no command 'swarm-cli service sp'; did you mean 'ps'?"),
         ("service list", "There is no command 'swarm-cli service list'; did you mean 'ls'?"),
-        ("kill web", "There is no command 'swarm-cli kill'; did you mean 'task kill'?"),
+        ("plan web", "There is no command 'swarm-cli plan'; did you mean 'stack plan'?"),
         ("stack kill web", "There is no command 'swarm-cli stack kill'."),
         ("service zebra", "There is no command 'swarm-cli service zebra'."),
         ("service ls --quite", "There is no option --quite; did you mean '--quiet'?"),

@@ -34,8 +34,8 @@ def test_stop_and_start_return_to_the_number_of_tasks(web: ServedCluster, swarm:
 def test_what_cannot_be_stopped_or_started_says_why(web: ServedCluster, swarm: Run) -> None:
     swarm("service", "scale", "-d", "web=0")
     assert "'swarm-cli service scale web=N'" in swarm("service", "start", "web").err
-    swarm("service", "create", "-d", "--mode", "global", "--name", "agent", "nginx")
-    assert "agent is not replicated, so it cannot be stopped" in swarm("service", "stop", "agent").err
+    swarm("service", "create", "-d", "--mode", "global-job", "--name", "agent", "nginx")
+    assert "agent is a job, so it cannot be stopped" in swarm("service", "stop", "agent").err
 
 
 def test_stopping_a_schedule_suspends_it(cluster: ServedCluster, swarm: Run) -> None:

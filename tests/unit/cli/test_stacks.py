@@ -73,13 +73,13 @@ def test_an_update_says_what_changed(folder: Path, cluster: ServedCluster, swarm
     swarm("up", "-d")
     (folder / "compose.yaml").write_text(FILE.replace("node", "node:2").replace("replicas: 2", "replicas: 3"))
     would = swarm("up", "--dry-run").out.splitlines()
-    assert would[-1] == "Would update   service   myapp_web       image, deploy.replicas"
+    assert would[2] == "Would update   service   myapp_web       image, deploy.replicas"
     assert swarm("up", "-d").out.splitlines()[-1].startswith("Updated     service   myapp_web")
 
 
 def test_a_dry_run_changes_nothing_and_says_what_would(folder: Path, cluster: ServedCluster, swarm: Run) -> None:
     done = swarm("up", "--dry-run")
-    assert (done.code, done.out.splitlines()[0]) == (0, "Would create   network   myapp_default")
+    assert (done.code, done.out.splitlines()[0]) == (2, "Would create   network   myapp_default")
     assert not cluster.snapshot.services
 
 
@@ -244,7 +244,7 @@ networks:
 def test_down_waits_until_the_containers_are_gone(folder: Path, cluster: ServedCluster, swarm: Run) -> None:
     swarm("up", "-d")
     cluster.freeze_node("n1")
-    done = swarm("down", "--timeout", "0.3")
+    done = swarm("down", "--wait-timeout", "0.3")
     assert (done.code, "3 containers still run" in done.err) == (4, True)
     cluster.freeze_node("n1", frozen=False)
     assert not cluster.snapshot.services
@@ -273,7 +273,9 @@ def test_up_deploys_the_services_that_are_named(folder: Path, cluster: ServedClu
     assert names() == {"myapp_web", "myapp_db", "myapp_migrate"}
     assert cluster.service("myapp_migrate").spec.replicated.replicas == 2
     assert swarm("up", "-d", "wbe").err == "Error: compose.yaml has no service 'wbe'; did you mean 'web'?\n"
-    assert swarm("up", "--prune", "web").code == swarm("up", "--no-deps").code == 2
+    assert swarm("up", "--remove-orphans", "web").code == 0
+    assert names() == {"myapp_web", "myapp_db", "myapp_migrate"}, "what the file has is not an orphan"
+    assert swarm("up", "--no-deps").code == 2
 
 
 def test_up_can_replace_what_has_not_changed(folder: Path, cluster: ServedCluster, swarm: Run) -> None:

@@ -1,0 +1,189 @@
+"""Plans, revisions and rollbacks of a stack, and compose's commands as its users type them."""
+
+import json
+from pathlib import Path
+
+import pytest
+from swarm_api.kinds import SECRET
+from swarm_api.naming import task_name
+from swarm_api.states import is_wanted
+
+from tests.unit.cli.conftest import Run
+from tests.unit.cli.test_documented_commands import commands
+from tests.unit.served_cluster import ServedCluster
+
+FILE = """\
+name: shop
+services:
+  agent: {image: "agent:1", deploy: {mode: global}}
+  db:
+    image: db:1
+    secrets: [key]
+    deploy: {placement: {constraints: [node.hostname == n1]}}
+  web:
+    image: web:1
+    environment: {A: a, B: b}
+    ports: ["8080:80", "127.0.0.1:5353:53/udp"]
+    depends_on: {db: {condition: service_started, restart: true}}
+    deploy: {replicas: 2}
+  side: {image: "side:1", network_mode: "service:db"}
+secrets:
+  key: {file: first}
+"""
+
+
+@pytest.fixture(autouse=True)
+def deployed(
+    own_machine: None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cluster: ServedCluster, swarm: Run
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    cluster.add_node("n2")
+    for name in ("first", "second"):
+        Path(name).write_text(f"{name} password")
+    Path("compose.yaml").write_text(FILE)
+    done = swarm("up", "-d")
+    assert done.code == 0, done.err
+
+
+def edit(old: str, new: str) -> None:
+    file = Path("compose.yaml")
+    assert old in file.read_text()
+    file.write_text(file.read_text().replace(old, new))
+
+
+def slots(cluster: ServedCluster) -> dict[str, str]:
+    return {task_name(task): task.id for task in cluster.snapshot.tasks.values() if is_wanted(task)}
+
+
+def test_a_plan_has_each_field_and_each_task(cluster: ServedCluster, swarm: Run) -> None:
+    assert swarm("stack", "plan").code == swarm("up", "--dry-run").code == 0
+    edit("B: b", "B: c")
+    edit("replicas: 2", "replicas: 3")
+    edit("== n1", "== n2")
+    index, (first, second) = cluster.snapshot.index, cluster.running("shop_web")
+    plan = swarm("stack", "plan", "-c", "compose.yaml", "shop")
+    assert (plan.code, plan.out, cluster.snapshot.index) == (2, swarm("up", "--dry-run").out, index)
+    assert [line.strip() for line in plan.out.splitlines() if line.startswith(" ")] == [
+        "deploy.placement.constraints: node.hostname == n1 -> node.hostname == n2",
+        "move shop_db.1 away from n1",
+        "environment: B=b -> B=c",
+        "deploy.replicas: 2 -> 3",
+        f"restart shop_web.1 (now on {first.node_id})",
+        f"restart shop_web.2 (now on {second.node_id})",
+        "start shop_web.3",
+        "restart shop_side.1 (now on n1)",
+    ]
+    edit("== n2", "== n9")
+    assert "move shop_db.1 away from n1; it would wait: " in swarm("stack", "plan").out
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "flags"),
+    [
+        ("db:1", "db:2", ""),
+        ("file: first", "file: second", ""),
+        ("== n1", "== n2", ""),
+        ("replicas: 2", "replicas: 1", ""),
+        ("replicas: 2", "replicas: 3", "--force-recreate"),
+        ("8080:80", "8081:80", ""),
+        ("  agent:", "  probe:", "--remove-orphans"),
+        ("mode: global", "mode: global, placement: {constraints: [node.hostname == n2]}", ""),
+    ],
+)
+def test_a_deploy_does_what_its_plan_says(old: str, new: str, flags: str, cluster: ServedCluster, swarm: Run) -> None:
+    edit(old, new)
+    plan, before = swarm("up", "--dry-run", "--format", "json", *flags.split()), slots(cluster)
+    said = {
+        f"{change['name']}.{task['slot'] or task['node']}": task["action"].replace("move", "restart")
+        for change in json.loads(plan.out)["changes"]
+        for task in change["tasks"]
+    }
+    assert (plan.code, swarm("up", "-d", *flags.split()).code, swarm("stack", "plan").code) == (2, 0, 0)
+    after = slots(cluster)
+    changed = {name for name, _ in before.items() ^ after.items()}
+    assert said == {name: "start" if name not in before else "restart" if name in after else "stop" for name in changed}
+    assert flags != "--force-recreate" or changed >= before.keys()
+
+
+def test_a_rollback_restores_the_whole_stack(cluster: ServedCluster, swarm: Run) -> None:
+    assert "no earlier revision" in swarm("stack", "rollback", "shop").err
+    edit("file: first", "file: second")
+    edit("  web:", "  site:")
+    assert swarm("up", "--remove-orphans").code == 0
+    assert swarm("stack", "rollback", "--dry-run", "shop").code == 2
+    agents = cluster.running("shop_agent")
+    assert swarm("stack", "rollback", "shop").code == 0
+    assert (cluster.get(SECRET, "shop_key").spec.data, cluster.running("shop_agent")) == (b"first password", agents)
+    Path("compose.yaml").write_text(FILE)
+    assert swarm("stack", "plan", "--prune").code == 0
+    assert swarm("stack", "history", "shop", "--format", "{{.Number}} {{.Changes}}").out.splitlines()[:2] == [
+        "3 rollback to 1: created shop_web; updated shop_key, shop_db; removed shop_site",
+        "2 created shop_site; updated shop_key, shop_db; removed shop_web",
+    ]
+    assert "kept are: 3, 2, 1" in swarm("stack", "rollback", "--to", "7", "shop").err
+
+
+def test_a_deploy_that_hangs_is_rolled_back(cluster: ServedCluster, swarm: Run) -> None:
+    cluster.hang_image("web:2")
+    edit("web:1", "web:2")
+    assert swarm("up", "-d").code == 0
+    assert swarm("up", "-d", "--wait", "--wait-timeout", "0.1").code == 4
+    assert swarm("stack", "rollback", "shop").code == 0
+    assert [task.spec.container.image for task in cluster.running("shop_web")] == ["web:1"] * 2
+
+
+def test_ps_shows_replaced_tasks_on_request(swarm: Run) -> None:
+    swarm("restart", "web")
+    assert [len(swarm("ps", "-q", *flags, "web").out.split()) for flags in ([], ["-a"])] == [2, 4]
+
+
+def test_a_project_with_every_mode_is_stopped_and_started(cluster: ServedCluster, swarm: Run) -> None:
+    edit("services:", "services:\n  idle: {image: a, scale: 0}\n  job: {image: a, deploy: {mode: replicated-job}}")
+    swarm("up", "-d")
+    before = slots(cluster).keys()
+    for again in ("start", "up"):
+        assert (swarm("stop").code, list(slots(cluster))) == (0, ["shop_job.1"])
+        assert (swarm(again, "-d").code, slots(cluster).keys()) == (0, before)
+
+
+def test_a_project_does_not_reach_into_a_stack_with_a_longer_name(cluster: ServedCluster, swarm: Run) -> None:
+    assert swarm("-p", "shop_eu", "-f", "compose.yaml", "up", "-d", "agent").code == 0
+    assert swarm("ls", "--format", "{{.Name}}").out.split() == ["shop", "shop_eu"]
+    assert (swarm("stop", "eu_agent").code, len(cluster.running("shop_eu_agent"))) == (1, 2)
+    assert swarm("-p", "shop", "node", "ls").code == 2
+
+
+def test_port(cluster: ServedCluster, swarm: Run) -> None:
+    for task in cluster.running("shop_web"):
+        address = cluster.node(task.node_id).status.address
+        assert swarm("port", "--index", str(task.slot), "web", "80").out == f"{address}:8080\n"
+    assert swarm("port", "--protocol", "udp", "web", "53").out == "127.0.0.1:5353\n"
+    assert swarm("port", "web", "53").code == 1
+
+
+def test_config_alone_is_that_of_compose(swarm: Run) -> None:
+    assert swarm("config").out == swarm("stack", "config").out != ""
+    assert swarm("config", "--services").out.split() == ["agent", "db", "web", "side"]
+    assert (swarm("config", "-q").out, swarm("config", "ls").code, swarm("config", "-q", "ls").code) == ("", 0, 2)
+    edit("replicas: 2", "replicas: two")
+    assert swarm("config", "-q").code == 1
+
+
+def test_down_removes_orphans_on_request(cluster: ServedCluster, swarm: Run) -> None:
+    edit("  agent:", "  probe:")
+    assert "not removed: shop_agent" in swarm("down").err
+    assert sorted(slots(cluster)) == ["shop_agent.n1", "shop_agent.n2"]
+    assert swarm("down", "--remove-orphans").code == 0
+    assert not cluster.snapshot.services and not cluster.snapshot.stacks
+
+
+def test_no_build_builds_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, swarm: Run) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    edit("image: web:1", "build: .")
+    assert "no 'docker' command" in swarm("up").err
+    assert swarm("up", "--no-build").code == 0
+
+
+def test_the_documented_commands_run(swarm: Run) -> None:
+    edit("web:1", "web:2")
+    assert [swarm(*command).code for command in commands("services/stacks.md")] == [2, 0, 0, 2, 0]
