@@ -7,7 +7,7 @@ from pathlib import Path
 
 from swarm_api.compose import DEFAULT_FILES, ComposeError
 from swarm_api.containers_pb2 import FindTaskResponse, ProcessEnd, ProcessInput, ProcessOutput
-from swarm_api.naming import task_name
+from swarm_api.naming import name_in_stack, task_name
 from swarm_api.objects_pb2 import Task
 
 from swarm_cli.errors import CliError, InputError
@@ -39,7 +39,7 @@ def full_names(name: str) -> list[str]:
     from swarm_cli.flags.project import ProjectChoice
 
     try:
-        return [f"{ProjectChoice().stack()}_{name}", name]
+        return [name_in_stack(ProjectChoice().stack(), name), name]
     except ComposeError as error:
         warn(f"this folder's compose file is not used: {error}")
         return [name]
@@ -51,7 +51,7 @@ def names_in_project(session: Session, names: Sequence[str]) -> list[str]:
     if all(len(choice) == 1 for choice in choices):
         return list(names)
     services = {service.spec.annotations.name for service in session.client.services.list()}
-    return [next((one for one in choice if one.partition(".")[0] in services), choice[-1]) for choice in choices]
+    return [next((one for one in choice if {one, one.rpartition(".")[0]} & services), choice[-1]) for choice in choices]
 
 
 def check_terminal(*, interactive: bool) -> None:

@@ -1,15 +1,13 @@
 """`swarm-cli task`: one slot of a service on one node, and what became of it."""
 
-from contextlib import suppress
 from typing import Any
 
 import click
-from swarm_api.client.errors import NotFoundError
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
 
-from swarm_cli.actions.process import find_task, full_names
+from swarm_cli.actions.process import find_task, names_in_project
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import InputError
@@ -93,9 +91,5 @@ def kill(targets: tuple[str, ...], signal: str) -> None:
 
 def _task(name: str) -> Task:
     """The task with this ID or name; in the folder of a compose file, a name first means a task of that project."""
-    tasks = current().client.tasks
-    *in_project, given = full_names(name) if "." in name else [name]
-    for full_name in in_project:
-        with suppress(NotFoundError):
-            return tasks.get(full_name)
-    return tasks.get(given)
+    (meant,) = names_in_project(current(), [name]) if "." in name else [name]
+    return current().client.tasks.get(meant)

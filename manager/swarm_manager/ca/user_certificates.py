@@ -41,7 +41,7 @@ def user_to_certify(view: View, name: str) -> User:
     """
     if not view.users:
         return new_admin(name)
-    user = view.users.get(view.id_of_name(USER.number, name) or "")
+    user = view.named(USER, name)
     if user is None:
         raise NotFoundError(f"There is no user {name!r}; create it with 'swarm-cli user create {name}'.")
     return copy_of(user)
@@ -99,7 +99,7 @@ def refusal(view: View, user_name: str, certificate_fingerprint: str) -> str:
     """
     if not view.users:
         return ""
-    user = view.users.get(view.id_of_name(USER.number, user_name) or "")
+    user = view.named(USER, user_name)
     if user is None:
         return f"there is no user {user_name!r} in this cluster"
     known = next((one for one in user.certificates if one.fingerprint == certificate_fingerprint), None)

@@ -12,7 +12,7 @@ from swarm_api.types_pb2 import TaskState
 from swarm_manager.control.permitted import find, sees
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
-from swarm_manager.store.lookup import first_few, id_of_service, tasks_at
+from swarm_manager.store.lookup import search, tasks_at
 
 
 def find_task(view: View, names: Sequence[str]) -> tuple[Task, bool]:
@@ -25,11 +25,8 @@ def find_task(view: View, names: Sequence[str]) -> tuple[Task, bool]:
     for name in names:
         if tasks := list(filter(visible, _of_service(view, name))):
             return _running(view, name, tasks)
-        ids = [found for found in view.ids_matching(TASK.number, name) if visible(view.tasks[found])]
-        if len(ids) > 1:
-            raise BadRequestError(f"{name!r} means {len(ids)} tasks ({first_few(ids)}): use a complete id")
-        if ids:
-            return view.tasks[ids[0]], False
+        if (task := search(view, TASK, name, visible)) is not None:
+            return task, False
     name = names[-1] if names else ""
     if not name:
         raise BadRequestError("which task? give its id, or the name of its service")
@@ -42,14 +39,14 @@ def find_task(view: View, names: Sequence[str]) -> tuple[Task, bool]:
 
 def find_service(view: View, names: Sequence[str]) -> Service:
     """The first of these services that exists and that the caller may see; else NotFoundError."""
-    services = filter(None, (view.services.get(id_of_service(view, name)) for name in names))
+    services = filter(None, (view.referred_to(SERVICE, name) for name in names))
     return next(filter(sees(view), services), None) or find(view, SERVICE, names[-1] if names else "")
 
 
 def _of_service(view: View, name: str) -> Iterable[Task]:
     """The tasks of the service of this name or id; of one slot or node, when the name ends with it (`web.2`)."""
-    if service_id := id_of_service(view, name):
-        return view.tasks_of_service(service_id).values()
+    if (service := view.referred_to(SERVICE, name)) is not None:
+        return view.tasks_of_service(service.id).values()
     return tasks_at(view, name)
 
 

@@ -28,7 +28,7 @@ class AccessRpcs(ServicerBase):
             user = find(view, USER, request.user)
             answer, allowed = _access(view, user), grants_of(view, user)
         else:
-            known = view.users.get(view.id_of_name(USER.number, caller().id) or "") if caller().is_person else None
+            known = view.named(USER, caller().id) if caller().is_person else None
             answer, allowed = GetAccessResponse() if known is None else _access(view, known), grants(view)
         if request.verb:
             answer.refusal = _refusal(allowed, request, answer.user)

@@ -116,7 +116,7 @@ class PasswordRpcs(UserCertificateRpcs):
 
 def _hash_of(view: View, name: str) -> str:
     """The hash of the user's password; empty when the user cannot log in with one."""
-    user: User | None = view.users.get(view.id_of_name(USER.number, name) or "")
+    user: User | None = view.named(USER, name)
     return "" if user is None or user.spec.disabled else user.password_hash
 
 

@@ -1,7 +1,7 @@
 """References between objects: what a spec refers to must exist, and what another object refers to is not removed."""
 
 from collections.abc import Container, Iterable, Iterator
-from typing import Any, cast
+from typing import Any
 
 from swarm_api.kinds import Kind, O, Stored, is_leaving, kind_of, name_of
 from swarm_api.naming import STACK_LABEL
@@ -39,11 +39,11 @@ def resolve(view: View, kind: Kind[O], text: str, user: str, known: Container[st
 
     NotFoundError when there is none that the caller may see; `known` are ids that the service refers to already.
     """
-    found = view.get(kind.number, text) or view.get(kind.number, view.id_of_name(kind.number, text) or "")
+    found = view.referred_to(kind, text)
     if found is None or not (sees(view)(found) or found.id in known):
         hint = did_you_mean(text, map(name_of, visible(view, kind))) or "; create it first."
         raise NotFoundError(f"{user} names the {kind.noun} {text!r}, which does not exist{hint}")
-    return cast("O", found)
+    return found
 
 
 def with_names(view: View, spec: ServiceSpec) -> ServiceSpec:

@@ -58,7 +58,7 @@ def refuse_cycle(view: View, services: Iterable[Service]) -> None:
     new = {service.spec.annotations.name: service for service in services}
 
     def awaited(name: str) -> list[str]:
-        service = new.get(name) or view.services.get(view.id_of_name(SERVICE.number, name) or "")
+        service = new.get(name) or view.named(SERVICE, name)
         named = [needed.service for needed in service.spec.depends_on] if service else []
         return [view.services[text].spec.annotations.name if text in view.services else text for text in named]
 
@@ -80,7 +80,7 @@ def refuse_unfit_partners(view: View, services: Iterable[Service]) -> None:
         partner_name = shared_service(sidecar.spec.task)
         if not partner_name or sidecar.pending_delete:
             continue
-        partner = new.get(partner_name) or view.services.get(view.id_of_name(SERVICE.number, partner_name) or "")
+        partner = new.get(partner_name) or view.named(SERVICE, partner_name)
         if partner is None or (name in new and not sees(view)(partner)):
             raise NotFoundError(
                 f"Service {name} shares the network of the service {partner_name!r}, which does not exist; create it "

@@ -49,7 +49,7 @@ def grants(view: View, who: Caller | None = None) -> Grants:
         return _NOTHING
     if not who.is_person or not view.users:  # an earlier version's cluster has no users before it makes a certificate
         return EVERYTHING
-    user = view.users.get(view.id_of_name(USER.number, who.id) or "")
+    user = view.named(USER, who.id)
     if user is None:
         return _NOTHING
     allowed, revoked = _compile(view, user)

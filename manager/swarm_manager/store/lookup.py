@@ -44,37 +44,37 @@ def first_few(names: Sequence[str]) -> str:
 
 
 def find(view: View, kind: Kind[O], text: str, sees: Callable[[Any], bool] = lambda _: True) -> O:
-    """The object that `text` refers to, among those that the caller `sees`.
+    """The object that `search` finds; raises NotFoundError, with a similar name, when there is none."""
+    if not text:
+        raise BadRequestError(f"which {kind.noun}? give its id or its name")
+    found = search(view, kind, text, sees)
+    if found is None:
+        known = (shown_name(thing) for thing in view.all_of(kind.number) if sees(thing) and not is_leaving(thing))
+        raise NotFoundError(f"there is no {kind.noun} {text!r}{did_you_mean(text, known)}")
+    return found
+
+
+def search(view: View, kind: Kind[O], text: str, sees: Callable[[Any], bool]) -> O | None:
+    """The object that `text` refers to, among those that the caller `sees`; BadRequestError when there are several.
 
     A task is also found by its name, such as `web.2`: of the slot's tasks, the one that should run, else the latest.
-    Raises NotFoundError, or BadRequestError when there are several.
     """
-    noun = kind.noun
-    if not text:
-        raise BadRequestError(f"which {noun}? give its id or its name")
     ids = [found for found in view.ids_matching(kind.number, text) if sees(view.get(kind.number, found))]
     if not ids and kind.number == TASK.number and (tasks := list(filter(sees, tasks_at(view, text)))):
         ids = [max(tasks, key=lambda task: (is_wanted(task), task.meta.created_at.ToNanoseconds())).id]
     if len(ids) > 1:
-        raise BadRequestError(f"{text!r} means {len(ids)} {noun}s ({first_few(ids)}): use a complete id")
-    found = view.get(kind.number, ids[0]) if ids else None
-    if not isinstance(found, kind.message):
-        known = (shown_name(thing) for thing in view.all_of(kind.number) if sees(thing) and not is_leaving(thing))
-        raise NotFoundError(f"there is no {noun} {text!r}{did_you_mean(text, known)}")
-    return found
-
-
-def id_of_service(view: View, name: str) -> str:
-    """The id of the service with this name or id; empty if there is none."""
-    return name if name in view.services else view.id_of_name(SERVICE.number, name) or ""
+        raise BadRequestError(f"{text!r} means {len(ids)} {kind.noun}s ({first_few(ids)}): use a complete id")
+    return view.referred_to(kind, ids[0]) if ids else None
 
 
 def tasks_at(view: View, name: str) -> list[Task]:
     """The tasks of a service in one slot (`web.2`) or, if it is global, on one node (`agent.n1`)."""
-    service, _, place = name.rpartition(".")
+    text, _, place = name.rpartition(".")
+    if (service := view.referred_to(SERVICE, text)) is None:
+        return []
     return [
         task
-        for task in view.tasks_of_service(id_of_service(view, service)).values()
+        for task in view.tasks_of_service(service.id).values()
         if place in ((str(task.slot),) if task.slot else (task.node_id, view.name_of_node(task.node_id)))
     ]
 

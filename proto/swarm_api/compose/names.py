@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from swarm_api.compose.load import Project
+from swarm_api.naming import name_in_stack
 
 DEFAULT_NETWORK = "default"
 
@@ -24,7 +25,7 @@ class Names:
 
     def service(self, short: str) -> str:
         """A service's full name."""
-        return f"{self.stack}_{short}"
+        return name_in_stack(self.stack, short)
 
 
 def names_of(project: Project, stack: str) -> Names:
@@ -33,7 +34,7 @@ def names_of(project: Project, stack: str) -> Names:
     def full_names(kind: str) -> dict[str, str]:
         return {short: _full_name(short, definition, stack) for short, definition in project.section(kind).items()}
 
-    networks = {DEFAULT_NETWORK: f"{stack}_{DEFAULT_NETWORK}"} | full_names("networks")
+    networks = {DEFAULT_NETWORK: name_in_stack(stack, DEFAULT_NETWORK)} | full_names("networks")
     return Names(stack, networks, full_names("volumes"), full_names("secrets"), full_names("configs"))
 
 
@@ -43,4 +44,4 @@ def _full_name(short: str, definition: Mapping[str, Any], stack: str) -> str:
         return str(external["name"])
     if definition.get("name"):
         return str(definition["name"])
-    return short if external else f"{stack}_{short}"
+    return short if external else name_in_stack(stack, short)

@@ -25,7 +25,7 @@ def bindings_of(view: View, user: User) -> Iterator[RoleBinding]:
     """The user's roles, and those of its groups."""
     yield from user.spec.roles
     for name in user.spec.groups:
-        if (group := view.groups.get(view.id_of_name(GROUP.number, name) or "")) is not None:
+        if (group := view.named(GROUP, name)) is not None:
             yield from group.spec.roles
 
 

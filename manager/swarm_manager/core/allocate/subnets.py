@@ -33,7 +33,7 @@ def free_subnet(view: View, network: Network) -> str | None:
     None if that is not free. Subnets that contain the address of a node are not used.  Those that nodes reach without
     the cluster's networks are used when no other is left: only workers say so, and one may lie.
     """
-    if ipv6_overlap(view, ipv6_config(network.spec).subnet):
+    if _ipv6_overlap(view, ipv6_config(network.spec).subnet):
         return None
     taken = sorted(_taken(view, network))
     requested = ipv4_config(network.spec).subnet
@@ -53,7 +53,7 @@ def ipv6_subnet_for(network: Network) -> str:
     return str(ipaddress.IPv6Network(ipv6_config(network.spec).subnet or (b"\xfd" + random_bits + bytes(8), 64)))
 
 
-def ipv6_overlap(view: View, subnet: str) -> list[Network]:
+def _ipv6_overlap(view: View, subnet: str) -> list[Network]:
     """The networks whose IPv6 subnets overlap this one, which may be empty."""
     others = (network for network in view.networks.values() if subnet and network.ipv6_subnet)
     return [n for n in others if ipaddress.IPv6Network(n.ipv6_subnet).overlaps(ipaddress.IPv6Network(subnet))]

@@ -5,7 +5,8 @@ version of both, the dependency comes first.  While other tasks of the service r
 do not wait: a dependency that is down for a moment must not keep them from starting.
 """
 
-from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task
+from swarm_api.kinds import SERVICE
+from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.types_pb2 import (
@@ -47,8 +48,7 @@ def _is_serving(task: Task) -> bool:
 
 
 def _missing(view: View, dependency: ServiceDependency) -> str:
-    found = view.id_of_name(OBJECT_KIND_SERVICE, dependency.service) or dependency.service
-    service = view.services.get(found)
+    service = view.referred_to(SERVICE, dependency.service)
     if service is None or service.pending_delete:
         return "" if dependency.optional else f"Waits for service {dependency.service}, which does not exist."
     if _meets(view, service, dependency.condition):

@@ -13,6 +13,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume
 from swarm_api.spec.templates import expand, expand_mount, values_of
 from swarm_api.specs_pb2 import TaskSpec
@@ -57,7 +58,7 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
     """Each volume that decides where the task may run, with the nodes that have its data."""
     for mount in filter(_is_local, task.spec.container.mounts):
         names = _possible_names(view, task, mount.source)
-        volumes = filter(None, (view.volumes.get(view.id_of_name(OBJECT_KIND_VOLUME, one) or "") for one in names))
+        volumes = filter(None, (view.named(VOLUME, one) for one in names))
         data = [one for volume in volumes for one in volume.data if one.node_id in view.nodes]
         own = [one for one in data if user_of(task) in one.users]
         makes_its_own = any(one.users[0].startswith(f"{task.service_annotations.name}/") for one in data)

@@ -167,13 +167,10 @@ class View:
         """
         if not text:
             return []
-        if self.get(kind, text) is not None:
-            return [text]
-        if kind == OBJECT_KIND_NODE:
-            named = sorted(n.id for n in self.nodes.values() if text in (n.spec.annotations.name, hostname_of(n)))
-        else:
-            found = self.id_of_name(kind, text)
-            named = [] if found is None else [found]
+        if (found := self.referred_to(KINDS[kind], text)) is not None:
+            return [found.id]
+        nodes = self.nodes.values() if kind == OBJECT_KIND_NODE else ()
+        named = sorted(n.id for n in nodes if text in (n.spec.annotations.name, hostname_of(n)))
         return named or sorted(o.id for o in self.all_of(kind) if o.id.startswith(text) and not is_leaving(o))
 
 
