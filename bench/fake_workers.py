@@ -33,6 +33,7 @@ from swarm_api.types_pb2 import TaskState
 from swarm_worker.core.assignments import AssignmentSet, Verdict
 from swarm_worker.core.reports import PendingReports
 from swarm_worker.manager_link.channels import ChannelPool, open_channel
+from swarm_worker.manager_link.drain import DrainBarrier
 from swarm_worker.manager_link.session import SESSION_CONNECT_TIMEOUT_S, Session
 
 if TYPE_CHECKING:
@@ -95,6 +96,7 @@ class FakeWorker:
         self.described = asyncio.Event()
         self.described.set()
         self.has_updates = asyncio.Event()
+        self.drain_barrier = DrainBarrier()
         self.acknowledged = _AcknowledgedReports()
         self.reports: PendingReports = self.acknowledged
         self._start_s = start_s
@@ -106,6 +108,7 @@ class FakeWorker:
         """Take the orders of a message."""
         verdict = self.assignments.apply(message)
         if verdict is Verdict.APPLIED:
+            self.assignments.programmed = self.assignments.received
             for item in message.set:
                 if item.WhichOneof("item") == "task":
                     self._pursue(item.task)

@@ -49,6 +49,11 @@ class DispatcherStub:
                 request_serializer=swarm__api_dot_dispatcher__pb2.UpdateTaskStatusRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_dispatcher__pb2.UpdateTaskStatusResponse.FromString,
                 _registered_method=True)
+        self.WaitApplied = channel.unary_unary(
+                '/swarm.v1.Dispatcher/WaitApplied',
+                request_serializer=swarm__api_dot_dispatcher__pb2.WaitAppliedRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_dispatcher__pb2.WaitAppliedResponse.FromString,
+                _registered_method=True)
         self.DialNode = channel.unary_unary(
                 '/swarm.v1.Dispatcher/DialNode',
                 request_serializer=swarm__api_dot_dispatcher__pb2.DialNodeRequest.SerializeToString,
@@ -87,6 +92,14 @@ class DispatcherServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def WaitApplied(self, request, context):
+        """Returns when the other nodes' names and load balancing reflect all that was committed before the call. A node calls it before it
+        stops a task. Nodes that are down, or more than ten seconds behind, are not waited for.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DialNode(self, request, context):
         """Has the leader ask a node to open a tunnel to the manager that calls. For a manager's own process.
         FAILED_PRECONDITION: the node is not connected.
@@ -120,6 +133,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.UpdateTaskStatus,
                     request_deserializer=swarm__api_dot_dispatcher__pb2.UpdateTaskStatusRequest.FromString,
                     response_serializer=swarm__api_dot_dispatcher__pb2.UpdateTaskStatusResponse.SerializeToString,
+            ),
+            'WaitApplied': grpc.unary_unary_rpc_method_handler(
+                    servicer.WaitApplied,
+                    request_deserializer=swarm__api_dot_dispatcher__pb2.WaitAppliedRequest.FromString,
+                    response_serializer=swarm__api_dot_dispatcher__pb2.WaitAppliedResponse.SerializeToString,
             ),
             'DialNode': grpc.unary_unary_rpc_method_handler(
                     servicer.DialNode,
@@ -213,6 +231,33 @@ class Dispatcher:
             '/swarm.v1.Dispatcher/UpdateTaskStatus',
             swarm__api_dot_dispatcher__pb2.UpdateTaskStatusRequest.SerializeToString,
             swarm__api_dot_dispatcher__pb2.UpdateTaskStatusResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WaitApplied(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Dispatcher/WaitApplied',
+            swarm__api_dot_dispatcher__pb2.WaitAppliedRequest.SerializeToString,
+            swarm__api_dot_dispatcher__pb2.WaitAppliedResponse.FromString,
             options,
             channel_credentials,
             insecure,

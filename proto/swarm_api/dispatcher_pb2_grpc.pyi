@@ -41,6 +41,10 @@ class DispatcherStub:
     """
     UpdateTaskStatus: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.UpdateTaskStatusRequest, _dispatcher_pb2.UpdateTaskStatusResponse]
     """Observed states, batched. An acknowledged report is committed."""
+    WaitApplied: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.WaitAppliedRequest, _dispatcher_pb2.WaitAppliedResponse]
+    """Returns when the other nodes' names and load balancing reflect all that was committed before the call. A node calls it before it
+    stops a task. Nodes that are down, or more than ten seconds behind, are not waited for.
+    """
     DialNode: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.DialNodeRequest, _dispatcher_pb2.DialNodeResponse]
     """Has the leader ask a node to open a tunnel to the manager that calls. For a manager's own process.
     FAILED_PRECONDITION: the node is not connected.
@@ -63,6 +67,10 @@ class DispatcherAsyncStub(DispatcherStub):
     """
     UpdateTaskStatus: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.UpdateTaskStatusRequest, _dispatcher_pb2.UpdateTaskStatusResponse]  # type: ignore[assignment]
     """Observed states, batched. An acknowledged report is committed."""
+    WaitApplied: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.WaitAppliedRequest, _dispatcher_pb2.WaitAppliedResponse]  # type: ignore[assignment]
+    """Returns when the other nodes' names and load balancing reflect all that was committed before the call. A node calls it before it
+    stops a task. Nodes that are down, or more than ten seconds behind, are not waited for.
+    """
     DialNode: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.DialNodeRequest, _dispatcher_pb2.DialNodeResponse]  # type: ignore[assignment]
     """Has the leader ask a node to open a tunnel to the manager that calls. For a manager's own process.
     FAILED_PRECONDITION: the node is not connected.
@@ -100,6 +108,16 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_dispatcher_pb2.UpdateTaskStatusResponse, _abc.Awaitable[_dispatcher_pb2.UpdateTaskStatusResponse]]:
         """Observed states, batched. An acknowledged report is committed."""
+
+    @_abc_1.abstractmethod
+    def WaitApplied(
+        self,
+        request: _dispatcher_pb2.WaitAppliedRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dispatcher_pb2.WaitAppliedResponse, _abc.Awaitable[_dispatcher_pb2.WaitAppliedResponse]]:
+        """Returns when the other nodes' names and load balancing reflect all that was committed before the call. A node calls it before it
+        stops a task. Nodes that are down, or more than ten seconds behind, are not waited for.
+        """
 
     @_abc_1.abstractmethod
     def DialNode(

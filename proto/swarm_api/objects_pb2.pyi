@@ -485,6 +485,7 @@ class ContainerStatus(_message.Message):
     HEALTH_FIELD_NUMBER: _builtins.int
     LAST_OUTPUT_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
+    EXITED_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -495,6 +496,8 @@ class ContainerStatus(_message.Message):
     """its last lines, when it failed; empty if its log cannot be read"""
     paused: _builtins.bool
     """its processes are frozen"""
+    exited: _builtins.bool
+    """its process is gone, though the task counts as running until the engine says how it ended"""
     def __init__(
         self,
         *,
@@ -505,10 +508,11 @@ class ContainerStatus(_message.Message):
         health: _builtins.str = ...,
         last_output: _builtins.str = ...,
         paused: _builtins.bool = ...,
+        exited: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "exit_code", b"exit_code", "health", b"health", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import signal
 import socket
 import struct
 import time
@@ -14,6 +15,7 @@ from pathlib import Path
 
 from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
+from swarm_worker.core.plan import DRAIN_S
 
 from testbed import engine_versions
 from testbed.host import Host
@@ -36,6 +38,16 @@ _STARTS_AT_ONCE = 8  # all hosts share one machine's processors
 def kill(stage: Stage) -> None:
     """kill -9 of an endpoint."""
     _kill(stage, WEB)
+
+
+def unseen_kill(stage: Stage) -> None:
+    """kill -9 of an endpoint whose engine hangs, and so tells nobody."""
+    host = stage.victim()
+    container = stage.containers.serving(WEB, host.name)[0]
+    with stage.outage(Change.ENGINE_HANGS, [host.name]), host.engine.frozen():
+        container.end(Change.KILLED)
+        container.process.kill()
+        stage.wait(lambda: stage.wrong_answers(0))
 
 
 def _kill(stage: Stage, service: str) -> None:
@@ -163,9 +175,9 @@ def leader(stage: Stage) -> None:
 
 
 def worker(stage: Stage) -> None:
-    """kill -9 of a worker while endpoints come, and again while they go."""
+    """kill -9 of a worker while endpoints come, and again while they go; it is back before its node counts as lost."""
     host = stage.victim()
-    with _another_service(stage) as service:
+    with _another_service(stage) as service, stage.keeping_silent_nodes():
         for replicas in (2 * len(stage.swarm.hosts), 0):
             with stage.outage(Change.WORKER_BACK, services=[service]):
                 _begin_change(stage, service, replicas)
@@ -173,6 +185,22 @@ def worker(stage: Stage) -> None:
                 stage.wait(lambda: [process.command for process in host.processes() if process.name == "swarm-worker"])
                 stage.swarm.start_daemon(host)
             stage.settle()
+
+
+def late_worker(stage: Stage) -> None:
+    """A worker stands still while an endpoint on another node has to go, which keeps serving until the worker knows."""
+    host = stage.victim()
+    with _another_service(stage, stage.swarm.hosts[0]) as service, stage.keeping_silent_nodes():
+        stage.scale(service, 2)
+        stage.settle()
+        host.kill("swarm-worker", signal.SIGSTOP)
+        try:
+            stage.scale(service, 1)
+            time.sleep(3 * DRAIN_S)
+            assert len(stage.containers.serving(service)) == 2, "a container was stopped while a node still sent to it"
+        finally:
+            host.kill("swarm-worker", signal.SIGCONT)
+        stage.settle()
 
 
 def engine(stage: Stage) -> None:
@@ -348,6 +376,7 @@ def clock(stage: Stage) -> None:
     host = stage.victim()
     with _encryption(stage), stage.outage(Change.TUNNELS):
         _set_back(stage, [(host, peer) for peer in stage.swarm.hosts if peer is not host])
+        stage.settle()  # until the next packet, peers answer to the port that the forged handshake came from
         host.run(["ip", "link", "delete", "sw-wireguard"])
 
 
@@ -382,7 +411,8 @@ def _encryption(stage: Stage) -> Iterator[None]:
 FAULTS: dict[str, Callable[[Stage], None]] = {
     fault.__name__.replace("_", "-"): fault
     for fault in (
-        *(kill, health, update, crash_loop, leader, worker, engine, hung_engine, flush, cut, power, freeze, mtu),
+        *(kill, unseen_kill, health, update, crash_loop, leader, worker, late_worker, engine, hung_engine),
+        *(flush, cut, power, freeze, mtu),
         *(many, full_subnet, aliases, affinity, floods, clock, all_clocks, upgrade),
     )
 }

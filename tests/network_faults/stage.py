@@ -69,7 +69,7 @@ LONG = Form(
         Change.LEADER_LOST: 10,
         Change.NODE_BACK: 10,
         Change.WORKER_BACK: 5,
-        Change.ENGINE_HANGS: 3,
+        Change.ENGINE_HANGS: 4,  # the worker waits 2 s for it, between a repair and the change itself
         Change.FLUSHED: 2,
         Change.TUNNELS: 30,
     },
@@ -140,7 +140,7 @@ class Stage:
         with contextlib.ExitStack() as stack:
             manager = f"unix:/proc/{init_of(self.swarm.hosts[0]).pid}/root/run/raftswarm/manager.sock"
             self.client = stack.enter_context(Client(Access((Endpoint(manager),))))
-            self.client.edit_cluster(lambda spec: spec.node_down_after.FromSeconds(int(self.form.node_down_after_s)))
+            self._set_node_down_after(self.form.node_down_after_s)
             stack.callback(self.containers.close)
             pool, stopped = stack.enter_context(ThreadPoolExecutor(len(self.swarm.hosts) + 2)), threading.Event()
             stack.callback(stopped.set)
@@ -251,6 +251,15 @@ class Stage:
                 self.replicas[CLIENT] += 1
                 self._present = {**self._present, host: init_of(host)}
 
+    @contextlib.contextmanager
+    def keeping_silent_nodes(self) -> Iterator[None]:
+        """No node is declared down meanwhile."""
+        self._set_node_down_after(_SETTLE_TIMEOUT_S)
+        try:
+            yield
+        finally:
+            self._set_node_down_after(self.form.node_down_after_s)
+
     # -- checking
 
     def settle(self) -> None:
@@ -309,6 +318,9 @@ class Stage:
         ]
 
     # -- inside
+
+    def _set_node_down_after(self, seconds: float) -> None:
+        self.client.edit_cluster(lambda spec: spec.node_down_after.FromSeconds(int(seconds)))
 
     def _due(self) -> Iterator[Probe]:
         """One round. Names and nodes are drawn without the seed, which is for the faults."""

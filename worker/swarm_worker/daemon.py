@@ -3,6 +3,7 @@
 import asyncio
 import fcntl
 import os
+import resource
 import signal
 import sys
 import threading
@@ -31,6 +32,8 @@ def main(arguments: list[str] | None = None) -> int:
     except ConfigError as error:
         return _fail(error, 2)
     logs.configure(settings.log_level, settings.log_format)
+    most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]  # each container and each stream into one takes some
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     try:
         lock = _lock(settings)
         asyncio.run(_serve(settings))

@@ -21,10 +21,13 @@ from swarm_api.dispatcher_pb2 import (
     TunnelUpward,
     UpdateTaskStatusRequest,
     UpdateTaskStatusResponse,
+    WaitAppliedRequest,
+    WaitAppliedResponse,
 )
 from swarm_api.security.trust_digest import trust_digest
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import NodeSpec
+from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.ca.rotation import trusted
 from swarm_manager.core.cluster.heartbeats import period_ns, until_next_ns
@@ -109,6 +112,7 @@ class DispatcherRpcs:
         message = SessionMessage(session_id=session.id, term=self._sessions.term or 0, full=session.sent is None)
         changed = _changed_assignments(session, self._assignments(snapshot))
         has_news = message.full or bool(changed)
+        self._sessions.compared(session, has_changes=has_news)
         raft = self._store.raft
         spec = NodeSpec()
         spec.CopyFrom(node.spec)
@@ -144,7 +148,7 @@ class DispatcherRpcs:
         node_id, clock = caller().id, asyncio.get_running_loop().time
         async for heartbeat in requests:
             self._refuse_unless_leading()
-            self._sessions.heard(node_id, heartbeat.session_id)
+            self._sessions.heard(node_id, heartbeat.session_id).applied(heartbeat.applied_sequence)
             if heartbeat.HasField("sent_at"):
                 self._store.clock.compare(node_id, ns(heartbeat.sent_at))
             response = HeartbeatResponse()
@@ -165,6 +169,18 @@ class DispatcherRpcs:
         address = node.status.address if node is not None else ""
         await self._reports.submit(node_id, list(request.reports), description, address, leaves=request.leaving)
         return UpdateTaskStatusResponse()
+
+    async def WaitApplied(self, request: WaitAppliedRequest) -> WaitAppliedResponse:
+        """Wait until the other nodes have applied what was committed so far."""
+        self._refuse_unless_leading()
+        self._sessions.heard(caller().id, request.session_id)
+
+        def is_up(node_id: str) -> bool:
+            node = self._store.snapshot.nodes.get(node_id)
+            return node is not None and node.status.state == NODE_STATE_READY
+
+        await self._sessions.wait_applied(set(self._store.snapshot.nodes) - {caller().id}, is_up)
+        return WaitAppliedResponse()
 
     async def DialNode(self, request: DialNodeRequest) -> DialNodeResponse:
         """Ask a node to open a tunnel to the manager that calls; a certificate alone is not enough for that."""

@@ -18,15 +18,21 @@ Theory of operation
     one after another, and each return resets the silence of those still missing, for at most `_RETURN_S`.  A thousand
     nodes need ten seconds: a shorter limit would move the tasks of the last ones while they still run.
 
+    Heartbeats say which message the node has applied.  So the leader knows since when each node is behind, and a task
+    is stopped only when no node sends it connections any more (`wait_applied`, docs/decisions/0016).
+
     Two daemons can run with one identity, after a disk was cloned.  The one that started later keeps the session.  The
     other is refused from then on, with the reason; otherwise they would take the session from each other endlessly.
 """
 
 import asyncio
 import secrets
+from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from math import inf
 
+from swarm_api.defaults import MAX_DRAIN_S
 from swarm_api.dispatcher_pb2 import Dial, ManagerPeer
 from swarm_api.specs_pb2 import NodeSpec
 
@@ -37,6 +43,8 @@ _INTERVAL_PER_NODE_S = 0.002  # several times the cost of a message and of the r
 _MAX_INTERVAL_S = 2.0
 _URGENT_SHARE = 0.25  # workers rely on others hearing within a second that a task is about to stop
 _FEW_NODES = 10  # that are sent everything at once
+_MAX_UNAPPLIED = 256  # messages that are remembered for a node that confirms none
+_POLL_INTERVAL_S = 0.05
 _LOOP_LAG_S = 0.05  # a loop that was later than this may have taken old heartbeats for new ones
 _RETURN_S = 30.0  # how long after its start a leader extends the time of missing nodes when others return
 
@@ -57,6 +65,19 @@ class NodeSession:
     sent_managers: list[ManagerPeer] | None = None
     dials: list[Dial] = field(default_factory=list)  # not sent yet
     ended: ManagerError | None = None
+    unsent_since: float = inf  # when the first change came that has not been compared with `sent`
+    #: The sequence number of each message that the node has not applied, and when its first change came.
+    unapplied: deque[tuple[int, float]] = field(default_factory=lambda: deque(maxlen=_MAX_UNAPPLIED))
+
+    @property
+    def behind_since(self) -> float:
+        """When the first change came that the node has not applied; infinite when there is none."""
+        return self.unapplied[0][1] if self.unapplied else self.unsent_since
+
+    def applied(self, sequence: int) -> None:
+        """The node has applied all messages up to this one."""
+        while self.unapplied and self.unapplied[0][0] <= sequence:
+            self.unapplied.popleft()
 
     def end(self, reason: ManagerError) -> None:
         """End the stream with this reason."""
@@ -119,9 +140,10 @@ class Sessions:
         elif old is not None:
             self._superseded.setdefault(node_id, set()).add(old.boot_id)
             old.end(_superseded(node_id))
-        session = NodeSession(secrets.token_hex(12), node_id, boot_id)
-        self._sessions[node_id] = session
         now = self._attentive_s()
+        session = NodeSession(secrets.token_hex(12), node_id, boot_id)
+        session.unsent_since = min(now, self._behind_since(node_id))
+        self._sessions[node_id] = session
         if node_id not in self._last_seen:
             self._last_return = min(now, self._began + _RETURN_S)
         self._last_seen[node_id] = now
@@ -148,12 +170,36 @@ class Sessions:
 
     def wake(self, node_ids: Iterable[str], *, urgent: bool = False) -> None:
         """Have these nodes sent what has changed for them."""
+        now = self._attentive_s()
         for node_id in node_ids:
             session = self._sessions.get(node_id)
             if session is not None:
+                session.unsent_since = min(session.unsent_since, now)
                 session.wake.set()
                 if urgent:
                     session.urgent.set()
+
+    def compared(self, session: NodeSession, *, has_changes: bool) -> None:
+        """The node's assignments were compared with the latest state; its next message carries the changes, if any."""
+        if has_changes:
+            session.unapplied.append((session.sequence + 1, min(session.unsent_since, self._attentive_s())))
+        session.unsent_since = inf
+
+    async def wait_applied(self, node_ids: Iterable[str], is_up: Callable[[str], bool]) -> None:
+        """Return when each node has applied all changes so far, is down, or is more than MAX_DRAIN_S behind.
+
+        Raises NotLeaderError when the leadership ends first.
+        """
+        term, asked_at = self.term, self._attentive_s()
+        for node_id in node_ids:
+            while is_up(node_id) and self._attentive_s() - MAX_DRAIN_S < self._behind_since(node_id) <= asked_at:
+                await asyncio.sleep(_POLL_INTERVAL_S)
+                if self.term != term:
+                    raise NotLeaderError("This manager does not lead any more.")
+
+    def _behind_since(self, node_id: str) -> float:
+        session = self._sessions.get(node_id)
+        return session.behind_since if session else self._last_seen.get(node_id, self._began)
 
     def dial(self, node_id: str, order: Dial) -> None:
         """Have the node open a tunnel; RefusedError when it has no session."""

@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.types_pb2 import NodeState, TaskState
 from swarm_manager.core.dispatch import assignments_for
+from swarm_manager.core.dispatch.assignments import is_serving
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.status import merge_reports, node_lost, node_seen
@@ -186,3 +187,13 @@ def test_a_task_that_never_ran_has_no_such_time() -> None:
     cluster, task_id = assigned()
     cluster.commit(merge_reports(cluster.snapshot, "n1", [report(task_id, TaskState.TASK_STATE_FAILED)], cluster.now))
     assert not cluster.snapshot.tasks[task_id].status.HasField("running_since")
+
+
+def test_a_task_whose_process_is_gone_never_serves_again() -> None:
+    cluster, task_id = assigned()
+    running, served = report(task_id, TaskState.TASK_STATE_RUNNING), []
+    for exited in (False, True, False):  # a worker that restarts without its engine does not know any more
+        running.status.container.exited = exited
+        cluster.commit(merge_reports(cluster.snapshot, "n1", [running], cluster.now))
+        served.append(is_serving(cluster.snapshot.tasks[task_id]))
+    assert served == [True, False, False]

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from swarm_api.defaults import MAX_DRAIN_S
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import NotFoundError, NotLeaderError, RefusedError
 
@@ -151,3 +152,50 @@ async def test_urgent_news_ends_the_interval_early(sessions: Sessions) -> None:
     sessions.wake(["n1"], urgent=True)
     async with asyncio.timeout(10):
         await resting
+
+
+async def is_waited_for(sessions: Sessions, *, is_up: bool = True) -> bool:
+    waiting = asyncio.create_task(sessions.wait_applied(["n1"], lambda _: is_up))
+    await asyncio.sleep(0)
+    return waiting.cancel()
+
+
+async def test_a_node_is_waited_for_until_it_has_applied_what_concerns_it(sessions: Sessions) -> None:
+    assert await is_waited_for(sessions), "it has not found the new leader yet"
+    session = sessions.open("n1", 1)
+    sessions.compared(session, has_changes=True)
+    session.applied(0)
+    assert await is_waited_for(sessions)
+    session.applied(1)
+    assert not await is_waited_for(sessions)
+    sessions.wake(["n1"])
+    assert await is_waited_for(sessions), "the change is not even sent"
+    sessions.compared(session, has_changes=False)
+    assert not await is_waited_for(sessions)
+
+
+async def test_a_node_that_is_down_or_far_behind_holds_nobody_up(sessions: Sessions, clock: Clock) -> None:
+    sessions.open("n1", 1)
+    assert not await is_waited_for(sessions, is_up=False)
+    clock.now += MAX_DRAIN_S
+    sessions.open("n1", 1)
+    assert not await is_waited_for(sessions)
+
+
+async def test_later_changes_do_not_prolong_a_wait(sessions: Sessions, clock: Clock) -> None:
+    session = sessions.open("n1", 1)
+    sessions.compared(session, has_changes=True)
+    waiting = asyncio.create_task(sessions.wait_applied(["n1"], lambda _: True))
+    await asyncio.sleep(0)
+    clock.now += 1
+    sessions.wake(["n1"])
+    session.applied(1)
+    await asyncio.wait_for(waiting, 10)
+
+
+async def test_a_leader_that_steps_down_confirms_nothing(sessions: Sessions) -> None:
+    waiting = asyncio.create_task(sessions.wait_applied(["n1"], lambda _: True))
+    await asyncio.sleep(0)
+    sessions.end(NotLeaderError("It does not lead."))
+    with pytest.raises(NotLeaderError):
+        await waiting

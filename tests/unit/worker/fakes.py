@@ -16,6 +16,8 @@ from swarm_api.dispatcher_pb2 import (
     TaskReport,
     UpdateTaskStatusRequest,
     UpdateTaskStatusResponse,
+    WaitAppliedRequest,
+    WaitAppliedResponse,
 )
 from swarm_api.dispatcher_pb2_grpc import DispatcherServicer, add_DispatcherServicer_to_server
 from swarm_api.objects_pb2 import NodeDescription, Task
@@ -168,6 +170,10 @@ class FakeLeader(DispatcherServicer):
         self.answers = asyncio.Event()  # cleared: sessions and heartbeats wait
         self.answers.set()
         self.asked_who_leads = 0
+        self.waiting_sessions: list[str] = []
+        self.others_applied = asyncio.Event()
+        self.others_applied.set()
+        self.applied_sequence = 0
         self.changed = asyncio.Event()
 
     async def until(self, condition: Callable[[], bool]) -> None:
@@ -201,6 +207,7 @@ class FakeLeader(DispatcherServicer):
             await self._check(one.session_id, context)
             await self.answers.wait()
             self.heartbeats += 1
+            self.applied_sequence = one.applied_sequence
             self.changed.set()
             yield HeartbeatResponse()
             if self.ends_heartbeats:
@@ -223,6 +230,12 @@ class FakeLeader(DispatcherServicer):
             self.descriptions.append(request.description)
         self.changed.set()
         return UpdateTaskStatusResponse()
+
+    async def WaitApplied(self, request: WaitAppliedRequest, context: Any) -> WaitAppliedResponse:  # noqa: N802
+        self.waiting_sessions.append(request.session_id)
+        self.changed.set()
+        await self.others_applied.wait()
+        return WaitAppliedResponse()
 
     async def _refuse_unless_leading(self, context: Any) -> None:
         if self.leads:

@@ -383,3 +383,17 @@ async def _within_time() -> AsyncIterator[None]:
 def test_the_reason_of_a_failed_call_is_readable(details: str, reason: str) -> None:
     nothing = grpc.aio.Metadata()
     assert reason_of(grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, nothing, nothing, details)) == reason
+
+
+async def test_tasks_wait_for_the_other_nodes_with_one_question_in_each_session(tmp_path: Path) -> None:
+    leader = FakeLeader()
+    leader.others_applied.clear()
+    async with served(leader) as address, node(tmp_path, address) as worker:
+        await leader.until(lambda: leader.applied_sequence == 1)
+        waiting = asyncio.gather(*(worker.agent.drain_barrier.wait() for _ in range(100)))
+        await leader.until(lambda: leader.waiting_sessions == ["s1"])
+        leader.messages.put_nowait(None)
+        await leader.until(lambda: leader.waiting_sessions == ["s1", "s2"])
+        assert not waiting.done()
+        leader.others_applied.set()
+        await asyncio.wait_for(waiting, 5)

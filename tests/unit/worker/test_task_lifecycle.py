@@ -3,7 +3,7 @@
 import pytest
 from swarm_api.types_pb2 import TaskState
 from swarm_worker.core import events
-from swarm_worker.core.effects import Forget, Prepare, Remove, Resync, Signal, Start, StartTimer
+from swarm_worker.core.effects import Forget, Prepare, Remove, Report, Resync, Signal, Start, StartTimer
 from swarm_worker.core.events import Health, Phase, Step
 from swarm_worker.core.plan import DRAIN_S
 
@@ -158,7 +158,7 @@ def test_a_task_is_not_stopped_before_it_is_out_of_load_balancing() -> None:
 def test_a_task_that_other_nodes_reach_is_drained_before_it_is_stopped() -> None:
     story = Story().brought_up(make_task(networks=["net1"]))
     assert story.assigned(make_task(desired=TaskState.TASK_STATE_SHUTDOWN, networks=["net1"]), applied=False) == []
-    assert story.networks("net1") == [StartTimer("t1", DRAIN_S, 1)]
+    assert story.networks("net1") == [StartTimer("t1", DRAIN_S, 1, after_other_nodes=True)]
     assert story.networks("net1") == []
     assert story.happens(events.TimerFired("t1", 1)) == [Signal("t1", "c1", "SIGTERM"), StartTimer("t1", 10.0, 2)]
     assert kinds(story.happens(events.TimerFired("t1", 2))) == ["Signal", "StartTimer"]
@@ -370,3 +370,11 @@ def test_a_one_off_task_starts_when_its_user_is_connected() -> None:
     assert story.done(Step.PREPARE, container(Phase.CREATED)) == []
     assert story.happens(events.UserConnected("gone")) == []
     assert story.happens(events.UserConnected("t1")) == [Start("t1", "c1")]
+
+
+def test_the_end_of_a_process_is_reported_before_the_engine_says_how_it_ended() -> None:
+    story = Story().brought_up(make_task(networks=["net1"]))
+    assert story.happens(events.ProcessEnded("t1", "another")) == []
+    (report,) = story.happens(events.ProcessEnded("t1", "c1"))
+    assert isinstance(report, Report)
+    assert (report.status.state, report.status.container.exited) == (TaskState.TASK_STATE_RUNNING, True)

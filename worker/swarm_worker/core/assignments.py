@@ -5,6 +5,7 @@ A message with a lower term than an earlier one comes from a leader that was rep
 """
 
 from enum import Enum, auto
+from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, SessionMessage
 from swarm_api.objects_pb2 import Task
@@ -19,6 +20,13 @@ class Verdict(Enum):
     STALE = auto()  # from a leader that was replaced
 
 
+class Position(NamedTuple):
+    """A message of a session."""
+
+    session_id: str = ""
+    sequence: int = 0
+
+
 class AssignmentSet:
     """Everything assigned to this node, by key. `generation` increases with every change."""
 
@@ -29,18 +37,18 @@ class AssignmentSet:
         self.term = term
         self.generation = 0
         self.confirmed = False  # a leader has sent the complete set since this process started
-        self._session_id = ""
-        self._sequence = 0
+        self.received = Position()
+        self.programmed = Position()  # up to which the node's networking has applied them
 
     def apply(self, message: SessionMessage) -> Verdict:
         """Apply a message of a session. Nothing changes unless the verdict is APPLIED."""
         if message.term < self.term:
             return Verdict.STALE
-        is_next = message.session_id == self._session_id and message.sequence == self._sequence + 1
+        is_next = self.received == (message.session_id, message.sequence - 1)
         if not (message.full or is_next):
             return Verdict.GAP
         self.term = message.term
-        self._session_id, self._sequence = message.session_id, message.sequence
+        self.received = Position(message.session_id, message.sequence)
         if message.managers:
             self.managers = tuple(message.managers)
         if message.HasField("node"):
@@ -60,6 +68,10 @@ class AssignmentSet:
         kept = (item for item in self.items.values() if item.WhichOneof("item") not in ("secret", "config"))
         message.set.extend(kept)
         return message
+
+    def programmed_in(self, session_id: str) -> int:
+        """The sequence number of the session's last message that the node's networking has applied; 0: none."""
+        return self.programmed.sequence if self.programmed.session_id == session_id else 0
 
     def tasks(self) -> dict[str, Task]:
         """The assigned tasks by id."""

@@ -52,6 +52,7 @@ class StartTimer:
     task_id: str
     delay_s: float
     number: int
+    after_other_nodes: bool = False  # also wait until they have applied the assignments that this node has now
 
 
 @dataclass(frozen=True, slots=True)

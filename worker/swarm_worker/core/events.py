@@ -128,8 +128,16 @@ class StepDeferred:
 
 
 @dataclass(frozen=True, slots=True)
+class ProcessEnded:
+    """The kernel says that a container's process ended. ContainerExited follows when the engine has cleaned up."""
+
+    task_id: str
+    container_id: str
+
+
+@dataclass(frozen=True, slots=True)
 class ContainerExited:
-    """A container's process ended."""
+    """The engine says that a container's process ended, and how."""
 
     task_id: str
     container_id: str
@@ -191,6 +199,7 @@ Event = (
     | StepDone
     | StepRefused
     | StepDeferred
+    | ProcessEnded
     | ContainerExited
     | ContainerGone
     | HealthChanged

@@ -37,6 +37,7 @@ class Machine:
             events.StepDone: self._on_done,
             events.StepRefused: self._on_refused,
             events.StepDeferred: self._on_deferred,
+            events.ProcessEnded: self._on_process_ended,
             events.ContainerExited: self._on_exited,
             events.ContainerGone: self._on_gone,
             events.HealthChanged: self._on_health,
@@ -176,6 +177,15 @@ class Machine:
         return [Resync(), *self._plan([event.task_id])]
 
     # -------------------------------------------------------------------------------------- containers
+
+    def _on_process_ended(self, event: events.ProcessEnded) -> list[Effect]:
+        record = self.records.get(event.task_id)
+        if record is None or record.container is None or record.container.id != event.container_id:
+            return []
+        record.process_ended = True
+        if record.state == TaskState.TASK_STATE_RUNNING and record.wanted and record.task.networks:
+            record.report()  # takes it out of names and load balancing
+        return self._plan([event.task_id])
 
     def _on_exited(self, event: events.ContainerExited) -> list[Effect]:
         record = self._record_of(event.task_id, event.container_id)

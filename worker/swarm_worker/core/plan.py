@@ -12,9 +12,9 @@ Theory of operation
     its output is what people want to read after a crash, and the manager's history limit bounds how many there are.
 
     No container is stopped before the node's networking has applied the assignments that no longer want it
-    (`record.network_generation`), so that a task is out of DNS and load balancing before it gets its stop signal.  The
-    other nodes receive the change at the same moment, but this node cannot tell when they have applied it: a task that
-    other nodes can reach is given DRAIN_S more (docs/decisions/0016).
+    (`record.network_generation`), so that a task is out of DNS and load balancing before it gets its stop signal.  A
+    task that other nodes can reach also waits until they have done the same, and at least DRAIN_S
+    (docs/decisions/0016).
 
     One task, one container: a container that was never started may be replaced; one that was started may not, even
     when it is gone.
@@ -31,7 +31,7 @@ from swarm_worker.core.events import Container, Health, Phase, Step
 from swarm_worker.core.record import Stop, TaskRecord
 
 KILL_RETRY_S = 10.0
-DRAIN_S = 1.0  # for the other nodes to stop sending traffic to a task; an idle node needs about 50 ms
+DRAIN_S = 1.0  # for requests that are under way, and for clients that have just looked the task up
 
 
 @dataclass(slots=True)
@@ -168,7 +168,7 @@ def _stop(record: TaskRecord, container: Container, context: NodeContext) -> Non
         return
     if record.task.networks and not record.ended:
         record.stop = Stop.DRAINING
-        record.start_timer(DRAIN_S)
+        record.start_timer(DRAIN_S, after_other_nodes=True)
     else:
         send_stop_signal(record, container)
 

@@ -41,6 +41,7 @@ class TaskRecord:
     half_made: bool = False  # a container that an earlier process did not finish: remove it and create another
     has_user: bool = False  # of a one-off task: its user is connected
     started: bool = False  # a start was requested: there will be no second container
+    process_ended: bool = False  # whatever the engine says so far
     timer: int = 0  # number of the latest one
     pending_effects: list[Effect] = field(default_factory=list)
 
@@ -101,9 +102,11 @@ class TaskRecord:
         if self.state == TaskState.TASK_STATE_RUNNING:
             host = (port for port in self.task.endpoint.ports if port.publish_mode == PortConfig.PUBLISH_MODE_HOST)
             status.host_ports.extend(host)
+            if self.process_ended:
+                status.container.exited = True
         return status
 
-    def start_timer(self, delay_s: float) -> None:
+    def start_timer(self, delay_s: float, *, after_other_nodes: bool = False) -> None:
         """Start a timer; it replaces the task's earlier one."""
         self.timer += 1
-        self.pending_effects.append(StartTimer(self.task.id, delay_s, self.timer))
+        self.pending_effects.append(StartTimer(self.task.id, delay_s, self.timer, after_other_nodes))

@@ -89,7 +89,10 @@ class DockerRuntime:
             client.start(container_id)
             inspected = client.inspect_container(container_id)
         self._check_mac_addresses(inspected)
-        return with_last_output(self._api, parse.container(inspected))
+        container = parse.container(inspected)
+        if self._watch:
+            self._watch.processes.add(container)
+        return with_last_output(self._api, container)
 
     def signal(self, container_id: str, signal: str) -> None:
         """See `Runtime.signal`."""

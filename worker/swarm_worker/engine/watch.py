@@ -36,6 +36,7 @@ from swarm_worker.core.events import (
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.last_output import with_last_output
+from swarm_worker.engine.process_watch import ProcessWatch
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RuntimeEvent
 
 MIN_BACKOFF_S = 0.05
@@ -62,6 +63,7 @@ class EngineWatch:
         """An engine that does not answer a ping within `ping_timeout_s` counts as down."""
         self._api = api
         self._notify = listener
+        self.processes = ProcessWatch(listener)
         self._ping_timeout_s = ping_timeout_s
         self._label = f"{naming.NODE_ID_LABEL}={node_id}"
         self._closing = threading.Event()
@@ -81,6 +83,7 @@ class EngineWatch:
     def close(self) -> None:
         """Stop; the threads end soon afterwards."""
         self._closing.set()
+        self.processes.close()
         self._close_stream()
 
     def resync(self) -> None:
@@ -156,6 +159,8 @@ class EngineWatch:
                 with contextlib.suppress(NotFoundError):  # removed since
                     containers.append(self._inspect(summary["Id"]))
             self._notify(EngineUp(tuple(self._with_cause_of_exit(containers))))
+            for container in containers:
+                self.processes.add(container)
 
     def _with_cause_of_exit(self, containers: list[Container]) -> list[Container]:
         """The containers; those that exited with 0 say whether they were stopped."""

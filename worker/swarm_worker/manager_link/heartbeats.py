@@ -17,6 +17,7 @@ from swarm_api.defaults import HEARTBEAT_PERIOD_S
 from swarm_api.dispatcher_pb2 import HeartbeatRequest, HeartbeatResponse
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
 
+from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.errors import SessionError
 from swarm_worker.manager_link.channels import ChannelPool, closed_calls_as_session_errors, session_error
 from swarm_worker.manager_link.leader_discovery import LeaderDiscovery, NotLeaderError
@@ -36,12 +37,18 @@ class Heartbeats:
     """The heartbeats of one session, with the manager at `address`; `managers` returns all known addresses."""
 
     def __init__(
-        self, pool: ChannelPool, address: str, session_id: str, managers: Callable[[], tuple[str, ...]]
+        self,
+        pool: ChannelPool,
+        address: str,
+        session_id: str,
+        managers: Callable[[], tuple[str, ...]],
+        assignments: AssignmentSet,
     ) -> None:
         self._pool = pool
         self._address = address
         self._session_id = session_id
         self._managers = managers
+        self._assignments = assignments
 
     async def run(self, stub: "DispatcherAsyncStub", period_s: float) -> None:
         """Send heartbeats until the session ends (SessionError): refused, unanswered, or another manager leads."""
@@ -76,6 +83,7 @@ class Heartbeats:
         try:
             with closed_calls_as_session_errors(self._address):
                 heartbeat = HeartbeatRequest(session_id=self._session_id)
+                heartbeat.applied_sequence = self._assignments.programmed_in(self._session_id)
                 heartbeat.sent_at.FromNanoseconds(time.time_ns())
                 await call.write(heartbeat)
                 answer = await call.read()

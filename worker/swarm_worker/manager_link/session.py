@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Protocol
 import grpc
 import structlog
 from swarm_api.cancellation import reraise_if_cancelled
-from swarm_api.dispatcher_pb2 import Dial, SessionMessage, SessionRequest, UpdateTaskStatusRequest
+from swarm_api.dispatcher_pb2 import Dial, SessionMessage, SessionRequest, UpdateTaskStatusRequest, WaitAppliedRequest
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.specs_pb2 import NodeSpec
@@ -28,6 +28,7 @@ from swarm_worker.manager_link.channels import (
     closed_calls_as_session_errors,
     session_error,
 )
+from swarm_worker.manager_link.drain import DrainBarrier
 from swarm_worker.manager_link.heartbeats import Heartbeats
 from swarm_worker.manager_link.leader_discovery import LeaderDiscovery, NotLeaderError
 
@@ -57,6 +58,7 @@ class TaskAgent(Protocol):
 
     assignments: AssignmentSet
     reports: PendingReports
+    drain_barrier: DrainBarrier
     has_updates: asyncio.Event  # there are reports, or a new description
     description: NodeDescription
     described: asyncio.Event
@@ -225,12 +227,15 @@ class Session:
         reraise_if_cancelled()  # a task group that fails while it is cancelled raises its failure alone
 
     async def _work(self, session: OpenSession) -> None:
-        heartbeats = Heartbeats(self._pool, session.address, session.first.session_id, lambda: self._managers)
+        heartbeats = Heartbeats(
+            self._pool, session.address, session.first.session_id, lambda: self._managers, self._agent.assignments
+        )
         period_s = session.first.heartbeat_period.ToTimedelta().total_seconds()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._read(session), name="assignments")
             group.create_task(heartbeats.run(session.stub, period_s), name="heartbeats")
             group.create_task(self._report(session), name="reports")
+            group.create_task(self._agent.drain_barrier.serve(lambda: _wait_applied(session)), name="drain")
             group.create_task(self._until_renewed(), name="renewal")
 
     async def _read(self, session: OpenSession) -> None:
@@ -298,6 +303,15 @@ class Session:
             agent.reports.acknowledge(reports)
             self._reported_description = description
             self._is_leaving = self._is_leaving and not is_last
+
+
+async def _wait_applied(session: OpenSession) -> None:
+    try:
+        with closed_calls_as_session_errors(session.address):
+            await session.stub.WaitApplied(WaitAppliedRequest(session_id=session.first.session_id))
+    except grpc.aio.AioRpcError as error:
+        if error.code() is not grpc.StatusCode.UNIMPLEMENTED:  # an older leader cannot tell
+            raise session_error(error, session.address) from error
 
 
 async def _discard(session: OpenSession) -> None:

@@ -156,6 +156,7 @@ class NetworkReconciler:
     async def _apply(self) -> None:
         """Apply the current set, and notify the listener if the outcome differs from the last one."""
         generation, items = self._assignments.generation, list(self._assignments.items.values())
+        received = self._assignments.received
         changed_at_s, self._changed_at_s = self._changed_at_s, None
         work = asyncio.ensure_future(asyncio.to_thread(self._network.apply, items))
         _done, pending = await asyncio.wait([work], timeout=STOP_TIMEOUT_S)
@@ -165,6 +166,7 @@ class NetworkReconciler:
                 _State(generation, self._notified.ready if self._notified else frozenset(), (), self._network.condition)
             )
         problems = await work
+        self._assignments.programmed = received
         if changed_at_s is not None:
             self.latencies.add(time.monotonic() - changed_at_s)
         networks = (item.network.network_id for item in items if item.WhichOneof("item") == "network")

@@ -23,6 +23,7 @@ from swarm_worker.core.assignments import AssignmentSet, Verdict
 from swarm_worker.core.machine import Machine
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.core.reports import PendingReports
+from swarm_worker.manager_link.drain import DrainBarrier
 from swarm_worker.net.reconciler import Network, NetworkReconciler
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.executor import FileContent, TaskExecutor
@@ -53,6 +54,7 @@ class Agent:
     ) -> None:
         self.assignments = AssignmentSet()
         self.reports = PendingReports()
+        self.drain_barrier = DrainBarrier()
         self.has_updates = asyncio.Event()  # there are reports, or a new description
         self.description = NodeDescription()
         self.described = asyncio.Event()
@@ -66,7 +68,7 @@ class Agent:
         self._executor = TaskExecutor(
             runtime, network, files, self._file_content, self._own_description, node_id=node_id, cluster_id=cluster_id
         )
-        self._timers: dict[str, asyncio.TimerHandle] = {}
+        self._timers: dict[str, asyncio.Task[None]] = {}
         self._background: set[asyncio.Task[None]] = set()
         self._network_problems: list[str] = []
         self._network_condition = network.condition  # as in the description
@@ -179,10 +181,9 @@ class Agent:
         match effect:
             case effects.Report(task_id, status):
                 self._report(task_id, status)
-            case effects.StartTimer(task_id, delay_s, number):
+            case effects.StartTimer(task_id):
                 self._cancel_timer(task_id)
-                loop = asyncio.get_running_loop()
-                self._timers[task_id] = loop.call_later(delay_s, self.post, events.TimerFired(task_id, number))
+                self._timers[task_id] = self._spawn(self._run_timer(effect))
             case effects.Forget(task_id):
                 self._cancel_timer(task_id)
                 self.reports.forget(task_id)
@@ -215,20 +216,28 @@ class Agent:
         self.has_updates.set()
         self._unsaved.set()
 
+    async def _run_timer(self, timer: effects.StartTimer) -> None:
+        async with asyncio.TaskGroup() as group:
+            if timer.after_other_nodes and not self._draining:  # nobody told the others that this node leaves
+                group.create_task(self.drain_barrier.wait())
+            await asyncio.sleep(timer.delay_s)
+        del self._timers[timer.task_id]
+        self.post(events.TimerFired(timer.task_id, timer.number))
+
     def _cancel_timer(self, task_id: str) -> None:
-        handle = self._timers.pop(task_id, None)
-        if handle:
-            handle.cancel()
+        if timer := self._timers.pop(task_id, None):
+            timer.cancel()
 
     async def _resync(self) -> None:
         await asyncio.sleep(RESYNC_DELAY_S)
         self._resyncing = False
         await self._executor.resync()
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         task = asyncio.get_running_loop().create_task(work)
         self._background.add(task)
         task.add_done_callback(self._on_background_done)
+        return task
 
     def _on_background_done(self, task: "asyncio.Task[None]") -> None:
         self._background.discard(task)

@@ -27,9 +27,12 @@ from swarm_worker.core.events import (
     HealthChanged,
     ListingBegan,
     PauseChanged,
+    ProcessEnded,
 )
 
-RuntimeEvent = ListingBegan | EngineUp | EngineDown | ContainerExited | ContainerGone | HealthChanged | PauseChanged
+RuntimeEvent = (
+    ListingBegan | EngineUp | EngineDown | ProcessEnded | ContainerExited | ContainerGone | HealthChanged | PauseChanged
+)
 
 
 class EngineError(Exception):

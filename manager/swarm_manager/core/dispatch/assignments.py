@@ -118,10 +118,9 @@ def is_kept(task: Task) -> bool:
 
 
 def is_serving(task: Task) -> bool:
-    """Whether a task on a node that is up receives traffic: it runs, is healthy, not paused, and wanted."""
-    if task.status.container.paused:
-        return False
-    return task.status.state == TASK_STATE_RUNNING and task.desired_state == TASK_STATE_RUNNING
+    """Whether a task on a node that is up receives traffic: it runs, is healthy, is not paused, and is wanted."""
+    container = task.status.container
+    return task.status.state == task.desired_state == TASK_STATE_RUNNING and not (container.paused or container.exited)
 
 
 # The node's own

@@ -52,6 +52,8 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     status.ClearField("states")
     status.states.extend(old.states)
     record_state(status, now)
+    if is_same_state and old.container.exited:
+        status.container.exited = True
     status.ClearField("running_since")
     if old.HasField("running_since"):
         status.running_since.CopyFrom(old.running_since)
