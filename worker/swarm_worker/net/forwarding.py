@@ -5,7 +5,7 @@
     postrouting  containers reach other machines under this node's address
 
 A packet must pass every firewall of the node, so acceptance here is not enough: iptables' chain FORWARD, which Docker
-and operators fill, gets a rule at the top for published ports, and two at its end, where only its policy follows.
+and operators fill, gets two rules at the top, and two at its end, where only its policy follows.
 """
 
 from dataclasses import dataclass
@@ -20,7 +20,11 @@ from swarm_worker.net.nftables import Rules, elements
 from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_forward"
-_FIRST = f"-m connmark --mark {MARK}/0xffff -j ACCEPT"
+_FIRST = (
+    f"-m connmark --mark {MARK}/0xffff -j ACCEPT",  # published ports
+    # Without this, every packet between two containers passes five rules of Docker for each network of the node.
+    f"-i {BRIDGE_PREFIX}+ -o {BRIDGE_PREFIX}+ -m conntrack --ctstate ESTABLISHED -j ACCEPT",
+)
 _LAST = (f"-i {BRIDGE_PREFIX}+ -j ACCEPT", f"-o {BRIDGE_PREFIX}+ -j ACCEPT")
 _ENGINES_DROPS = ("-j DOCKER-ISOLATION", "-j DOCKER-FORWARD")
 #: They would name the MAC address of a plain container, which other nodes reach only through its gateway.
@@ -105,17 +109,17 @@ def forwarding(plan: NetworkPlan) -> Forwarding:
 
 
 def pass_other_firewalls(family: Family) -> bool:
-    """Have our rules in the chain FORWARD, the first one before those by which Docker separates networks.
+    """Have our rules in the chain FORWARD, the first ones before those by which Docker separates networks.
 
     Returns whether Docker has rules there.  Raises CommandError.
     """
     rules = run([family.iptables, "-w", "-S", "FORWARD"]).splitlines()
-    first = f"-A FORWARD {_FIRST}"
-    before = rules[: rules.index(first)] if first in rules else None
-    if before is None or any(drop in rule for rule in before for drop in _ENGINES_DROPS):
-        if before is not None:
-            run([family.iptables, "-w", "-D", "FORWARD", *_FIRST.split()])
-        run([family.iptables, "-w", "-I", "FORWARD", *_FIRST.split()])
+    drops = next((place for place, rule in enumerate(rules) if any(drop in rule for drop in _ENGINES_DROPS)), None)
+    for first in _FIRST:
+        if f"-A FORWARD {first}" not in rules[:drops]:
+            if f"-A FORWARD {first}" in rules:
+                run([family.iptables, "-w", "-D", "FORWARD", *first.split()])
+            run([family.iptables, "-w", "-I", "FORWARD", *first.split()])
     for last in _LAST:
         if f"-A FORWARD {last}" not in rules:
             run([family.iptables, "-w", "-A", "FORWARD", *last.split()])
@@ -126,5 +130,5 @@ def leave_other_firewalls(family: Family) -> None:
     """Remove our rules from the chain FORWARD. Raises CommandError when iptables cannot be run."""
     if not is_installed(family.iptables):  # a manager without an engine needs none
         return
-    for rule in (_FIRST, *_LAST):
+    for rule in (*_FIRST, *_LAST):
         run([family.iptables, "-w", "-D", "FORWARD", *rule.split()], accept=_ANY_RESULT)

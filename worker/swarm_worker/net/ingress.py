@@ -57,7 +57,7 @@ class Ports(Rules):
                 "  }",
                 "  chain raw {",
                 "    type filter hook prerouting priority -300;",
-                f"    iifname @bridges {ip} daddr {self.family.loopback} drop",
+                f"    {ip} daddr {self.family.loopback} iifname @bridges drop",
                 "  }",
                 "  chain prerouting {",
                 "    type nat hook prerouting priority -105;",

@@ -56,10 +56,13 @@ class Senders(Rules):
                 *(f"  set {name} {{ type {kind};{elements(self._set(name))} }}" for name, kind in _SETS.items()),
                 "  chain prerouting {",
                 "    type filter hook prerouting priority -300;",
+                f'    iifname "{naming.VXLAN_PREFIX}*" accept',
+                "    ether type ip iifname . ether saddr . ip saddr @senders accept",  # most packets: one lookup
                 "    iifname @ports jump port",
                 "  }",
                 "  chain forward {",
                 "    type filter hook forward priority -300;",
+                "    ether type ip accept",
                 "    oifname @ports ether type != { ip, ip6, arp } drop",
                 f"    oifname @ports icmpv6 type {{ {_FROM_ROUTERS} }} drop",
                 "  }",
@@ -67,11 +70,10 @@ class Senders(Rules):
                 *(f"    {rule}" for rule in self._advertisements()),
                 "  }",
                 "  chain port {",
-                "    ether type != { ip, ip6, arp } drop",
+                "    ether type != { ip6, arp } drop",
                 "    iifname . ether saddr != @macs drop",
-                "    ether type ip iifname . ip saddr != @addresses drop",
                 "    ether type arp iifname . arp saddr ether != @macs drop",
-                "    ether type arp arp saddr ip != 0.0.0.0 iifname . arp saddr ip != @addresses drop",
+                "    ether type arp arp saddr ip != 0.0.0.0 iifname . ether saddr . arp saddr ip != @senders drop",
                 "    ether type ip6 iifname . ip6 saddr != @ipv6_addresses drop",
                 f"    icmpv6 type {{ {_FROM_ROUTERS} }} drop",
                 "    icmpv6 type nd-neighbor-advert goto advertisements",
@@ -102,14 +104,15 @@ class Senders(Rules):
                 return frozenset(f'"{sender.port}"' for sender in self.senders)
             case "macs":
                 return frozenset(f'"{sender.port}" . {sender.mac}' for sender in self.senders)
+            case "senders":
+                return frozenset(f'"{s.port}" . {s.mac} . {s.address}' for s in self.senders if not s.is_ipv6)
             case _:
-                senders = (sender for sender in self.senders if sender.is_ipv6 == (name == "ipv6_addresses"))
-                return frozenset(f'"{sender.port}" . {sender.address}' for sender in senders)
+                return frozenset(f'"{sender.port}" . {sender.address}' for sender in self.senders if sender.is_ipv6)
 
 
 _SETS = {
     "macs": "ifname . ether_addr",
-    "addresses": "ifname . ipv4_addr",
+    "senders": "ifname . ether_addr . ipv4_addr",
     "ipv6_addresses": "ifname . ipv6_addr",
     "ports": "ifname",
 }

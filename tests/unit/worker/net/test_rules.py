@@ -53,7 +53,7 @@ table ip sw_ing {
   }
   chain raw {
     type filter hook prerouting priority -300;
-    iifname @bridges ip daddr 127.0.0.0/8 drop
+    ip daddr 127.0.0.0/8 iifname @bridges drop
   }
   chain prerouting {
     type nat hook prerouting priority -105;
@@ -160,7 +160,7 @@ def test_a_container_that_ends_takes_its_permissions_with_it() -> None:
     both = Senders(frozenset({one, Sender("veth2", "02:42:0a:80:01:0c", "10.128.1.12")}))
     assert Senders(frozenset({one})).change(both).splitlines() == [
         'delete element bridge sw_ports macs { "veth2" . 02:42:0a:80:01:0c }',
-        'delete element bridge sw_ports addresses { "veth2" . 10.128.1.12 }',
+        'delete element bridge sw_ports senders { "veth2" . 02:42:0a:80:01:0c . 10.128.1.12 }',
         'delete element bridge sw_ports ports { "veth2" }',
     ]
 
