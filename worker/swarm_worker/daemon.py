@@ -32,7 +32,7 @@ def main(arguments: list[str] | None = None) -> int:
     except ConfigError as error:
         return _fail(error, 2)
     logs.configure(settings.log_level, settings.log_format)
-    most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]  # each container and each stream into one takes some
+    most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]  # containers take some each, also without systemd
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     try:
         lock = _lock(settings)

@@ -3,7 +3,7 @@
 import pytest
 from swarm_api.types_pb2 import TaskState
 from swarm_worker.core import events
-from swarm_worker.core.effects import Forget, Prepare, Remove, Report, Resync, Signal, Start, StartTimer
+from swarm_worker.core.effects import Forget, Prepare, Remove, Resync, Signal, Start, StartTimer
 from swarm_worker.core.events import Health, Phase, Step
 from swarm_worker.core.plan import DRAIN_S
 
@@ -374,7 +374,6 @@ def test_a_one_off_task_starts_when_its_user_is_connected() -> None:
 
 def test_the_end_of_a_process_is_reported_before_the_engine_says_how_it_ended() -> None:
     story = Story().brought_up(make_task(networks=["net1"]))
-    assert story.happens(events.ProcessEnded("t1", "another")) == []
-    (report,) = story.happens(events.ProcessEnded("t1", "c1"))
-    assert isinstance(report, Report)
-    assert (report.status.state, report.status.container.exited) == (TaskState.TASK_STATE_RUNNING, True)
+    for container_id, exited in (("another", False), ("c1", True)):
+        assert story.happens(events.ProcessEnded("t1", container_id)) == []
+        assert (story.reports[-1].state, story.reports[-1].container.exited) == (TaskState.TASK_STATE_RUNNING, exited)

@@ -57,11 +57,14 @@ class Guard(Rules):
                 f"  set nodes {{ type ipv4_addr;{elements(self.nodes)} }}",
                 "  set clients { type ipv4_addr; size 65535; flags dynamic; }",
                 "  set containers { type ipv4_addr; size 65535; flags dynamic; }",
+                "  chain tunnels {",
+                f"    udp dport {self.overlay_port} fib daddr type local return",
+                "    drop",
+                "  }",
                 "  chain prerouting {",
                 "    type filter hook prerouting priority -310;",
-                f'    iifname "{WIREGUARD_DEVICE}" fib daddr type != local drop',
-                f'    iifname "{WIREGUARD_DEVICE}" meta l4proto != udp drop',
-                f'    iifname "{WIREGUARD_DEVICE}" udp dport != {self.overlay_port} drop',
+                f'    iifname "{WIREGUARD_DEVICE}" jump tunnels',
+                "    meta l4proto tcp accept",
                 f'    udp dport {self.overlay_port} meta iifkind "bridge" fib saddr . iif oif missing drop',
                 f"    udp dport {self.overlay_port} ip saddr @nodes fib daddr type local notrack",
                 "  }",
@@ -127,14 +130,14 @@ class Ipv6Guard(Rules):
 def guard(plan: NetworkPlan, overlay_port: int, manager_ports: frozenset[int]) -> Guard:
     """The guard of a node with this plan."""
     networks = plan.networks.values()
-    nodes = {address for network in networks for address in network.peers(plan.node_id).values()}
+    nodes = {address for network in networks for address in network.peers.values()}
     nodes |= plan.other_nodes
     encrypted = tuple(sorted((n.vni, str(tunnel_subnet(IPv4Network(n.subnet)))) for n in networks if n.encrypted))
     return Guard(frozenset(nodes), overlay_port, manager_ports, encrypted)
 
 
 def _to_manager(ports: frozenset[int]) -> str:
-    return f"tcp dport {{ {', '.join(map(str, sorted(ports)))} }} ct state new"
+    return f"ct state new tcp dport {{ {', '.join(map(str, sorted(ports)))} }}"
 
 
 def _refuse_more(counters: str, client: str = "ip saddr") -> str:

@@ -65,7 +65,7 @@ class OverlaySpec:
     @staticmethod
     def of(network: NetworkView, plan: NetworkPlan, underlay: "Underlay") -> "OverlaySpec":
         """The kernel's part of a network's plan."""
-        peers, routed, virtual_ips = network.peers(plan.node_id), network.plain_containers(), network.virtual_ips()
+        peers, routed, virtual_ips = network.peers, network.plain_containers(), network.virtual_ips()
         path = replace(underlay, mtu=network.path_mtu or underlay.mtu)
         # One node that reports a narrow path must not make the network unusable on all others.
         default_mtu = max(path.overlay_mtu, MIN_IPV6_MTU) if network.ipv6_subnet else path.overlay_mtu

@@ -95,6 +95,7 @@ class TaskView:
 class NetworkView:
     """The wanted state of one overlay network on this node."""
 
+    node_id: str
     network_id: str
     name: str
     vni: int
@@ -140,8 +141,9 @@ class NetworkView:
             ipv6_subnet="",
         )
 
-    def peers(self, node_id: str) -> dict[str, str]:
-        """Overlay address -> address that VXLAN packets for it are sent to, for all that are not on `node_id`.
+    @cached_property
+    def peers(self) -> dict[str, str]:
+        """Overlay address -> address that VXLAN packets for it are sent to, for all that are on other nodes.
 
         That is the underlay address of its node, or the node's tunnel address where the network is encrypted.  An
         address that moves between nodes is assigned twice for a moment: the serving endpoint wins.
@@ -154,7 +156,7 @@ class NetworkView:
         found = {gateway.address: way_to(gateway) for gateway in self.gateways}
         local: set[str] = {self.gateway}
         for endpoint in sorted(self.endpoints, key=lambda endpoint: endpoint.serving):
-            if endpoint.node_id == node_id:
+            if endpoint.node_id == self.node_id:
                 local.add(endpoint.address)
                 found.pop(endpoint.address, None)
             else:
@@ -224,6 +226,13 @@ class NetworkPlan:
         """The addresses of the nodes that share a network with this one."""
         return frozenset(g.node_address for n in self.networks.values() for g in n.gateways if g.node_address)
 
+    def reusing(self, before: "NetworkPlan | None") -> "NetworkPlan":
+        """An equal plan whose unchanged networks are those of an earlier one, with all that was derived from them."""
+        old = before.networks if before else {}
+        return replace(
+            self, networks={key: old[key] if old.get(key) == new else new for key, new in self.networks.items()}
+        )
+
     def of_family(self, family: Family) -> "NetworkPlan":
         """The networks and ports that have this IP version, with its addresses."""
         return self if family is IPV4 else self._in_ipv6
@@ -257,7 +266,7 @@ def make_plan(
             _add(builders, assignment)
         except ValueError as error:
             refused.append(f"The assignment {assignment.key} is invalid: {error}.")
-    networks = {network_id: builder.view() for network_id, builder in sorted(builders.items())}
+    networks = {network_id: builder.view(node_id) for network_id, builder in sorted(builders.items())}
     published = (item.port for item in items["port"] if item.port.port.published_port)
     ingress = (item for item in published if item.port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS)
     ports = tuple(sorted(_port(networks, item, node_id) for item in ingress))
@@ -318,9 +327,10 @@ class _NetworkBuilder:
         self.services: list[ServiceView] = []
         self.plain_names = dict(_plain_names(network.plain_containers, network.attachable_range))
 
-    def view(self) -> NetworkView:
+    def view(self, node_id: str) -> NetworkView:
         network = self.network
         return NetworkView(
+            node_id=node_id,
             network_id=network.network_id,
             name=network.name,
             vni=network.vni,
@@ -377,15 +387,9 @@ def _plain_names(containers: Iterable[PlainContainer], part: str) -> Iterator[tu
 
 
 def _endpoint(item: EndpointAssignment) -> EndpointView:
+    address, node_address = _address(item.address), _optional_address(item.node_address)
     return EndpointView(
-        service_id=item.service_id,
-        slot=item.slot,
-        address=_address(item.address),
-        task_id=item.task_id,
-        node_id=item.node_id,
-        node_address=_optional_address(item.node_address),
-        serving=item.serving,
-        hostname=item.hostname,
+        item.service_id, item.slot, address, item.task_id, item.node_id, node_address, item.serving, item.hostname
     )
 
 

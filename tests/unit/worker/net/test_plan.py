@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import itertools
+from dataclasses import replace
 
 import pytest
 from swarm_api.dispatcher_pb2 import Assignment, NetworkAssignment
@@ -31,8 +32,8 @@ def test_peers_are_the_addresses_on_other_nodes() -> None:
         endpoint("red", "web", 1, "10.128.1.11"),
         endpoint("red", "web", 2, "10.128.1.12", OTHER, serving=False),
     ).networks["red"]
-    assert red.peers(ME) == {"10.128.1.2": "192.0.2.2", "10.128.1.12": "192.0.2.2"}
-    assert red.peers(OTHER) == {"10.128.1.2": "192.0.2.2", "10.128.1.11": "192.0.2.1"}
+    assert red.peers == {"10.128.1.2": "192.0.2.2", "10.128.1.12": "192.0.2.2"}
+    assert replace(red, node_id=OTHER).peers == {"10.128.1.2": "192.0.2.2", "10.128.1.11": "192.0.2.1"}
     assert red.serving("web") == ("10.128.1.11",)
 
 
@@ -51,7 +52,7 @@ def test_the_serving_endpoint_wins_while_an_address_moves(now_on: str, before_on
         endpoint("red", "web", 1, "10.128.1.11", before_on, serving=False, task="old"),
         endpoint("red", "web", 1, "10.128.1.11", now_on, task="new"),
     ).networks["red"]
-    assert ("10.128.1.11" in red.peers(ME)) is is_peer
+    assert ("10.128.1.11" in red.peers) is is_peer
 
 
 def test_members_of_networks_this_node_is_not_in_are_left_out() -> None:

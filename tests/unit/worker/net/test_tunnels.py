@@ -14,7 +14,7 @@ from swarm_worker.net.errors import KeyFileError
 from swarm_worker.net.overlay_keys import ROTATE_AFTER_S, OverlayKeys
 from swarm_worker.net.tunnels import Handshakes, Peer, tunnels_of
 
-from tests.unit.worker.net.assignments import ME, OTHER, endpoint, gateway, network, plan
+from tests.unit.worker.net.assignments import OTHER, endpoint, gateway, network, plan
 
 KEY, OTHER_KEY = b"k" * 32, b"o" * 32
 
@@ -41,8 +41,8 @@ def test_tunnels_lead_to_the_nodes_of_encrypted_networks() -> None:
     assert tunnels.overlay_key == KEY
     assert tunnels.addresses == {"250.128.1.1", "250.128.2.1"}
     assert tunnels.peers == (Peer(OTHER_KEY, "192.0.2.2", ("250.128.1.2", "250.128.2.9")),)
-    assert made.networks["red"].peers(ME) == {"10.128.1.2": "250.128.1.2", "10.128.1.12": "250.128.1.2"}
-    assert made.networks["clear"].peers(ME) == {"10.128.3.2": "192.0.2.2"}
+    assert made.networks["red"].peers == {"10.128.1.2": "250.128.1.2", "10.128.1.12": "250.128.1.2"}
+    assert made.networks["clear"].peers == {"10.128.3.2": "192.0.2.2"}
 
 
 def test_no_tunnel_without_an_encrypted_network_and_none_to_a_node_without_a_key() -> None:

@@ -2,15 +2,18 @@
 
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Network
+from weakref import WeakKeyDictionary
 
 from swarm_worker.net.dns.service_names import Service
 from swarm_worker.net.dns.zones import Client, NetworkZone, Zones, is_in
 from swarm_worker.net.plan import NetworkPlan, NetworkView, ServiceView, TaskView
 
+_zones: WeakKeyDictionary[NetworkView, NetworkZone] = WeakKeyDictionary()  # a change seldom concerns all networks
+
 
 def zones_of(plan: NetworkPlan) -> Zones:
     """The zones of all networks of a node."""
-    networks = {network_id: _zone(network) for network_id, network in plan.networks.items()}
+    networks = {key: _zones.get(view) or _zones.setdefault(view, _zone(view)) for key, view in plan.networks.items()}
     clients = {address: _client(plan.networks, task) for task in plan.tasks for _, address in task.addresses}
     return Zones(networks, clients)
 
