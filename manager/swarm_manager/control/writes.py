@@ -9,10 +9,8 @@ Theory of operation
     An answer without a proposal has no such proof: a refusal, "nothing to do", or the reply of a repeated request.
     Before it, the state is read again with a barrier (`Store.read`) and the request decided on that.
 
-    Versions, names and ports that changed since the decision show as a conflict.  References do not: a service may
-    begin to use a secret while its removal is being committed, and two services to depend on each other.  Nor do
-    subnets and permissions.  So a removal, a new dependency, a network that names its subnet, and a change of a user,
-    group or role are decided and committed alone.
+    Versions, names and ports that changed since the decision show as a conflict.  For what does not, writes take
+    turns (turns.py).
 
     The change set carries the request's id and reply, which the state remembers.  When the same id comes again, its
     first reply is returned and nothing is done, so clients can repeat a request through a failover.  Objects in a
@@ -22,24 +20,20 @@ Theory of operation
     The audit log's record of a write is in its change set: there is none without the other.
 """
 
-import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from hashlib import sha256
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
 from google.protobuf.message import Message
 from swarm_api.kinds import KIND_OF_NOUN, Stored, kind_of, redacted
-from swarm_api.objects_pb2 import Service
 from swarm_api.spec import validation
 from swarm_api.spec.field_diff import changed_fields
-from swarm_api.spec.network_modes import shared_service
-from swarm_api.store_pb2 import ChangeSet
 
 from swarm_manager.audit import records
 from swarm_manager.control import permitted
-from swarm_manager.core.access.changes import changes_access
+from swarm_manager.control.turns import Mode, Turns, mode_of
 from swarm_manager.core.state.machine import reused_id
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -58,34 +52,7 @@ _MAX_ID_LENGTH = 128
 Decide = Callable[[Snapshot, ChangeSetBuilder], M]
 
 
-class _Turns:
-    """Lets writes run side by side, except those that must run alone."""
-
-    def __init__(self) -> None:
-        self._entrance = asyncio.Lock()
-        self._running = 0
-        self._none_runs = asyncio.Event()
-        self._none_runs.set()
-
-    @contextlib.asynccontextmanager
-    async def turn(self, *, alone: bool) -> AsyncIterator[None]:
-        """Wait until the write may be decided; it is committed inside."""
-        async with self._entrance:
-            if alone:
-                await self._none_runs.wait()
-                yield
-                return
-            self._running += 1
-            self._none_runs.clear()
-        try:
-            yield
-        finally:
-            self._running -= 1
-            if not self._running:
-                self._none_runs.set()
-
-
-_turns: "WeakKeyDictionary[Store, _Turns]" = WeakKeyDictionary()
+_turns: "WeakKeyDictionary[Store, Turns]" = WeakKeyDictionary()
 
 
 async def write(store: Store, request: Message, reply_type: type[M], decide: Decide[M]) -> M:
@@ -107,9 +74,9 @@ async def write(store: Store, request: Message, reply_type: type[M], decide: Dec
         return builder, reply
 
     conflict: Conflict | None = None
-    turns, alone = _turns.setdefault(store, _Turns()), False
+    turns, mode = _turns.setdefault(store, Turns()), Mode.INDEPENDENT
     for _ in range(_ATTEMPTS):
-        async with turns.turn(alone=alone):
+        async with turns.take(mode) as turn:
             raft = store.raft
             builder = None
             if raft.leads:
@@ -119,8 +86,8 @@ async def write(store: Store, request: Message, reply_type: type[M], decide: Dec
                 builder, reply = attempt(await store.read())
                 if builder.is_empty:
                     return reply
-            if not alone and _needs_turn(builder.change_set, store.snapshot):
-                alone = True
+            mode = mode_of(builder.change_set, store.snapshot)
+            if not turns.convert(turn, mode):
                 continue
             builder.change_set.reply = _remembered(reply)
             if (who := calling()) is not None:  # else it is the manager's own work
@@ -129,7 +96,8 @@ async def write(store: Store, request: Message, reply_type: type[M], decide: Dec
         if isinstance(outcome, Committed):
             return _as_committed(reply_type.FromString(outcome.reply), store.snapshot)
         conflict = outcome
-    assert conflict is not None
+    if conflict is None:
+        raise VersionConflictError("Others keep changing what this request is about; try again.")
     raise VersionConflictError(conflict.reason) if conflict.stale else RefusedError(conflict.reason)
 
 
@@ -142,29 +110,6 @@ def _fingerprint(request: Message) -> bytes:
     found = sha256(method().encode() + b"\0", usedforsecurity=False)
     found.update(request.SerializeToString(deterministic=True))
     return found.digest()[:_FINGERPRINT_BYTES]
-
-
-def _needs_turn(change_set: ChangeSet, view: View) -> bool:
-    """Whether the commit of another write could be wrong next to these changes.
-
-    Something goes away to which another object may refer, a network claims a subnet, a service gets other dependencies,
-    or a user may do less.
-    """
-    if changes_access(change_set):
-        return True
-    for change in change_set.changes:
-        if change.delete or change.object.network.pending_delete or change.object.network.spec.ipam:
-            return True
-        service = change.object.service
-        known = view.services.get(change.id)
-        if _awaited(service) and (known is None or _awaited(known) != _awaited(service)):
-            return True
-    return False
-
-
-def _awaited(service: Service) -> set[str]:
-    """The services that its tasks wait for: it depends on them, or shares their network."""
-    return {needed.service for needed in service.spec.depends_on} | {shared_service(service.spec.task)} - {""}
 
 
 def _remembered(reply: Message) -> bytes:

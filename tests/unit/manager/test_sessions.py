@@ -174,7 +174,7 @@ async def test_a_node_is_waited_for_until_it_has_applied_what_concerns_it(sessio
     assert not await is_waited_for(sessions)
 
 
-async def test_a_node_that_is_down_or_far_behind_holds_nobody_up(sessions: Sessions, clock: Clock) -> None:
+async def test_a_node_that_is_down_or_far_behind_holds_no_one_up(sessions: Sessions, clock: Clock) -> None:
     sessions.open("n1", 1)
     assert not await is_waited_for(sessions, is_up=False)
     clock.now += MAX_DRAIN_S

@@ -285,3 +285,21 @@ async def test_the_state_remembers_no_long_request_ids(control: ControlRpcs, sto
     with pytest.raises(BadRequestError, match="at most 128 characters"):
         await control.CreateConfig(request)
     assert not store.snapshot.requests
+
+
+async def test_removals_of_configs_share_their_commits(
+    control: ControlRpcs, store: LaggingStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With a commit for each, a client that removes many would slow all others to a fraction."""
+    for name in "ab":
+        await control.CreateConfig(config(name))
+    propose, all_proposed = store.propose, asyncio.Barrier(3)
+
+    async def together(change_set: ChangeSet, term: int | None = None) -> Outcome:
+        await all_proposed.wait()
+        return await propose(change_set, term)
+
+    monkeypatch.setattr(store, "propose", together)
+    removals = [control.RemoveConfig(RemoveRequest(id=name)) for name in "ab"]
+    await asyncio.wait_for(asyncio.gather(*removals, control.CreateConfig(config("c"))), 10)
+    assert [found.spec.annotations.name for found in store.snapshot.configs.values()] == ["c"]

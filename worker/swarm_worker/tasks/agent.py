@@ -218,7 +218,7 @@ class Agent:
 
     async def _run_timer(self, timer: effects.StartTimer) -> None:
         async with asyncio.TaskGroup() as group:
-            if timer.after_other_nodes and not self._draining:  # nobody told the others that this node leaves
+            if timer.after_other_nodes and not self._draining:  # the others do not know that this node leaves
                 group.create_task(self.drain_barrier.wait())
             await asyncio.sleep(timer.delay_s)
         del self._timers[timer.task_id]

@@ -1,0 +1,104 @@
+"""Which writes may be decided and committed side by side.
+
+A version, name or port that changed since a write was decided shows as a conflict.  A reference does not: a service may
+begin to use a secret while its removal is being committed, and two services to depend on each other.  Nor does a
+permission.  So such writes take turns, in the order of their arrival.  All others share their commits.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from swarm_api.kinds import CONFIG, SECRET
+from swarm_api.objects_pb2 import Service
+from swarm_api.spec.network_modes import shared_service
+from swarm_api.store_pb2 import ChangeSet
+
+from swarm_manager.core.access.changes import changes_access
+from swarm_manager.core.state.snapshot import View
+
+
+class Mode(Enum):
+    """What a write does, as far as it matters to the others."""
+
+    INDEPENDENT = auto()  # it refers to nothing and removes nothing
+    REFERS = auto()  # it may begin to use other objects
+    REMOVES_DATA = auto()  # secrets or configs, and nothing else
+    EXCLUSIVE = auto()  # any other removal, a new dependency or subnet, or a change of what a user may do
+
+
+_EXCLUDES = {
+    Mode.INDEPENDENT: (Mode.EXCLUSIVE,),
+    Mode.REFERS: (Mode.EXCLUSIVE, Mode.REMOVES_DATA),
+    Mode.REMOVES_DATA: (Mode.EXCLUSIVE, Mode.REFERS),
+    Mode.EXCLUSIVE: tuple(Mode),
+}
+
+
+@dataclass(slots=True)
+class Turn:
+    """A write that is being decided or committed."""
+
+    mode: Mode
+
+
+class Turns:
+    """A lock with the modes of `Mode`."""
+
+    def __init__(self) -> None:
+        self._entrance = asyncio.Lock()
+        self._running = dict.fromkeys(Mode, 0)
+        self._one_ended = asyncio.Event()
+
+    @contextlib.asynccontextmanager
+    async def take(self, mode: Mode) -> AsyncIterator[Turn]:
+        """Wait until a write of this mode may be decided; it is committed inside."""
+        async with self._entrance:
+            while self._excludes(mode):
+                self._one_ended.clear()
+                await self._one_ended.wait()
+        turn = Turn(mode)
+        self._running[mode] += 1
+        try:
+            yield turn
+        finally:
+            self._running[turn.mode] -= 1
+            self._one_ended.set()
+
+    def convert(self, turn: Turn, mode: Mode) -> bool:
+        """Give a turn the mode that its write turned out to have; False: it must take another and decide again.
+
+        Call it right after the decision, before any other write can end.
+        """
+        self._running[turn.mode] -= 1
+        if not self._excludes(mode):
+            turn.mode = mode
+        self._running[turn.mode] += 1
+        return turn.mode is mode
+
+    def _excludes(self, mode: Mode) -> bool:
+        return any(self._running[other] for other in _EXCLUDES[mode])
+
+
+def mode_of(change_set: ChangeSet, view: View) -> Mode:
+    """The mode of a write that makes these changes to this state."""
+    changes = change_set.changes
+    if all(change.kind in (SECRET.number, CONFIG.number) for change in changes):
+        return Mode.REMOVES_DATA if any(change.delete for change in changes) else Mode.INDEPENDENT
+    if changes_access(change_set):
+        return Mode.EXCLUSIVE
+    for change in changes:
+        if change.delete or change.object.network.pending_delete or change.object.network.spec.ipam:
+            return Mode.EXCLUSIVE
+        service = change.object.service
+        known = view.services.get(change.id)
+        if _awaited(service) and (known is None or _awaited(known) != _awaited(service)):
+            return Mode.EXCLUSIVE
+    return Mode.REFERS
+
+
+def _awaited(service: Service) -> set[str]:
+    """The services that its tasks wait for: it depends on them, or shares their network."""
+    return {needed.service for needed in service.spec.depends_on} | {shared_service(service.spec.task)} - {""}
