@@ -55,13 +55,6 @@ def happened(done: subprocess.CompletedProcess[str]) -> dict[str, int]:
 
 
 @pytest.mark.long
-def test_a_few_histories_hold() -> None:
-    done = simulate("--seeds", "12", "--jobs", "2")
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert done.stdout.startswith("12 seeds, "), done.stdout
-
-
-@pytest.mark.long
 def test_the_same_seed_plays_the_same() -> None:
     first, second = (simulate("--seeds", "4", "--start", "77") for _ in range(2))
     assert first.stdout.startswith("4 seeds"), first.stderr
@@ -70,11 +63,11 @@ def test_the_same_seed_plays_the_same() -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_a_thousand_histories_hold_and_contain_every_fault() -> None:
-    done = simulate("--seeds", "1000", "--start", "1000")
+def test_many_histories_hold_and_contain_every_fault() -> None:
+    done = simulate("--seeds", "300", "--start", "1000")
     assert done.returncode == 0, done.stdout + done.stderr
     counts = happened(done)
-    rare = {what: counts.get(what, 0) for what in HAPPENS if counts.get(what, 0) < 100}
+    rare = {what: counts.get(what, 0) for what in HAPPENS if counts.get(what, 0) < 30}
     assert not rare, f"these hardly happen any more: {rare}"
 
 

@@ -266,8 +266,9 @@ def test_waiting_ends_when_all_run(client: Client, cluster: ServedCluster) -> No
 def test_waiting_outlives_managers_that_are_busy(local: tuple[ServedCluster, Endpoint]) -> None:
     cluster, endpoint = local
     cluster.freeze_node(MANAGER)
+    with Client(Access((endpoint,))) as patient:
+        made = patient.services.create(replicated("web", "nginx:1"))
     with Client(Access((endpoint,)), budget_s=0.3) as client:
-        made = client.services.create(replicated("web", "nginx:1"))
 
         def progress(_: object) -> None:
             if not cluster.fails_next:
