@@ -157,6 +157,8 @@ def _scope_of(view: View, dirty: Collection[str]) -> _Scope:
     scope.retry_waiting |= bool(scope.nodes)
     if scope.retry_waiting:  # tasks may also move to where there is room now
         scope.services |= {s.id for s in view.services.values() if wants_moves(view, s)} | services_at_faults(view)
+    elif view.unassigned:  # with affinities, any task that is placed or replaced may make a node fit
+        scope.retry_waiting = any(service.spec.task.placement.affinities for service in view.services.values())
     return scope
 
 

@@ -12,6 +12,7 @@ from swarm_api.objects_pb2 import (
     OBJECT_KIND_NETWORK,
     OBJECT_KIND_NODE,
     OBJECT_KIND_SERVICE,
+    Service,
     Task,
     UpdateStatus,
 )
@@ -42,6 +43,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             continue
         if event.kind in _PLANNED:
             dirty.add(event.id)
+        if isinstance(event.old, Service) and event.old.spec.task.placement.affinities:
+            dirty.add(FREED)  # it may not keep others from its nodes any more
         if isinstance(event.old, Task):
             dirty.add(event.old.service_id)
             if is_live(event.old) and not (isinstance(event.new, Task) and is_live(event.new)):
