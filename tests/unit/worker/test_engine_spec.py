@@ -76,6 +76,10 @@ class TestNetworks:
         assert joined == {"name-1": {"IPAMConfig": {"IPv4Address": "10.0.0.5"}}}
         assert made["MacAddress"] == "m1"
 
+    def test_the_default_route_is_not_left_to_engines_that_can_be_told(self) -> None:
+        joined = body(self.JOINED, (1, 48))["NetworkingConfig"]["EndpointsConfig"]
+        assert [network for network, settings in joined.items() if "GwPriority" in settings] == ["name-1"]
+
     def test_newer_engines_get_all_networks_at_creation_as_they_ignore_the_mac_address_of_a_connection(self) -> None:
         made = body(self.JOINED, NEW, mac_addresses=("m1", "m2"))
         joined = made["NetworkingConfig"]["EndpointsConfig"]

@@ -55,6 +55,8 @@ def create_body(order: CreateOrder, networks: Mapping[str, str], version: ApiVer
     if task.networks:
         here = task.networks[:1] if connects_later(version) else task.networks
         endpoints = {networks[joined.network_id]: endpoint(order, index, version) for index, joined in enumerate(here)}
+        if version >= (1, 48):  # the default route, as older engines choose it
+            endpoints[min(endpoints)]["GwPriority"] = 1
         body["NetworkingConfig"] = {"EndpointsConfig": endpoints}
     if order.mac_addresses and order.mac_addresses[0] and version < (1, 44):
         body["MacAddress"] = order.mac_addresses[0]  # later engines take it from the network's own settings
