@@ -9,8 +9,8 @@ Commands
     node NAME label=value ...            add one with labels
     network NAME [SUBNET]
     create NAME [replicas=N | mode=global | mode=replicated-job max-concurrent=N | mode=global-job] [image=I]
-           [networks=A,B] [publish=8080:80,:81,host/90:90] [depends=B:healthy[:restart]] [labels=K:V]
-           [memory=MIB] [generic=NAME:N] [volume=NAME[:DRIVER]]
+           [networks=A,B] [publish=8080:80,:81,host/90:90] [depends=B:healthy[:restart|optional]]
+           [labels=K:V] [memory=MIB] [generic=NAME:N] [volume=NAME[:DRIVER]]
            [constraint=EXPR] [affinity=EXPR] [prefer=node.labels.L,...] [strategy=spread|binpack|random]
            [max-replicas-per-node=N] [rebalance=yes] [on-disconnect=keep|replace]
            [order=start-first] [parallelism=N] [delay=S] [monitor=S] [on-failure=pause|continue|rollback]
@@ -362,9 +362,11 @@ def _constraint(spec: ServiceSpec, value: str) -> None:
 
 
 def _depends(spec: ServiceSpec, value: str) -> None:
-    service, condition, *restart = value.split(":")
+    service, condition, *options = value.split(":")
     condition_number = from_label(ServiceDependency.Condition, condition)
-    spec.depends_on.add(service=service, condition=condition_number, restart=bool(restart))
+    spec.depends_on.add(
+        service=service, condition=condition_number, restart="restart" in options, optional="optional" in options
+    )
 
 
 def _volume(spec: ServiceSpec, value: str) -> None:

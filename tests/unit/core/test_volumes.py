@@ -36,3 +36,16 @@ def test_a_volume_of_one_task_is_not_remembered() -> None:
     cluster = running_with("data-{{.Task.ID}}")
     assert len(cluster.running("web")) == 2
     assert not cluster.snapshot.volumes
+
+
+def test_volumes_that_a_later_task_needs_together_begin_on_one_node() -> None:
+    cluster = SimulatedCluster("n1", "n2", "n3")
+    for name, volumes in {"a": "x", "b": "z", "backup": "xy", "export": "yz"}.items():
+        spec = service_spec(name)
+        for volume in volumes:
+            spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source=volume, target=f"/{volume}")
+        if len(volumes) > 1:
+            spec.depends_on.add(service="b")
+        cluster.create(spec)
+    cluster.run(30)
+    assert cluster.running("backup") and cluster.running("export")

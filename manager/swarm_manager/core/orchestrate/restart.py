@@ -31,6 +31,7 @@ class _Attempt(NamedTuple):
 
     ended_ns: int
     lived_ns: int  # with the time that it took to prepare it
+    due_ns: int  # when it was allowed to start
 
 
 class RestartDecision(NamedTuple):
@@ -75,7 +76,9 @@ def _attempts(slot: Slot, policy: RestartPolicy, is_outdated: Callable[[Task], b
 def _attempt(task: Task) -> _Attempt:
     ended_ns = ns(task.status.timestamp)
     began_ns = max(ns(task.meta.created_at), ns(task.start_after))
-    return _Attempt(ended_ns, 0 if task.status.state == TASK_STATE_REJECTED else ended_ns - began_ns)
+    return _Attempt(
+        ended_ns, 0 if task.status.state == TASK_STATE_REJECTED else ended_ns - began_ns, ns(task.start_after)
+    )
 
 
 def _condition_met(ended: Task, policy: RestartPolicy) -> bool:
@@ -106,7 +109,9 @@ def _delay_ns(attempts: list[_Attempt], policy: RestartPolicy) -> int:
     doublings = _in_a_row(attempts) - _RETRIES_BEFORE_BACKOFF
     if doublings <= 0:
         return delay_ns
-    return max(delay_ns, min(max(delay_ns, _MIN_BACKOFF_NS) << min(doublings, 16), _MAX_BACKOFF_NS))
+    last_delay_ns = attempts[-1].due_ns - attempts[-2].ended_ns  # the row may be longer than the history that is kept
+    doubled_ns = max(max(delay_ns, _MIN_BACKOFF_NS) << min(doublings, 16), 2 * last_delay_ns)
+    return max(delay_ns, min(doubled_ns, _MAX_BACKOFF_NS))
 
 
 def _in_a_row(attempts: list[_Attempt]) -> int:

@@ -11,7 +11,9 @@ from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
+    TASK_STATE_FAILED,
     TASK_STATE_NEW,
+    TASK_STATE_REJECTED,
     TASK_STATE_RUNNING,
     TASK_STATE_STARTING,
 )
@@ -51,9 +53,17 @@ def _missing(view: View, dependency: ServiceDependency) -> str:
     service = view.referred_to(SERVICE, dependency.service)
     if service is None or service.pending_delete:
         return "" if dependency.optional else f"Waits for service {dependency.service}, which does not exist."
-    if _meets(view, service, dependency.condition):
+    if _meets(view, service, dependency.condition) or (dependency.optional and _has_failed(view, service)):
         return ""
     return f"Waits for service {dependency.service} to {_WORDS[dependency.condition]}."
+
+
+def _has_failed(view: View, service: Service) -> bool:
+    is_outdated = outdated_test(view, service)
+    tasks = view.tasks_of_service(service.id).values()
+    return any(
+        task.status.state in (TASK_STATE_FAILED, TASK_STATE_REJECTED) and not is_outdated(task) for task in tasks
+    )
 
 
 def _meets(view: View, service: Service, condition: ServiceDependency.Condition.ValueType) -> bool:

@@ -5,6 +5,8 @@ the same name there, and its data stay behind.  So the state records which nodes
 which tasks.  A task goes back to the data of its own slot; one of another service, which shares the volume, goes to
 any node that has the data.  A further slot of a service gets its own volume, wherever it is placed.
 
+Volumes that one service mounts together have to be on one node, also when other services are the first to use them.
+
 The record is made when a task is assigned, and outlives the service: a stack that is removed and deployed again finds
 its data.  Only `volume rm` or the removal of the node ends it.
 """
@@ -56,15 +58,40 @@ def _is_local(mount: Mount) -> bool:
 
 def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
     """Each volume that decides where the task may run, with the nodes that have its data."""
-    for mount in filter(_is_local, task.spec.container.mounts):
+    mounts = list(filter(_is_local, task.spec.container.mounts))
+    is_new = bool(mounts)
+    for mount in mounts:
         names = _possible_names(view, task, mount.source)
-        volumes = filter(None, (view.named(VOLUME, one) for one in names))
-        data = [one for volume in volumes for one in volume.data if one.node_id in view.nodes]
+        data = [one for name in names for one in _data_of(view, name)]
+        is_new = is_new and not data
         own = [one for one in data if user_of(task) in one.users]
         makes_its_own = any(one.users[0].startswith(f"{task.service_annotations.name}/") for one in data)
         if own or (data and not makes_its_own):
             name = names.pop() if len(names) == 1 else mount.source
             yield name, frozenset(one.node_id for one in own or data)
+    if is_new and task.slot:
+        for name in sorted(_mounted_with(view, {mount.source for mount in mounts})):
+            if data := _data_of(view, name):
+                yield name, frozenset(one.node_id for one in data)
+                return
+
+
+def _data_of(view: View, name: str) -> list[Volume.NodeData]:
+    volume = view.volumes.get(view.id_of_name(OBJECT_KIND_VOLUME, name) or "")
+    return [one for one in volume.data if one.node_id in view.nodes] if volume is not None else []
+
+
+def _mounted_with(view: View, names: set[str]) -> set[str]:
+    """These volumes, those that a service mounts together with one of them, and so on."""
+    specs = (one.spec for one in view.services.values() if len(one.spec.task.container.mounts) > 1)
+    groups = [
+        {mount.source for mount in spec.task.container.mounts if _is_local(mount)}
+        for spec in specs
+        if spec.WhichOneof("mode") not in ("global", "global_job")
+    ]
+    while joined := [group for group in groups if group & names and not group <= names]:
+        names = names.union(*joined)
+    return names
 
 
 def _possible_names(view: View, task: Task, source: str) -> set[str]:
