@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 from swarm_api.objects_pb2 import ContainerStatus, Stack
-from swarm_api.specs_pb2 import ContainerSpec, DeviceRequest, NetworkSpec
+from swarm_api.specs_pb2 import ContainerSpec, DeviceRequest, Hook, NetworkSpec
 from swarm_api.types_pb2 import Driver, HealthConfig, Mount
 
 REDACTED = "(redacted)"
@@ -28,6 +28,7 @@ _HIDDEN = {
         (DeviceRequest, ("options",)),
         (Driver, ("options",)),
         (HealthConfig, ("test",)),
+        (Hook, ("command", "env")),
         (Mount, ("volume_driver_opts",)),
         (NetworkSpec, ("driver_opts",)),
         (Stack, ("source",)),

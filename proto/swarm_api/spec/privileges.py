@@ -56,6 +56,9 @@ def _privileges(spec: ContainerSpec, roots: list[str] | None) -> Iterator[str]:
     capabilities = _BASELINE_CAPABILITIES if roots is None else _RESTRICTED_CAPABILITIES
     if spec.privileged:
         yield "privileged"
+    for key in ("post_start", "pre_stop"):
+        if any(hook.privileged for hook in getattr(spec, key)):
+            yield f"{key} privileged"
     for capability in spec.cap_add:
         if capability.upper().removeprefix("CAP_") not in capabilities:
             yield f"cap_add {capability}"

@@ -28,6 +28,7 @@ MAX_HOST_NAME = 64  # Linux's limit
 _QUOTED = r'"(?:[^"\\]|\\.)*"'
 _TEMPLATE = re.compile(rf"\{{\{{((?:{_QUOTED}|[^\"}}])*+)\}}\}}")  # possessive: it never goes back
 _LABEL = re.compile(rf"\.Service\.Labels\.(?P<key>\S+)|index\s+\.Service\.Labels\s+(?P<quoted>{_QUOTED})")
+_FOREIGN = re.compile(r'\{\{"\{\{"\}\}|\{\{(?!\s*(?:index\s+)?\.(?:Node|Service|Task)\b)')
 _ESCAPE = re.compile(r"\\(.)")
 _FIELDS = (
     ".Node.ID",
@@ -85,6 +86,11 @@ def expand(text: str, values: Values) -> str:
         parts += [text[end:begin], _value(match[1].strip(), values)]
         end = match.end()
     return "".join([*parts, text[end:]])
+
+
+def quote_foreign(text: str) -> str:
+    """The text with the templates of other programs, such as `{{ user.name }}`, quoted: they expand to themselves."""
+    return _FOREIGN.sub('{{"{{"}}', text)
 
 
 def _value(expression: str, values: Values) -> str:

@@ -74,8 +74,11 @@ def _process(spec: ContainerSpec) -> Iterator[str]:
     yield from duration_problems("task.container", stop_grace_period=spec.stop_grace_period)
     if spec.dir and not spec.dir.startswith("/"):
         yield f"task.container.dir {spec.dir!r} is not an absolute path."
-    if spec.hostname and not _HOSTNAME.fullmatch(spec.hostname):
+    if spec.hostname and not _HOSTNAME.fullmatch(spec.hostname.replace("_", "-")):  # Docker allows both
         yield f"task.container.hostname {spec.hostname!r} is not a host name."
+    for field in ("post_start", "pre_stop"):
+        if not all(hook.command for hook in getattr(spec, field)):
+            yield f"task.container.{field} has a hook without a command."
 
 
 def _shared_namespaces(spec: ContainerSpec) -> Iterator[str]:

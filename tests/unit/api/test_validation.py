@@ -135,7 +135,7 @@ def edit(text: str) -> Callable[[ServiceSpec], None]:
         ("s.task.container.stop_signal = 'SIGNONE'", "is not a signal"),
         ("s.task.container.stop_signal = '65'", "is not a signal"),
         ("s.task.container.dir = 'relative'", "not an absolute path"),
-        ("s.task.container.hostname = 'a_b'", "not a host name"),
+        ("s.task.container.hostname = 'a/b'", "not a host name"),
         ("s.task.container.mounts.add(target='x', type=Mount.TYPE_TMPFS)", "target 'x'"),
         ("s.task.container.mounts.add(target='/x', source='rel', type=Mount.TYPE_BIND)", "binds 'rel'"),
         ("s.task.container.mounts.add(target='/x', source='/a', type=Mount.TYPE_VOLUME)", "names the volume '/a'"),

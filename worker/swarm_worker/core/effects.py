@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.specs_pb2 import Hook
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +28,16 @@ class Signal:
     task_id: str
     container_id: str
     signal: str
+
+
+@dataclass(frozen=True, slots=True)
+class RunHooks:
+    """Run commands in the container, one after the other, until one fails. Answer: HooksEnded."""
+
+    task_id: str
+    container_id: str
+    hooks: tuple[Hook, ...]
+    before_stop: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,4 +78,5 @@ class Resync:
     """List the containers again soon: the records may be wrong. Answer: EngineUp or EngineDown."""
 
 
-Effect = Prepare | Start | Signal | Remove | Report | StartTimer | Forget | Resync
+EngineEffect = Prepare | Start | RunHooks | Signal | Remove
+Effect = EngineEffect | Report | StartTimer | Forget | Resync

@@ -176,6 +176,15 @@ class PauseChanged:
 
 
 @dataclass(frozen=True, slots=True)
+class HooksEnded:
+    """The answer to RunHooks; `error` says why one of them failed."""
+
+    task_id: str
+    before_stop: bool
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class TimerFired:
     """The delay of the `effects.StartTimer` with the same number has passed."""
 
@@ -204,6 +213,7 @@ Event = (
     | ContainerGone
     | HealthChanged
     | PauseChanged
+    | HooksEnded
     | TimerFired
     | UserConnected
 )

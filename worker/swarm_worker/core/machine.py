@@ -16,7 +16,7 @@ from swarm_worker.core import events
 from swarm_worker.core.effects import Effect, Forget, Remove, Resync
 from swarm_worker.core.events import Container, Event, Health, Phase, Step
 from swarm_worker.core.plan import NodeContext, plan, send_kill, send_stop_signal
-from swarm_worker.core.record import Stop, TaskRecord
+from swarm_worker.core.record import PostStart, Stop, TaskRecord
 
 
 class Machine:
@@ -42,6 +42,7 @@ class Machine:
             events.ContainerGone: self._on_gone,
             events.HealthChanged: self._on_health,
             events.PauseChanged: self._on_pause,
+            events.HooksEnded: self._on_hooks_ended,
             events.TimerFired: self._on_timer,
             events.UserConnected: self._on_user,
         }
@@ -224,6 +225,18 @@ class Machine:
         record.report()
         return self._plan([event.task_id])
 
+    def _on_hooks_ended(self, event: events.HooksEnded) -> list[Effect]:
+        record = self.records.get(event.task_id)
+        if record is None or record.container is None or not record.running:
+            return []
+        if not event.before_stop:
+            record.post_start = PostStart.ENDED
+            if event.error and record.wanted:
+                record.advance(TaskState.TASK_STATE_FAILED, "failed", f"post_start: {event.error}")
+        elif record.stop is Stop.IN_HOOKS:
+            send_stop_signal(record, record.container)
+        return self._plan([event.task_id])
+
     def _on_timer(self, event: events.TimerFired) -> list[Effect]:
         record = self.records.get(event.task_id)
         if record is None or record.timer != event.number or record.stop is Stop.NOT_REQUESTED:
@@ -231,7 +244,7 @@ class Machine:
         if not self._context.engine_up:
             record.stop = Stop.NOT_REQUESTED  # the signal is sent when the engine is back
         elif record.container and record.running:
-            send = send_stop_signal if record.stop is Stop.DRAINING else send_kill
+            send = send_stop_signal if record.stop in (Stop.DRAINING, Stop.IN_HOOKS) else send_kill
             send(record, record.container)
         return self._plan([event.task_id])
 

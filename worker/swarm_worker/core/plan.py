@@ -5,7 +5,7 @@ Theory of operation
     still being carried out.  At most one step of a task is with the engine (`record.current_step`).  A wanted task is
     brought up:
 
-        no container -> PREPARE -> created -> START -> running -> healthy
+        no container -> PREPARE -> created -> START -> running -> post_start hooks -> healthy
 
     and a task that is not wanted, or that ended, is shut down: stop signal, grace period, SIGKILL, removal.  The
     stopped container of an ended task stays until the manager drops the task (no longer assigned, or desired REMOVE):
@@ -15,6 +15,8 @@ Theory of operation
     (`record.network_generation`), so that a task is out of DNS and load balancing before it gets its stop signal.  A
     task that other nodes can reach also waits until they have done the same, and at least DRAIN_S
     (docs/decisions/0016).
+
+    Hooks are not steps: one that hangs must not keep its container from being stopped.
 
     One task, one container: a container that was never started may be replaced; one that was started may not, even
     when it is gone.
@@ -26,9 +28,9 @@ from dataclasses import dataclass, field
 from swarm_api.states import UNHEALTHY
 from swarm_api.types_pb2 import TaskState
 
-from swarm_worker.core.effects import Prepare, Remove, Signal, Start
+from swarm_worker.core.effects import Prepare, Remove, RunHooks, Signal, Start
 from swarm_worker.core.events import Container, Health, Phase, Step
-from swarm_worker.core.record import Stop, TaskRecord
+from swarm_worker.core.record import PostStart, Stop, TaskRecord
 
 KILL_RETRY_S = 10.0
 DRAIN_S = 1.0  # for requests that are under way, and for clients that have just looked the task up
@@ -116,10 +118,25 @@ def _record_health(record: TaskRecord, container: Container) -> None:
     if container.health is Health.UNHEALTHY:
         output = " ".join(container.health_output.split())
         record.advance(TaskState.TASK_STATE_FAILED, UNHEALTHY, f"unhealthy: {output or 'its health check failed'}")
+    elif _awaits_post_start(record):
+        _run_post_start(record, container)
     elif container.health is Health.STARTING:
         record.advance(TaskState.TASK_STATE_STARTING, "waiting for its health check")
     else:
         record.advance(TaskState.TASK_STATE_RUNNING, "running")
+
+
+def _awaits_post_start(record: TaskRecord) -> bool:
+    is_due = record.state < TaskState.TASK_STATE_RUNNING and record.post_start is not PostStart.ENDED
+    return is_due and bool(record.task.spec.container.post_start)
+
+
+def _run_post_start(record: TaskRecord, container: Container) -> None:
+    record.advance(TaskState.TASK_STATE_STARTING, "waiting for its post_start hooks")
+    if record.post_start is PostStart.NOT_REQUESTED:
+        record.post_start = PostStart.RUNNING
+        hooks = tuple(record.task.spec.container.post_start)
+        record.pending_effects.append(RunHooks(record.task.id, container.id, hooks, before_stop=False))
 
 
 def record_exit(record: TaskRecord, container: Container) -> None:
@@ -174,9 +191,14 @@ def _stop(record: TaskRecord, container: Container, context: NodeContext) -> Non
 
 
 def send_stop_signal(record: TaskRecord, container: Container) -> None:
-    """Send the stop signal and start the grace period."""
-    record.stop = Stop.SIGNALED
-    record.pending_effects.append(Signal(record.task.id, container.id, record.stop_signal))
+    """Send the stop signal and start the grace period; pre_stop hooks come first, with a grace period of their own."""
+    hooks = tuple(record.task.spec.container.pre_stop)
+    if hooks and record.stop is not Stop.IN_HOOKS:
+        record.stop = Stop.IN_HOOKS
+        record.pending_effects.append(RunHooks(record.task.id, container.id, hooks, before_stop=True))
+    else:
+        record.stop = Stop.SIGNALED
+        record.pending_effects.append(Signal(record.task.id, container.id, record.stop_signal))
     record.start_timer(record.grace_s)
 
 

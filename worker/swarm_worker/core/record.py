@@ -20,8 +20,17 @@ class Stop(Enum):
 
     NOT_REQUESTED = auto()
     DRAINING = auto()  # this node sends it no more traffic; the other nodes are given the time to do the same
+    IN_HOOKS = auto()  # its pre_stop hooks run
     SIGNALED = auto()  # its stop signal was sent, its grace period runs
     KILLED = auto()
+
+
+class PostStart(Enum):
+    """How far the post_start hooks of a container got."""
+
+    NOT_REQUESTED = auto()
+    RUNNING = auto()
+    ENDED = auto()
 
 
 @dataclass(slots=True)
@@ -37,6 +46,7 @@ class TaskRecord:
     network_generation: int = 0  # the networking must have applied it before the container is stopped
     current_step: Step | None = None
     stop: Stop = Stop.NOT_REQUESTED
+    post_start: PostStart = PostStart.NOT_REQUESTED
     awaits_listing: bool = False  # a step failed or got no answer: the next list of containers tells the truth
     half_made: bool = False  # a container that an earlier process did not finish: remove it and create another
     has_user: bool = False  # of a one-off task: its user is connected

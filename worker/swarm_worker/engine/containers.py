@@ -2,13 +2,13 @@
 
 import contextlib
 import re
-from collections.abc import Callable, Iterable, Iterator
-from pathlib import Path
+from collections.abc import Callable, Iterator
 
 import docker.utils
 from swarm_api import naming
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.host_paths import folder_of
+from swarm_api.specs_pb2 import Hook
 from swarm_api.types_pb2 import Mount
 
 from swarm_worker.core.events import Container, Phase
@@ -94,6 +94,28 @@ class DockerRuntime:
             self._watch.processes.add(container)
         return with_last_output(self._api, container)
 
+    def start_hook(self, container_id: str, hook: Hook) -> str:
+        """See `Runtime.start_hook`."""
+        with self._api.call(LONG_TIMEOUT_S) as client:
+            made = client.exec_create(
+                container_id,
+                list(hook.command),
+                stdout=False,
+                stderr=False,
+                privileged=hook.privileged,
+                user=hook.user,
+                environment=list(hook.env),
+                workdir=hook.dir or None,
+            )
+            client.exec_start(made["Id"], detach=True)
+        return str(made["Id"])
+
+    def hook_exit_code(self, run_id: str) -> int | None:
+        """See `Runtime.hook_exit_code`."""
+        with self._api.call(LONG_TIMEOUT_S) as client:
+            code: int | None = client.exec_inspect(run_id)["ExitCode"]
+        return code
+
     def signal(self, container_id: str, signal: str) -> None:
         """See `Runtime.signal`."""
         with self._api.call(SHORT_TIMEOUT_S) as client:
@@ -112,8 +134,13 @@ class DockerRuntime:
         if unsupported:
             raise RefusedError(unsupported)
         self._refuse_detours(order.task)
-        _create_bind_sources(container.mounts)
-        return spec.create_body(order, self._docker_names(order), version, self._partner(order.task))
+        body = spec.create_body(order, self._docker_names(order), version, self._partner(order.task))
+        if (
+            container.clear_args and "Entrypoint" not in body
+        ):  # the engine drops the image's command only for an entrypoint
+            with self._api.call(SHORT_TIMEOUT_S) as client:
+                body["Entrypoint"] = client.inspect_image(container.image)["Config"].get("Entrypoint")
+        return body
 
     def _partner(self, task: Task) -> str:
         """The container whose network the task shares; UnavailableError if it has ended: the managers replace both."""
@@ -198,13 +225,3 @@ def _retried_without_network() -> Iterator[None]:
         if re.search(r"network \S+ not found|cannot join network of a non running container", str(error)):
             raise UnavailableError(str(error)) from error
         raise
-
-
-def _create_bind_sources(mounts: Iterable[Mount]) -> None:
-    """Create the source folders that the mounts ask for; engines before API 1.42 do not do it themselves."""
-    for mount in mounts:
-        if mount.type == Mount.TYPE_BIND and mount.bind_create_source:
-            try:
-                Path(mount.source).mkdir(parents=True, exist_ok=True)
-            except OSError as error:
-                raise RefusedError(f"The folder {mount.source} could not be created: {error.strerror}.") from error

@@ -60,6 +60,8 @@ def create_body(order: CreateOrder, networks: Mapping[str, str], version: ApiVer
         body["NetworkingConfig"] = {"EndpointsConfig": endpoints}
     if order.mac_addresses and order.mac_addresses[0] and version < (1, 44):
         body["MacAddress"] = order.mac_addresses[0]  # later engines take it from the network's own settings
+    if spec.clear_command:
+        body["Entrypoint"] = []
     body |= _without_empty(
         Cmd=list(spec.args),
         Entrypoint=list(spec.command),

@@ -89,6 +89,7 @@ class TaskView:
     task_id: str
     addresses: tuple[tuple[str, str], ...]  # (network id, address), in the order of its attachments
     name_servers: tuple[str, ...]  # the user's choice for names outside the cluster; empty: the node's
+    aliases: tuple[tuple[str, str], ...] = ()  # (a name that it looks up, the name that is meant)
 
 
 @dataclass(frozen=True)
@@ -395,7 +396,8 @@ def _endpoint(item: EndpointAssignment) -> EndpointView:
 
 def _task(networks: Mapping[str, NetworkView], task: Task) -> TaskView:
     joined = tuple((a.network_id, a.address) for a in task.networks if a.address and a.network_id in networks)
-    return TaskView(task.id, joined, tuple(task.spec.container.dns_config.nameservers))
+    dns = task.spec.container.dns_config
+    return TaskView(task.id, joined, tuple(dns.nameservers), tuple(sorted(dns.aliases.items())))
 
 
 def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: str) -> PublishedPort:

@@ -196,7 +196,7 @@ class Agent:
             case _:
                 self._spawn(self._run_step(effect))
 
-    async def _run_step(self, effect: effects.Prepare | effects.Start | effects.Signal | effects.Remove) -> None:
+    async def _run_step(self, effect: effects.EngineEffect) -> None:
         event = await self._executor.run(effect)
         if isinstance(event, events.StepRefused | events.StepDeferred):
             log.warning("step failed", task_id=event.task_id, step=event.step.name.lower(), error=event.error)

@@ -1,4 +1,4 @@
-"""Refuses mounts that lead elsewhere than their spec says.
+"""Refuses mounts that lead nowhere, or elsewhere than their spec says.
 
 The managers allowed the path as it is written.  A template in it may stand for anything, and a container that may write
 to a folder can make a symbolic link there for the next one to follow.  A link that is made between this check and the
@@ -7,6 +7,7 @@ engine's mount is not noticed.
 
 import os
 from collections.abc import Iterable
+from pathlib import Path
 
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.host_paths import detour, folder_of
@@ -28,3 +29,19 @@ def refuse_detour(written: Mount, mount: Mount, bind_roots: Iterable[str]) -> No
         raise RefusedError(
             f"the mount of {name} leads to {place} on this node, which the service's policy does not allow"
         )
+
+
+def provide_sources(mounts: Iterable[Mount], hostname: str) -> None:
+    """Make a folder where a bind finds nothing and asks for one; RefusedError, naming the node, for the others."""
+    for mount in mounts:
+        if mount.type != Mount.TYPE_BIND or Path(mount.source).exists():
+            continue
+        if not mount.bind_create_source:
+            raise RefusedError(
+                f"{mount.source} does not exist on node {hostname}: create it there, or choose the node with a "
+                "constraint such as node.hostname==NAME"
+            )
+        try:
+            Path(mount.source).mkdir(parents=True, exist_ok=True)
+        except OSError as error:
+            raise RefusedError(f"{mount.source} could not be created on node {hostname}: {error.strerror}") from error

@@ -13,11 +13,11 @@ from typing import Protocol, TypeVar
 import structlog
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
-from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.specs_pb2 import ContainerSpec, Hook
 
 from swarm_worker.core import effects
-from swarm_worker.core.events import Container, Event, Step, StepDeferred, StepDone, StepRefused
-from swarm_worker.tasks.binds import refuse_detours
+from swarm_worker.core.events import Container, Event, HooksEnded, Step, StepDeferred, StepDone, StepRefused
+from swarm_worker.tasks.binds import provide_sources, refuse_detours
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.resolv_conf import resolv_conf
 from swarm_worker.tasks.runtime import (
@@ -32,6 +32,7 @@ from swarm_worker.tasks.runtime import (
 MAX_PARALLEL_STARTS = 8
 MAX_PARALLEL_STOPS = 4
 MAX_PARALLEL_PULLS = 3
+HOOK_POLL_INTERVAL_S = 0.2  # asking, rather than waiting on a thread: a hook may never end
 
 T = TypeVar("T")
 log = structlog.get_logger(__name__)
@@ -81,7 +82,7 @@ class TaskExecutor:
         self._pulls = ThreadPoolExecutor(MAX_PARALLEL_PULLS, "pull")
         self._pulling: dict[str, asyncio.Future[None]] = {}  # by image
 
-    async def run(self, effect: effects.Prepare | effects.Start | effects.Signal | effects.Remove) -> Event:
+    async def run(self, effect: effects.EngineEffect) -> Event:
         """Carry out an effect; the event tells the outcome."""
         match effect:
             case effects.Prepare(task):
@@ -89,6 +90,8 @@ class TaskExecutor:
             case effects.Start(task_id, container_id):
                 start = self._run_in(self._starts, self._runtime.start, container_id)
                 return await _outcome(task_id, Step.START, start)
+            case effects.RunHooks(task_id, container_id, hooks, before_stop):
+                return HooksEnded(task_id, before_stop, await self._run_hooks(container_id, hooks))
             case effects.Signal(task_id, container_id, signal):
                 sent = self._run_in(self._stops, self._runtime.signal, container_id, signal)
                 return await _outcome(task_id, Step.SIGNAL, sent)
@@ -127,9 +130,11 @@ class TaskExecutor:
             pool.shutdown(wait=False, cancel_futures=True)
 
     async def _prepare(self, assigned: Task) -> Container:
-        values = values_of(assigned, self._node_id, await self._node())
+        node = await self._node()
+        values = values_of(assigned, self._node_id, node)
         task = _expand_templates(assigned, values)
         await self._run_in(self._starts, refuse_detours, assigned, task)
+        await self._run_in(self._starts, provide_sources, task.spec.container.mounts, node.hostname)
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS:
             await self._pull(spec.image)
@@ -142,6 +147,26 @@ class TaskExecutor:
                 ) from missing
         await self._pull(spec.image)
         return await self._run_in(self._starts, self._create, task, values)
+
+    async def _run_hooks(self, container_id: str, hooks: Sequence[Hook]) -> str:
+        """Why the first hook that failed did; empty when all succeeded."""
+        for number, hook in enumerate(hooks, start=1):
+            try:
+                await self._run_hook(container_id, hook)
+            except EngineError as error:
+                log.warning("hook failed", container_id=container_id, hook=number, error=str(error))
+                return f"hook {number} failed: {error}"
+        return ""
+
+    async def _run_hook(self, container_id: str, hook: Hook) -> None:
+        run_id = await self._run_in(self._starts, self._runtime.start_hook, container_id, hook)
+        while True:
+            code = await self._run_in(self._starts, self._runtime.hook_exit_code, run_id)
+            if code == 0:
+                return
+            if code is not None:
+                raise RefusedError(f"it exited with code {code}")
+            await asyncio.sleep(HOOK_POLL_INTERVAL_S)
 
     def _create(self, task: Task, values: Values) -> Container:
         files = self._files.write(task, lambda key: _file_data(self._content(key), values))

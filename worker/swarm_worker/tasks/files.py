@@ -38,6 +38,8 @@ class TaskFiles:
         self._create_folder()
         folder = self._folder / task.id
         folder.mkdir(mode=0o700, exist_ok=True)
+        if any(target.mode & 0o111 for _, _, target in wanted) and os.statvfs(folder).f_flag & os.ST_NOEXEC:
+            _mount_tmpfs(folder)  # Debian mounts /run with noexec, and the container's mount would inherit that
         mounts = []
         for number, (key, path, target) in enumerate(wanted):
             source = folder / str(number)
@@ -68,7 +70,7 @@ class TaskFiles:
 
     def remove(self, task_id: str) -> None:
         """Remove the task's files, if it has any."""
-        shutil.rmtree(self._folder / task_id, ignore_errors=True)
+        _remove_folder(self._folder / task_id)
         (self._resolv_confs / task_id).unlink(missing_ok=True)
 
     def keep_only(self, task_ids: Collection[str]) -> None:
@@ -80,27 +82,30 @@ class TaskFiles:
 
     def close(self) -> None:
         """Remove the files of all tasks, and the tmpfs if one was mounted for them."""
-        if self._folder.is_mount():
-            subprocess.run(["umount", "--lazy", str(self._folder)], capture_output=True, check=False, timeout=10)
-        shutil.rmtree(self._folder, ignore_errors=True)
+        self.keep_only(())
+        _remove_folder(self._folder)
         shutil.rmtree(self._resolv_confs, ignore_errors=True)
 
     def _create_folder(self) -> None:
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        if _filesystem(self._folder) in _MEMORY:
-            return
-        done = subprocess.run(
-            ["mount", "-t", "tmpfs", "-o", "mode=0700", "raftswarm", str(self._folder)],
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=10,
+        if _filesystem(self._folder) not in _MEMORY:
+            _mount_tmpfs(self._folder)
+
+
+def _mount_tmpfs(folder: Path) -> None:
+    argv = ["mount", "-t", "tmpfs", "-o", "mode=0700", "raftswarm", str(folder)]
+    done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=10)
+    if done.returncode:
+        raise RefusedError(
+            f"Secrets are kept in memory only, and no tmpfs could be mounted on {folder}: "
+            f"{done.stderr.strip()}; choose a run directory on a tmpfs, such as /run/raftswarm."
         )
-        if done.returncode:
-            raise RefusedError(
-                f"Secrets are kept in memory only, and no tmpfs could be mounted on {self._folder}: "
-                f"{done.stderr.strip()}; choose a run directory on a tmpfs, such as /run/raftswarm."
-            )
+
+
+def _remove_folder(folder: Path) -> None:
+    if folder.is_mount():
+        subprocess.run(["umount", "--lazy", str(folder)], capture_output=True, check=False, timeout=10)
+    shutil.rmtree(folder, ignore_errors=True)
 
 
 def _wanted(task: Task) -> Iterator[tuple[str, str, FileTarget]]:

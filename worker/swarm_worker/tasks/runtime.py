@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Protocol
 
 from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.specs_pb2 import Hook
 
 from swarm_worker.core.events import (
     Container,
@@ -102,6 +103,12 @@ class Runtime(Protocol):
 
     def start(self, container_id: str) -> Container:
         """Start it; returns the container as it is right afterwards."""
+
+    def start_hook(self, container_id: str, hook: Hook) -> str:
+        """Start the hook's command in a running container; returns an id for `hook_exit_code`."""
+
+    def hook_exit_code(self, run_id: str) -> int | None:
+        """How the command ended; None while it runs."""
 
     def signal(self, container_id: str, signal: str) -> None:
         """Send a signal to its first process."""

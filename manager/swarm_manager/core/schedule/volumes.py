@@ -77,7 +77,7 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
 
 
 def _data_of(view: View, name: str) -> list[Volume.NodeData]:
-    volume = view.volumes.get(view.id_of_name(OBJECT_KIND_VOLUME, name) or "")
+    volume = view.named(VOLUME, name)
     return [one for one in volume.data if one.node_id in view.nodes] if volume is not None else []
 
 

@@ -221,3 +221,11 @@ def test_ipv6_addresses_are_from_the_first_shared_network_that_has_them() -> Non
     )
     assert made.find("10.128.1.1", "10.128.1.9", "web").addresses == ["10.128.1.20"]
     assert made.find("10.128.1.1", "10.128.1.9", "web", ipv6=True).addresses == ["fd00::14"]
+
+
+@pytest.mark.parametrize(("serving", "answer"), [(False, SHOP), (True, "10.128.1.100")])
+def test_the_first_task_finds_itself_by_its_service_s_name(serving: bool, answer: str) -> None:
+    db = service("red", "shop_db", "10.128.1.100", "db", stack="shop")
+    zones = zones_of(plan(network("red", 1), db, endpoint("red", "shop_db", 1, SHOP, serving=serving)))
+    assert ask(zones, "db", SHOP) == [answer]
+    assert ask(zones, "shop_db") == ["10.128.1.100"]

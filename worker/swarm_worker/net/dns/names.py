@@ -25,7 +25,7 @@ def _client(networks: Mapping[str, NetworkView], task: TaskView) -> Client:
         # Its own servers are asked from the node: without this, an internal network would have a way out.
         subnets = [IPv4Network(networks[network_id].subnet) for network_id in joined]
         servers = [server for server in servers if is_in(server, subnets)]
-    return Client(joined, list(servers) or None)
+    return Client(joined, list(servers) or None, {alias.lower(): name.lower() for alias, name in task.aliases})
 
 
 def _zone(network: NetworkView) -> NetworkZone:

@@ -74,6 +74,14 @@ class ServiceNames:
         service = self._by_full_name.get(full_name)
         return service.stack if service else ""
 
+    def means_itself(self, full_name: str, name: str) -> bool:
+        """Whether a task of this service gets its own address for a name: it is the service's, and no task serves yet.
+
+        Otherwise a health check such as `mysqladmin ping -h db` would never pass.
+        """
+        named = self._in_stack.get((self.stack_of(full_name), name), ())
+        return any(one.name == full_name for one in named) and not any(one.tasks for one in named)
+
     def find(self, name: str, stack: str, scope: Scope) -> Sequence[str] | None:
         """The addresses of a name for a client of this stack, in a stable order; None: this scope has no such name."""
         if scope is Scope.PLAIN_CONTAINERS:

@@ -31,6 +31,7 @@ class Client:
 
     networks: Sequence[str]  # their ids, in the order in which the task lists them
     name_servers: Sequence[str] | None = None  # for names outside the cluster; None: the node's
+    aliases: Mapping[str, str] = field(default_factory=dict)  # a name that it looks up -> the name that is meant
 
 
 @dataclass(frozen=True)
@@ -116,11 +117,14 @@ class Zones:
         if not (is_node or (client and asked in client.networks) or IPv4Address(address) in self._subnets[asked]):
             return Lookup(Verdict.REFUSED)
         networks = [key for key in client.networks if key in self.networks] if client else [asked]
-        name = self._in_ipv4(name)
+        name = self._in_ipv4(client.aliases.get(name, name) if client else name)
         is_reverse = name.endswith(_REVERSE_SUFFIX)
         # Without all of the client's networks, a name of another stack could be one that its own stack has elsewhere.
         scopes = Scope if client or is_node else (Scope.OWN_STACK, Scope.FULL_NAME)
-        stack = self._names[asked].stack_of(self.networks[asked].owners.get(address, "").rpartition(".")[0])
+        service = self.networks[asked].owners.get(address, "").rpartition(".")[0]
+        if not ipv6 and self._names[asked].means_itself(service, name):
+            return Lookup(Verdict.ANSWER, [address], is_certain=True)
+        stack = self._names[asked].stack_of(service)
         found = self._owner(networks, name) if is_reverse else self._addresses(networks, stack, name, scopes, ipv6=ipv6)
         if found is None:
             found = self._not_found(networks, client, name)
