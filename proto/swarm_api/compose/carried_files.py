@@ -20,6 +20,7 @@ from swarm_api.specs_pb2 import ConfigSpec
 from swarm_api.types_pb2 import ConfigReference, FileTarget
 
 MAX_FILES = 50  # in a folder: each is a mount
+_PLACEHOLDERS = (".gitkeep", ".gitignore", ".keep", ".empty")  # by which git has an empty folder
 _READABLE = 24  # characters of a name
 MAX_SIZE_BYTES = 256 * 1024  # of all files together: the stack is one entry of the managers' log
 
@@ -66,7 +67,7 @@ class CarriedFiles:
 
 def is_for_data(source: Path) -> bool:
     """Whether a container is to fill this folder: it is missing, or empty."""
-    return not source.exists() or (source.is_dir() and not any(source.iterdir()))
+    return not source.exists() or (source.is_dir() and all(one.name in _PLACEHOLDERS for one in source.iterdir()))
 
 
 def _small_folder(folder: Path) -> list[Path]:

@@ -74,7 +74,7 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
     add("networks", _used_networks(project), lambda short, section: network_spec(names.networks[short], section))
     for kind, spec_of in (("secrets", secret_spec), ("configs", config_spec)):
         known = getattr(names, kind)
-        add(kind, project.section(kind), lambda short, section: spec_of(project, known[short], section))  # noqa: B023 - called at once
+        add(kind, project.used(kind), lambda short, section: spec_of(project, known[short], section))  # noqa: B023 - called at once
     request.configs.extend(carried.configs.values())
     warnings.attempt(lambda: check_volumes(project, warnings))
     if warnings.problems:

@@ -6,11 +6,11 @@ from typing import Any
 
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import build_context, is_remote
-from swarm_api.compose.section import Section, pairs, scalar_text, texts
+from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts
 
 #: Keys whose value is that of a flag of `docker build`.
 _FLAGS = {"target": "--target", "network": "--network", "shm_size": "--shm-size", "isolation": "--isolation"}
-_LISTS = {"cache_from": "--cache-from", "cache_to": "--cache-to", "ssh": "--ssh", "tags": "--tag"}
+_LISTS = {"cache_from": "--cache-from", "cache_to": "--cache-to", "tags": "--tag"}
 _SWITCHES = {"no_cache": "--no-cache", "pull": "--pull"}
 
 
@@ -50,8 +50,12 @@ def _options(project: Project, build: Section) -> Iterator[str]:
     for key, flag in (("labels", "--label"), ("additional_contexts", "--build-context")):
         for name, value in pairs(build.take(key)).items():
             yield from (flag, f"{name}={value or ''}")
-    for name, value in pairs(build.take("extra_hosts"), separator=":").items():
-        yield from ("--add-host", f"{name}:{value or ''}")
+    for entry in host_entries(build.take("extra_hosts")):
+        yield from ("--add-host", entry.replace("=", ":", 1))
+    if len(platforms := texts(build.take("platforms"))) == 1:  # of several, `docker compose up` builds this machine's
+        yield from ("--platform", *platforms)
+    for agent in ssh_agents(build.take("ssh")):
+        yield from ("--ssh", agent)
     for key, flag in _FLAGS.items():
         if (value := build.take(key)) is not None:
             yield from (flag, scalar_text(value))
@@ -61,6 +65,11 @@ def _options(project: Project, build: Section) -> Iterator[str]:
     yield from (flag for key, flag in _SWITCHES.items() if build.take(key))
     for item in build.take("secrets", ()):
         yield from ("--secret", _secret(project, item, build))
+
+
+def ssh_agents(value: Any) -> list[str]:
+    """`ssh` of a build, a list or a mapping, as `default` and `ID=PATH`."""
+    return [f"{name}={path}" if path else name for name, path in sorted(pairs(value).items())]
 
 
 def _secret(project: Project, item: Any, build: Section) -> str:

@@ -176,7 +176,9 @@ def _device_request(device: Section, *, is_gpu: bool) -> DeviceRequest:
         request.count = 0 if request.device_ids else -1
     else:
         place = (*device.position, "count")
-        number = device.parsed(str(count), lambda text: -1 if text == "all" else parse_whole(text, "count"), place)
+        number = device.parsed(
+            str(count), lambda text: -1 if text in ("all", "-1") else parse_whole(text, "count"), place
+        )
         request.count = number
     request.options.update(texts_by_key(device.take("options")))
     device.finish()

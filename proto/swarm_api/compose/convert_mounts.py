@@ -7,56 +7,51 @@ from swarm_api.compose.carried_files import CarriedFiles, is_for_data
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
 from swarm_api.compose.paths import absolute
-from swarm_api.compose.section import Section, Warnings, scalar_text, texts_by_key
+from swarm_api.compose.section import Section, Warnings, texts_by_key
+from swarm_api.compose.volumes import volumes_of
 from swarm_api.naming import STACK_LABEL
-from swarm_api.specs_pb2 import ContainerSpec
-from swarm_api.syntax.mounts import PROPAGATIONS, check_mount, parse_short_volume, parse_type
+from swarm_api.spec.constraints import parse_constraints
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.syntax.mounts import check_mount, parse_type
 from swarm_api.syntax.quantities import parse_mode, parse_size
 from swarm_api.types_pb2 import ConfigReference, Mount
 
-_IGNORED_OPTIONS = frozenset({"rw", "consistent", "cached", "delegated"})  # defaults, and Docker Desktop's
+_TMPFS_DEFAULTS = frozenset({"rw", "noexec", "nosuid", "nodev"})
 
 #: Has the folder that a path was relative to, where it is written out: it still names something of the project.
 FOLDER_KEY = "x-project-folder"
 
 
-def add_mounts(container: ContainerSpec, project: Project, carried: CarriedFiles, section: Section) -> None:
-    """Add all mounts of a service, and the files that it mounts from the project's folder."""
-    names = carried.names
-    for item, position in section.items("volumes"):
-        place = Section(item if isinstance(item, dict) else {}, position, section.warnings)
-        if isinstance(item, str):
-            place = Section(place.parsed(item, long_form, position), position, section.warnings)
+def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short: str, section: Section) -> None:
+    """Add all mounts of a service, and the files that it mounts from the project's folder.
+
+    The spec must have its mode and placement: they say whether a path of "the node" means a certain one.
+    """
+    container, is_pinned = spec.task.container, _is_pinned(spec)
+    for key in ("volumes", "volumes_from"):
+        section.take(key)
+    for volume in volumes_of(project, short, section.warnings):
+        place = Section(volume.keys, volume.position, section.warnings)
         folder = folder_of(project, place)
-        mount = _mount(project, names, place)
-        if mount.type == Mount.TYPE_BIND and folder is not None:
-            container.configs.extend(_carry(mount, carried, folder, place))
+        mount = _mount(project, carried.names, place)
+        mount.bind_create_source &= is_pinned
+        if volume.kept_as:
+            mount.source = carried.volume_for(project.folder / volume.kept_as, project.folder) + volume.suffix
+            mount.volume_labels[STACK_LABEL] = carried.names.stack
+        elif mount.type == Mount.TYPE_BIND and folder is not None:
+            stays = is_pinned and volume.keys.get("read_only") is False
+            container.configs.extend(_carry(mount, carried, folder, place, stays=stays))
         if mount.target:
             container.mounts.append(mount)
     for item, position in section.items("tmpfs"):
         container.mounts.append(_tmpfs(str(item), Section({}, position, section.warnings)))
 
 
-def long_form(text: str) -> dict[str, Any]:
-    """The long form of `[SOURCE:]TARGET[:OPTIONS]`; ValueError when it is no volume."""
-    short = parse_short_volume(text)
-    found: dict[str, Any] = {"type": "bind" if short.is_path else "volume", "target": short.target}
-    if short.source:
-        found["source"] = short.source
-    if short.is_path:
-        found["bind"] = {"create_host_path": True}  # a path that the long form names must exist
-    for option in short.options:
-        if option == "ro":
-            found["read_only"] = True
-        elif option == "nocopy":
-            found["volume"] = {"nocopy": True}
-        elif option in PROPAGATIONS:
-            found.setdefault("bind", {})["propagation"] = option
-        elif option in ("z", "Z"):
-            found.setdefault("bind", {})["selinux"] = option
-        elif option not in _IGNORED_OPTIONS:
-            raise ValueError(f"{option!r} is not a volume option")
-    return found
+def _is_pinned(spec: ServiceSpec) -> bool:
+    """Whether the file says on which nodes the tasks run: on all, or on one by its name."""
+    constraints = parse_constraints(spec.task.placement.constraints, skip_unreadable=True)
+    is_named = any(one.equal and not one.soft and one.key in ("node.hostname", "node.id") for one in constraints)
+    return is_named or spec.WhichOneof("mode") in ("global", "global_job")
 
 
 def folder_of(project: Project, volume: Section) -> Path | None:
@@ -66,16 +61,23 @@ def folder_of(project: Project, volume: Section) -> Path | None:
     return None if str(volume.get("source", "")).startswith(("/", "~")) else project.folder
 
 
-def _carry(mount: Mount, carried: CarriedFiles, folder: Path, place: Section) -> list[ConfigReference]:
-    """Carry what a relative path names to the nodes (`carried_files`); then the mount itself is emptied."""
+def _carry(mount: Mount, carried: CarriedFiles, folder: Path, place: Section, *, stays: bool) -> list[ConfigReference]:
+    """Carry what a relative path names to the nodes (`carried_files`); then the mount itself is emptied.
+
+    What `stays` is written to by a task on a certain node, and is a path of that node.
+    """
     source = Path(mount.source)
     if is_for_data(source):
-        mount.CopyFrom(Mount(type=Mount.TYPE_VOLUME, target=mount.target, source=carried.volume_for(source, folder)))
+        name = carried.volume_for(source, folder)
+        mount.CopyFrom(Mount(type=Mount.TYPE_VOLUME, target=mount.target, source=name, read_only=mount.read_only))
         mount.volume_labels[STACK_LABEL] = carried.names.stack
         place.warnings.add(
             place.position,
             f"names a folder that is missing or empty: the data go to the volume {mount.source}, on the task's node.",
         )
+        return []
+    mount.bind_create_source = False  # an empty folder cannot stand for the user's files
+    if stays:
         return []
     references = carried.carry(source, mount.target, folder)
     if not references:
@@ -99,11 +101,17 @@ def _name_volume(project: Project, names: Names, mount: Mount, short: str) -> No
     if definition.get("external"):
         return
     mount.volume_driver = str(definition.get("driver") or "")
-    mount.volume_driver_opts.update(
-        {key: scalar_text(value) for key, value in (definition.get("driver_opts") or {}).items()}
-    )
+    mount.volume_driver_opts.update(driver_options(project, definition))
     mount.volume_labels.update(texts_by_key(definition.get("labels")))
     mount.volume_labels[STACK_LABEL] = names.stack
+
+
+def driver_options(project: Project, definition: dict[str, Any]) -> dict[str, str]:
+    """The `driver_opts` of a definition; the folder that a local volume binds is relative to the project's."""
+    options = texts_by_key(definition.get("driver_opts"))
+    if definition.get("driver") == "local" and options.get("o") == "bind" and "device" in options:
+        options["device"] = absolute(project.folder, options["device"])
+    return options
 
 
 def _mount(project: Project, names: Names, section: Section) -> Mount:
@@ -120,11 +128,12 @@ def _mount(project: Project, names: Names, section: Section) -> Mount:
         mount.source = source
     mount.read_only = bool(section.take("read_only", False))
     section.take("consistency")
+    has_bind_options = mount.type == Mount.TYPE_BIND and "bind" in section  # as the short form has
     bind, volume, tmpfs = (section.section(key) for key in ("bind", "volume", "tmpfs"))
     mount.bind_propagation = str(bind.take("propagation", ""))
     if option := bind.take("selinux"):
         section.warnings.add(section.position, f"has the option {option!r} (SELinux), which is not supported yet.")
-    mount.bind_create_source = bool(bind.take("create_host_path", False))
+    mount.bind_create_source = bool(bind.take("create_host_path", has_bind_options))
     mount.volume_no_copy = bool(volume.take("nocopy", False))
     mount.volume_subpath = str(volume.take("subpath", ""))
     mount.volume_labels.update(texts_by_key(volume.take("labels")))
@@ -148,7 +157,7 @@ def _tmpfs(text: str, place: Section) -> Mount:
             mount.tmpfs_mode = place.parsed(value, parse_mode, place.position)
         elif key == "ro":
             mount.read_only = True
-        elif key != "rw":
+        elif key not in _TMPFS_DEFAULTS:
             place.warnings.add(place.position, f"has the option {option!r}, which is not supported yet.")
     place.parsed(text, lambda value: check_mount(mount, value), place.position)
     return mount

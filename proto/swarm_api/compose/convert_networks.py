@@ -80,8 +80,7 @@ def partner_of(project: Project, service: Mapping[str, Any]) -> str | None:
     """The service of the file whose network this one shares, by its short name: its mode names it or its container."""
     kind, _, name = str(service.get("network_mode") or "").partition(":")
     if kind == "container":
-        named = (short for short, other in project.services.items() if other.get("container_name") == name)
-        return next(named, None)
+        return project.service_of_container(name)
     return name if kind == "service" else None
 
 
@@ -134,7 +133,7 @@ def _further_names(project: Project, short: str, section: Section) -> list[str]:
             "names the service in its networks, and not a container: the cluster names those.",
         )
         names.append(str(name))
-    owners = {alias: target for service in project.services.values() for target, alias in _links(service)}
+    owners = {alias: target for service in project.defined.values() for target, alias in _links(service)}
     for target, alias in _links(project.services[short]):
         if owners[alias] != target or (alias in project.services and alias != target):
             other = owners[alias] if owners[alias] != target else alias

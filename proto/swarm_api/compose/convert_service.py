@@ -13,11 +13,12 @@ from swarm_api.compose.convert_networks import attachments, reachable_ports
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
 from swarm_api.compose.reader import Position
-from swarm_api.compose.section import Section, pairs, scalar_text, texts, texts_by_key, words
+from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key, words
 from swarm_api.compose.validate import dependencies
 from swarm_api.compose.variables import read_env_file
 from swarm_api.naming import STACK_LABEL, name_error
-from swarm_api.specs_pb2 import ContainerSpec, Device, ServiceDependency, ServiceSpec, Ulimit
+from swarm_api.spec.templates import quote_foreign
+from swarm_api.specs_pb2 import ContainerSpec, Device, Hook, ServiceDependency, ServiceSpec, Ulimit
 from swarm_api.syntax.container_options import parse_device
 from swarm_api.syntax.placement import take_placement
 from swarm_api.syntax.ports import (
@@ -28,7 +29,7 @@ from swarm_api.syntax.ports import (
     parse_protocol,
     parse_publish_mode,
     parse_range,
-    parse_short,
+    split_short,
 )
 from swarm_api.syntax.quantities import parse_duration, parse_size
 from swarm_api.types_pb2 import HealthConfig, PortConfig
@@ -49,7 +50,6 @@ _WITHOUT_EFFECT = ("profiles", "expose")
 _REASONS = {
     "attach": "the cluster runs containers in the background",
     "develop": "it is for local development",
-    "external_links": "a service of another stack is found as STACK_SERVICE, in a network that both use",
     "mac_address": "the cluster gives containers their addresses",
     "models": "it needs a plugin of docker compose",
     "provider": "it needs a plugin of docker compose",
@@ -67,11 +67,12 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
     apply_deploy(spec, section)
     _identity(spec.task.container, project, section, names.stack)
     _commands(spec.task.container, section)
-    spec.task.container.env.extend(environment(project, section))
+    _hooks(spec.task.container, project, section)
+    spec.task.container.env.extend(map(quote_foreign, _entries(environment(project, section))))
     _classic_placement(spec, names, project, section)
     _health(spec.task.container.healthcheck, section)
     _isolation(spec.task.container, section)
-    add_mounts(spec.task.container, project, carried, section)
+    add_mounts(spec, project, carried, short, section)
     spec.task.container.secrets.extend(secret_references(names, section))
     spec.task.container.configs.extend(config_references(names, section))
     spec.task.networks.extend(attachments(project, names, short, section))
@@ -127,12 +128,28 @@ def _identity(container: ContainerSpec, project: Project, section: Section, stac
 
 
 def _commands(container: ContainerSpec, section: Section) -> None:
-    for key, field in (("entrypoint", container.command), ("command", container.args)):
-        field.extend(section.parse(key, words) or [])
+    entrypoint, command = section.parse("entrypoint", words), section.parse("command", words)
+    container.command.extend(entrypoint or ())
+    container.args.extend(command or ())
+    container.clear_command, container.clear_args = entrypoint == [], command == []
     container.stop_signal = str(section.take("stop_signal", ""))
     grace = section.parse("stop_grace_period", parse_duration)
     if grace is not None:
         container.stop_grace_period.CopyFrom(grace)
+
+
+def _hooks(container: ContainerSpec, project: Project, section: Section) -> None:
+    for key in ("post_start", "pre_stop"):
+        for item, position in section.items(key):
+            written = Section(item, position, section.warnings)
+            hook = Hook(
+                command=written.parse("command", words),
+                user=written.take("user"),
+                dir=written.take("working_dir"),
+                env=_entries(environment(project, written)),
+                privileged=scalar_text(written.take("privileged")) == "true",
+            )
+            getattr(container, key).append(hook)
 
 
 def labels_of(project: Project, section: Section) -> dict[str, str]:
@@ -143,7 +160,7 @@ def labels_of(project: Project, section: Section) -> dict[str, str]:
     return {key: value or "" for key, value in (found | pairs(section.take("labels"))).items()}
 
 
-def environment(project: Project, section: Section) -> list[str]:
+def environment(project: Project, section: Section) -> dict[str, str | None]:
     """`env_file`, overridden by `environment`; a NAME without a value is taken from the shell, if it is set there."""
     found: dict[str, str | None] = {}
     for item, position in section.items("env_file"):
@@ -156,7 +173,11 @@ def environment(project: Project, section: Section) -> list[str]:
         if not key:
             raise section.error("a variable has no name", (*section.position, "environment"))
         found[key] = project.lookup(key) if value is None else value
-    return [f"{key}={value}" for key, value in found.items() if value is not None]
+    return found
+
+
+def _entries(variables: dict[str, str | None]) -> list[str]:
+    return [f"{key}={value}" for key, value in variables.items() if value is not None]
 
 
 def _read(
@@ -203,6 +224,8 @@ def _isolation(container: ContainerSpec, section: Section) -> None:
     container.dns_config.nameservers.extend(texts(section.take("dns")))
     container.dns_config.search.extend(texts(section.take("dns_search")))
     container.dns_config.options.extend(texts(section.take("dns_opt")))
+    links = (link.partition(":") for link in texts(section.take("external_links")))
+    container.dns_config.aliases.update({alias: name for name, _, alias in links if alias})
     container.shm_size_bytes = section.parse("shm_size", parse_size) or 0
     container.memory_swap_bytes = (
         section.parse("memswap_limit", lambda text: -1 if str(text) == "-1" else parse_size(text)) or 0
@@ -234,17 +257,14 @@ def _isolation(container: ContainerSpec, section: Section) -> None:
 
 
 def _hosts(section: Section) -> list[str]:
-    written = section.take("extra_hosts")
-    if isinstance(written, dict):
-        return [f"{name}:{address}" for name, addresses in written.items() for address in texts(addresses)]
     found = []
-    for number, item in enumerate(written or []):
-        name, sign, address = str(item).partition("=") if "=" in str(item) else str(item).partition(":")
+    for number, item in enumerate(host_entries(section.take("extra_hosts"))):
+        name, sign, address = item.partition("=")
         if not sign or not name or not address:
             place = (*section.position, "extra_hosts", number)
             raise section.error(f"{item!r} is not an extra host: write NAME=ADDRESS", place)
         found.append(f"{name}:{address.strip('[]')}")
-    return found
+    return sorted(found)
 
 
 def _device(item: Any, place: Section) -> Device:
@@ -281,13 +301,26 @@ def _ulimit(value: Any) -> int:
 
 def ports(section: Section) -> list[PortConfig]:
     """The published ports."""
-    found = []
-    for item, position in section.items("ports"):
-        if isinstance(item, dict):
-            found.extend(_long_port(Section(item, position, section.warnings)))
-            continue
-        found.extend(section.parsed(scalar_text(item), parse_short, position))
-    return found
+    return [
+        port for item, position in long_ports(section) for port in _long_port(Section(item, position, section.warnings))
+    ]
+
+
+def long_ports(section: Section) -> list[tuple[dict[str, Any], Position]]:
+    """Take `ports`: each in its long form, with its position."""
+    return [
+        (long, position)
+        for item, position in section.items("ports")
+        for long in ([item] if isinstance(item, dict) else section.parsed(scalar_text(item), _written_out, position))
+    ]
+
+
+def _written_out(text: str) -> list[dict[str, Any]]:
+    host_ip, published, targets, protocol = split_short(text)
+    paired = pair_ports("" if published == "0" else published, targets, text)
+    both = [(published, *targets)] if len(targets) == 1 else [(str(outer or ""), inner) for outer, inner in paired]
+    forms = ({"host_ip": host_ip, "target": inner, "published": outer, "protocol": protocol} for outer, inner in both)
+    return [{key: value for key, value in form.items() if value} for form in forms]
 
 
 def _long_port(section: Section) -> list[PortConfig]:
@@ -310,7 +343,7 @@ def _long_port(section: Section) -> list[PortConfig]:
         place = (*section.position, "host_ip")
         section.parsed(host_ip, ipaddress.ip_address, place)
         if common.publish_mode == PortConfig.PUBLISH_MODE_INGRESS:
-            common.host_ip = section.parsed(host_ip, parse_ingress_address, place)
+            common.host_ip = section.parsed(host_ip, parse_ingress_address, section.position)
         elif not is_any_address(host_ip):
             common.host_ip = host_ip
     section.take("app_protocol")  # informational only

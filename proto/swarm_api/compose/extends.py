@@ -104,10 +104,10 @@ def rebased(service: dict[str, Any], inner: Path, outer: Path) -> dict[str, Any]
         parts = {"context": build} if isinstance(build, str) else build
         context = str(parts.get("context", "."))
         moved_service["build"] = parts | {"context": build_context(inner, context)}
-    files = service.get("env_file")
-    if files:
-        listed = files if isinstance(files, list) else [files]
-        moved_service["env_file"] = [_moved_env_file(file, inner) for file in listed]
+    for key in ("env_file", "label_file"):
+        if files := service.get(key):
+            listed = files if isinstance(files, list) else [files]
+            moved_service[key] = [_moved_env_file(file, inner) for file in listed]
     return moved_service
 
 

@@ -12,9 +12,9 @@ from swarm_api.compose import DEFAULT_FILES, ComposeError
 from swarm_api.compose.extends import resolve_extends
 from swarm_api.compose.include import Inclusion, with_included
 from swarm_api.compose.interpolate import Template, interpolate
-from swarm_api.compose.merge import merge
+from swarm_api.compose.merge import in_mergeable_form, merge
 from swarm_api.compose.reader import Document, Override, Reset, parse, read_file
-from swarm_api.compose.validate import check_shape, reference_problems
+from swarm_api.compose.validate import check_shape, declare_volumes, file_sources, reference_problems
 from swarm_api.compose.variables import Lookup, layered, project_lookup
 
 _OVERRIDES = (
@@ -38,16 +38,26 @@ class Project:
     lookup: Lookup
     warnings: list[str] = field(default_factory=list)
     problems: dict[str, list[str]] = field(default_factory=dict)  #: by service; see `reference_problems`
-    defined: tuple[str, ...] = ()  #: all services of the files, whatever their profiles
+    defined: dict[str, dict[str, Any]] = field(default_factory=dict)  #: all services, whatever their profiles
 
     @property
     def services(self) -> dict[str, dict[str, Any]]:
         """The services of the active profiles, by their short names."""
         return self.data.get("services") or {}
 
+    def service_of_container(self, name: str) -> str | None:
+        """The service with this `container_name`."""
+        return next((short for short, one in self.defined.items() if one.get("container_name") == name), None)
+
     def section(self, name: str) -> dict[str, dict[str, Any]]:
         """`networks`, `volumes`, `secrets` or `configs`, with empty definitions as empty mappings."""
         return {key: value or {} for key, value in (self.data.get(name) or {}).items()}
+
+    def used(self, name: str, *, by_builds: bool = False) -> dict[str, dict[str, Any]]:
+        """The `secrets` or `configs` that containers use; compose does not read the others."""
+        users = [*self.services.values(), *(one.get("build") for one in self.services.values() if by_builds)]
+        sources = {source for user in users if isinstance(user, dict) for source in file_sources(user, name)}
+        return {key: value for key, value in self.section(name).items() if key in sources}
 
 
 def find_files(folder: Path, environ: Mapping[str, str] = os.environ) -> list[str]:
@@ -98,10 +108,10 @@ def load(
     unset: dict[str, None] = {}
     merged = _merged(documents, folder, lookup, unset)
     data = merged.data = _without_tags(merged.data)
-    defined = tuple(data.get("services") or ())
+    defined, warnings = data.get("services") or {}, declare_volumes(merged, data)
     _apply_profiles(data, profiles or re.findall(r"[^,\s]+", lookup("COMPOSE_PROFILES") or ""), enabled)
     source = "\n---\n".join(text for text, _ in read)
-    project = Project(project_name, folder, data, merged, source, lookup, defined=defined)
+    project = Project(project_name, folder, data, merged, source, lookup, warnings, defined=defined)
     project.problems = reference_problems(merged, data)
     if project.problems and not is_for_convert:
         raise ComposeError(*chain.from_iterable(project.problems.values()))
@@ -122,7 +132,7 @@ def _merged(
         return included
 
     for document in documents:
-        document.data = interpolate(document, lookup, unset.setdefault)
+        document.data = in_mergeable_form(interpolate(document, lookup, unset.setdefault))
         check_shape(document, _without_tags(document.data))
         document.data = resolve_extends(document, document.data, folder, _reader_of_others(lookup, unset))
         document.data = with_included(document, folder, read_project, depth)
@@ -139,7 +149,9 @@ def _reader_of_others(lookup: Lookup, unset: dict[str, None]) -> Callable[[Path]
     def read(path: Path) -> Document:
         text, label = read_file(str(path))
         document, *_ = parse(text, label)
-        document.data = interpolate(document, lookup, unset.setdefault)
+        document.data = in_mergeable_form(interpolate(document, lookup, unset.setdefault))
+        if isinstance(document.data, dict) and isinstance(services := document.data.get("services"), dict):
+            services.update({name: {} for name, service in services.items() if service is None})  # a base may be empty
         check_shape(document, _without_tags(document.data))
         return document
 

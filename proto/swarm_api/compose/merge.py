@@ -9,10 +9,35 @@ from collections.abc import Callable
 from typing import Any
 
 from swarm_api.compose.reader import Override, Reset
+from swarm_api.compose.section import host_entries
 
 _REPLACED = frozenset({"command", "entrypoint", "test"})
-_PAIRS = frozenset({"environment", "labels", "sysctls", "annotations", "extra_hosts", "driver_opts", "args"})
+_PAIRS = frozenset({"environment", "labels", "sysctls", "annotations", "driver_opts", "args"})
 _NAMES = frozenset({"networks", "depends_on"})
+_ONE_OR_MANY = frozenset({"env_file", "label_file", "dns", "dns_search", "tmpfs"})
+
+
+def in_mergeable_form(data: Any) -> Any:
+    """A file's data, of any shape, with one form for each key of a service, and without duplicates in lists."""
+    if not isinstance(data, dict) or not isinstance(data.get("services"), dict):
+        return data
+    services = {
+        name: {key: _mergeable(key, value) for key, value in service.items()} if isinstance(service, dict) else service
+        for name, service in data["services"].items()
+    }
+    return data | {"services": services}
+
+
+def _mergeable(key: str, value: Any) -> Any:
+    if isinstance(value, str) and key in _ONE_OR_MANY:
+        return [value]
+    if isinstance(value, str) and key == "build":
+        return {"context": value}
+    if isinstance(value, dict) and key == "extra_hosts":
+        return host_entries(value)
+    if isinstance(value, list) and key not in (*_REPLACED, "post_start", "pre_stop") and not key.startswith("x-"):
+        return _merge_lists([], value, key)
+    return value
 
 
 def merge(base: Any, over: Any, key: str = "") -> Any:
@@ -40,20 +65,16 @@ def as_mapping(value: Any) -> Any:
 
 
 def _merge_lists(base: list[Any], over: list[Any], key: str) -> list[Any]:
-    identity = _IDENTITIES.get(key)
-    if identity is None:
-        return base + [item for item in over if item not in base]
-    merged = {identity(item): item for item in base}
-    merged.update((identity(item), item) for item in over)
-    return list(merged.values())
+    identity = _IDENTITIES.get(key, str)
+    return list({identity(item): item for item in (*base, *over)}.values())
 
 
 def _target(item: Any) -> str:
     """A mount's path in the container, a device's likewise."""
     if isinstance(item, dict):
-        return str(item.get("target"))
+        return str(item.get("target", item.get("source"))).rstrip("/")
     parts = str(item).split(":")
-    return parts[1] if len(parts) > 1 else parts[0]
+    return (parts[1] if len(parts) > 1 else parts[0]).rstrip("/")
 
 
 def _source(item: Any) -> str:
@@ -70,6 +91,7 @@ def _port(item: Any) -> str:
 
 
 _IDENTITIES: dict[str, Callable[[Any], str]] = {
+    **dict.fromkeys(_PAIRS, lambda item: str(item).partition("=")[0]),
     "volumes": _target,
     "devices": _target,
     "secrets": _source,

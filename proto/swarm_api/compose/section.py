@@ -118,10 +118,10 @@ class Section:
             self.warnings.add((*self.position, key), f"{text}.")
 
 
-def pairs(value: Any, *, separator: str = "=") -> dict[str, str | None]:
+def pairs(value: Any) -> dict[str, str | None]:
     """A mapping, or a list of `KEY=VALUE`, as texts; None for a key without a value."""
     if isinstance(value, list):
-        split = (str(item).partition(separator) for item in value)
+        split = (str(item).partition("=") for item in value)
         return {key: text if sign else None for key, sign, text in split}
     return {key: None if inner is None else scalar_text(inner) for key, inner in (value or {}).items()}
 
@@ -145,6 +145,13 @@ def texts(value: Any) -> list[str]:
     if value is None:
         return []
     return [scalar_text(item) for item in value] if isinstance(value, list) else [scalar_text(value)]
+
+
+def host_entries(value: Any) -> list[str]:
+    """`extra_hosts` in any of its forms, as a list of `NAME=ADDRESS`."""
+    if isinstance(value, dict):
+        return [f"{name}={address}" for name, addresses in value.items() for address in texts(addresses)]
+    return [item if "=" in item else item.replace(":", "=", 1) for item in texts(value)]
 
 
 def words(value: Any) -> list[str]:

@@ -3,6 +3,7 @@
 Errors name the file, the line, the path and the problem; for an unknown key they suggest a similar one.
 """
 
+import contextlib
 import json
 import re
 from collections.abc import Iterator, Mapping
@@ -120,6 +121,22 @@ def _type_name(value: Any) -> str:
     return names.get(type(value), "null")
 
 
+def declare_volumes(document: Document, data: dict[str, Any]) -> list[str]:
+    """Define the volumes that services name and the file does not; returns a warning for each."""
+    defined = dict(data.get("volumes") or {})
+    missing: dict[str, str] = {}
+    for name, service in (data.get("services") or {}).items():
+        with contextlib.suppress(ValueError):  # `reference_problems` reports it
+            missing |= {volume: name for volume in named_volumes(service) if volume not in defined}
+    if missing:
+        data["volumes"] = defined | dict.fromkeys(missing)
+    return [
+        f"{document.where(('services', name, 'volumes'))}: services.{name}.volumes names the volume {volume!r}, which "
+        f"the file does not define: it is created{did_you_mean(volume, defined) or '.'}"
+        for volume, name in missing.items()
+    ]
+
+
 def reference_problems(document: Document, data: Mapping[str, Any]) -> dict[str, list[str]]:
     """By service, what it refers to and the file does not define; services that depend on themselves are below ''."""
     services = data.get("services") or {}
@@ -161,13 +178,20 @@ def _references(service: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
     yield from (("networks", "networks", network) for network in network_names(service))
     yield from (("volumes", "volumes", volume) for volume in named_volumes(service))
     for key in ("secrets", "configs"):
-        for reference in service.get(key) or ():
-            yield key, key, reference if isinstance(reference, str) else reference.get("source", "")
+        yield from ((key, key, source) for source in file_sources(service, key))
+
+
+def file_sources(service: Mapping[str, Any], key: str) -> list[str]:
+    """The `secrets` or `configs` that a service, or its build, names."""
+    return [item if isinstance(item, str) else item.get("source", "") for item in service.get(key) or ()]
 
 
 def dependencies(service: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     """`depends_on` in its long form, with the services that other keys name: as in compose, they start first."""
-    implied = {target: {"condition": "service_started", "restart": True} for _, target in _named_services(service)}
+    implied = {
+        target: {"condition": "service_started", "restart": key != "volumes_from"}
+        for key, target in _named_services(service)
+    }
     return implied | _written_dependencies(service)
 
 
@@ -175,12 +199,14 @@ def _written_dependencies(service: Mapping[str, Any]) -> dict[str, dict[str, Any
     written = service.get("depends_on") or {}
     if isinstance(written, list):
         return {name: {"condition": "service_started"} for name in written}
-    return dict(written)
+    return {name: options or {} for name, options in written.items()}  # None: merged from a list
 
 
 def _named_services(service: Mapping[str, Any]) -> list[tuple[str, str]]:
     """The services that other keys than `depends_on` name, with the key."""
-    named = [("links", str(link).partition(":")[0]) for link in service.get("links") or ()]
+    lenders = (str(entry).partition(":")[0] for entry in service.get("volumes_from") or ())
+    named = [("volumes_from", lender) for lender in lenders if lender != "container"]
+    named += [("links", str(link).partition(":")[0]) for link in service.get("links") or ()]
     for key in ("network_mode", "ipc", "pid"):
         kind, _, target = str(service.get(key) or "").partition(":")
         if kind == "service":

@@ -42,10 +42,8 @@ def parse_ingress_address(host_ip: str) -> str:
 
 def parse_short(text: str) -> list[PortConfig]:
     """The ports of `[HOST_IP:][PUBLISHED:]TARGET[/PROTOCOL]`."""
-    spec, slash, protocol_text = text.strip().partition("/")
-    protocol = parse_protocol(protocol_text if slash else "tcp")
-    published_text, target_text, host_ip = _split(spec, text)
-    targets = parse_range(target_text, text)
+    host_ip, published_text, targets, protocol_text = split_short(text)
+    protocol = parse_protocol(protocol_text)
     address = parse_ingress_address(host_ip)
     return [
         PortConfig(protocol=protocol, target_port=target, published_port=outer, host_ip=address)
@@ -68,7 +66,9 @@ def pair_ports(published_text: str, targets: list[int], whole: str) -> list[tupl
     return list(zip(published, targets, strict=True))
 
 
-def _split(spec: str, text: str) -> tuple[str, str, str]:
+def split_short(text: str) -> tuple[str, str, list[int], str]:
+    """The host address, published ports, targets and protocol of the short form; ValueError when it is none."""
+    spec, slash, protocol = text.strip().partition("/")
     outer, _, target = spec.rpartition(":")
     host_ip, colon, published = outer.rpartition(":")
     if colon:
@@ -77,7 +77,7 @@ def _split(spec: str, text: str) -> tuple[str, str, str]:
             ipaddress.ip_address(host_ip)
         except ValueError:
             raise ValueError(f"{text!r} is not a port: {host_ip!r} is not an IP address.") from None
-    return published, target, host_ip
+    return host_ip, published, parse_range(target, text), protocol.lower() if slash else "tcp"
 
 
 def parse_range(text: str, whole: str) -> list[int]:

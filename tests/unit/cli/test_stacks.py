@@ -209,7 +209,7 @@ def test_all_errors_of_a_file_come_at_once_with_their_lines(folder: Path, cluste
 services:
   web:
     image: Not An Image
-    hostname: a_b
+    hostname: a/b
     deploy:
       placement: {constraints: [node.colour == red]}
       resources: {limits: {memory: 64m}, reservations: {memory: 128m}}
@@ -229,7 +229,7 @@ networks:
     beginnings = [
         "compose.yaml:10: services.db.depends_on names the service 'wbe', which the file does not define; did",
         "compose.yaml:3: services.web.image 'Not An Image' is not an image reference",
-        "compose.yaml:4: services.web.hostname 'a_b' is not a host name.",
+        "compose.yaml:4: services.web.hostname 'a/b' is not a host name.",
         "compose.yaml:7: services.web.deploy.resources.reservations.memory is 128 MiB, more than the 64 MiB",
         "compose.yaml:6: services.web.deploy.placement.constraints: ",
         "compose.yaml:13: services.cache.mem_limit: 'lots' is not a size",

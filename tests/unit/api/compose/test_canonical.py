@@ -57,7 +57,7 @@ def test_everything_is_written_out(project: Project, tmp_path: Path) -> None:
     found = canonical(project)
     web: dict[str, Any] = found["services"]["web"]
     assert web["command"] == ["sh", "-c", "echo $$HOME"]
-    assert web["environment"] == {"A": "1", "C": "$$3", "B": "$$5", "FROM_SHELL": "yes"}
+    assert web["environment"] == {"A": "1", "C": "$$3", "B": "$$5", "FROM_SHELL": "yes", "UNSET": None}
     assert web["ports"] == [
         {"mode": "ingress", "target": target, "published": published, "protocol": "udp"}
         for target, published in ((80, "8080"), (81, "8081"))
@@ -67,12 +67,12 @@ def test_everything_is_written_out(project: Project, tmp_path: Path) -> None:
             "type": "bind",
             "target": "/conf",
             "source": f"{tmp_path}/conf",
-            "bind": {"create_host_path": True},
+            "bind": {},
             "read_only": True,
             "x-project-folder": str(tmp_path),
         },
-        {"type": "volume", "target": "/data", "source": "data"},
-        {"type": "volume", "target": "/logs"},
+        {"type": "volume", "target": "/data", "source": "data", "volume": {}},
+        {"type": "volume", "target": "/logs", "volume": {}},
     ]
     assert web["labels"] == {"plain": "", "rule": "Host(`a`) && $$x"}
     assert web["secrets"] == [{"source": "key", "mode": "0400", "target": "/run/secrets/key"}]

@@ -245,9 +245,9 @@ VOLUMES = [
     ("'data:/data'", 'type: TYPE_VOLUME source: "s_data" target: "/data" volume_driver: "local"'),
     ("'data:/data:ro,nocopy'", ('type: TYPE_VOLUME source: "s_data" target: "/data" volume_driver: "local" '
      "read_only: true volume_no_copy: true")),
-    ("'/srv:/srv:ro,rshared'", ('source: "/srv" target: "/srv" bind_create_source: true read_only: true '
+    ("'/srv:/srv:ro,rshared'", ('source: "/srv" target: "/srv" read_only: true '
      'bind_propagation: "rshared"')),
-    ("/anonymous", 'type: TYPE_VOLUME target: "/anonymous"'),
+    ("/run/app", 'type: TYPE_VOLUME target: "/run/app"'),
     ("'ext:/e'", 'type: TYPE_VOLUME source: "ext" target: "/e"'),
     ("'named:/n'", 'type: TYPE_VOLUME source: "other" target: "/n" volume_labels { key: "a" value: "b" }'),
     ("{type: bind, source: /srv, target: /x, read_only: true, bind: {propagation: slave}}",
@@ -556,7 +556,7 @@ def test_a_bridge_becomes_an_overlay_and_that_is_said(converted: Convert) -> Non
         ("volumes: ['/a:/b:zz']", "'zz' is not a volume option"),
         ("devices: ['a:b']", "is not a device"),
         ("extra_hosts: [a]", "is not an extra host"),
-        ("env_file: no.env", "services.web.env_file: The env file "),
+        ("env_file: no.env", "services.web.env_file[0]: The env file "),
         ("env_file: [no.env]", "no.env does not exist"),
         ("label_file: [no.env]", "services.web.label_file[0]: The env file "),
         ("deploy: {update_config: {max_failure_ratio: 2}}", "between 0 and 1"),
@@ -577,9 +577,12 @@ def test_values_that_cannot_be_deployed(keys: str, sentence: str, converted: Con
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("services: {web: {image: x}}\nsecrets: {k: {}}", "exactly one of 'file', 'environment' and 'content'"),
-        ("services: {web: {image: x}}\nsecrets: {k: {file: no}}", "cannot be read (No such file"),
-        ("services: {web: {image: x}}\nconfigs: {k: {environment: NO}}", "the variable NO is not set"),
+        (
+            "services: {web: {image: x, secrets: [k]}}\nsecrets: {k: {}}",
+            "exactly one of 'file', 'environment' and 'content'",
+        ),
+        ("services: {web: {image: x, secrets: [k]}}\nsecrets: {k: {file: no}}", "cannot be read (No such file"),
+        ("services: {web: {image: x, configs: [k]}}\nconfigs: {k: {environment: NO}}", "the variable NO is not set"),
         (f"services: {{{'w' * 70}: {{image: x}}}}", "at most 63"),
     ],
 )

@@ -67,7 +67,8 @@ def test_the_corpus_is_judged_as_docker_judges_it() -> None:
     for repository, name, _, docker, reason, *_ in rows:
         if "no such file" in reason:
             continue  # Docker saw it without the files that it refers to
-        if verdict(CORPUS / repository.replace("/", "__") / name) != docker:
+        wanted = "accepts" if "undefined volume" in reason else docker  # it is declared here
+        if verdict(CORPUS / repository.replace("/", "__") / name) != wanted:
             differing.append(f"{name}: Docker {docker}")
     assert len(rows) > 300
     assert 1 - len(differing) / len(rows) >= AGREEMENT, "\n".join(differing)

@@ -110,7 +110,7 @@ VALUES: dict[str, Any] = {
 
 def has_effect(key: str, folder: Path) -> bool:
     file = {
-        "services": {"web": {"image": "x", key: VALUES[key]}, "db": {"image": "y"}},
+        "services": {"web": {"image": "x", key: VALUES[key]}, "db": {"image": "y", "volumes": ["/data"]}},
         "volumes": {"v": None},
         "configs": {"c": {"content": "x"}},
         "secrets": {"s": {"environment": "S"}},
@@ -119,7 +119,7 @@ def has_effect(key: str, folder: Path) -> bool:
     (folder / "compose.yaml").write_text(yaml.safe_dump(file))
     (folder / "e.env").write_text("A=b")
     project = load([str(folder / "compose.yaml")], name="s", environ={"S": "x"}, profiles=["*"])
-    pattern = re.compile(rf"services\.web\.{key} (has no effect|is not supported yet)")
+    pattern = re.compile(rf"services\.web\.{key}(\[0\])? (has no effect|is not supported yet)")
     return not any(pattern.search(warning) for warning in convert(project, "s").warnings)
 
 

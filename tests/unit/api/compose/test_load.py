@@ -51,7 +51,6 @@ def loaded(tmp_path: Path) -> Load:
         ("services: {web: {image: x, links: ['db:d']}}", "web.links names the service 'db'"),
         ("services: {web: {image: x, pid: 'service:db'}}", "web.pid names the service 'db'"),
         ("services: {web: {image: x, networks: [net]}}", "names the network 'net'"),
-        ("services: {web: {image: x, volumes: ['data:/data']}}", "names the volume 'data'"),
         ("services: {web: {image: x, volumes: [':/data']}}", "a part between colons is empty"),
         ("services: {web: {image: x, secrets: [key]}}", "names the secret 'key'"),
         ("services: {web: {image: x, configs: [{source: c}]}}", "names the config 'c'"),

@@ -1,0 +1,110 @@
+"""What a service mounts, in the long form: its own `volumes`, and those that `volumes_from` lends it."""
+
+import posixpath
+from dataclasses import dataclass, replace
+from pathlib import PurePosixPath
+from typing import Any
+
+from swarm_api.compose.load import Project
+from swarm_api.compose.reader import Position
+from swarm_api.compose.section import Section, Warnings
+from swarm_api.syntax.mounts import PROPAGATIONS, parse_short_volume
+
+_IGNORED_OPTIONS = frozenset({"consistent", "cached", "delegated"})  # Docker Desktop's
+_SCRATCH = ("/tmp", "/run", "/var/tmp", "/var/run", "/var/cache")  # noqa: S108 - paths in containers
+
+
+@dataclass(frozen=True, slots=True)
+class Volume:
+    """An entry of `volumes`.
+
+    Compose hands an anonymous volume on to the next container.  Here that takes a name, which is made of `kept_as` and
+    `suffix`.  One for scratch files, or one that only hides a part of another mount, gets none: it holds no task.
+    """
+
+    keys: dict[str, Any]
+    position: Position
+    kept_as: str = ""
+    suffix: str = ""
+
+
+def volumes_of(project: Project, short: str, warnings: Warnings) -> list[Volume]:
+    """One volume for each target; the service's own win.  ComposeError for one that cannot be read or lent."""
+    found: dict[str, Volume] = {}
+    left, seen = [(short, False)], set()
+    while left:
+        name, is_read_only = left.pop()
+        if name in seen:
+            continue
+        seen.add(name)
+        section = Section(project.defined[name], ("services", name), warnings)
+        for volume in _own_volumes(project, name, section):
+            keys = volume.keys | ({"read_only": True} if is_read_only else {})
+            found.setdefault(keys.get("target", ""), replace(volume, keys=keys))
+        for entry, position in section.items("volumes_from"):
+            lender = _lender(project, entry)
+            if lender is None:
+                raise section.error(
+                    f"{entry!r} is not a service of the file: mount its volumes by their names", position
+                )
+            if not project.defined[lender].keys() & {"volumes", "volumes_from"}:
+                warnings.add(position, f"has no effect: list the volumes of the image in the 'volumes' of {lender}.")
+            left.append((lender, is_read_only or entry.endswith(":ro")))
+    return list(found.values())
+
+
+def _lender(project: Project, entry: str) -> str | None:
+    """The service that `SERVICE[:MODE]` or `container:NAME[:MODE]` means."""
+    name, _, rest = entry.partition(":")
+    if name == "container":
+        return project.service_of_container(rest.partition(":")[0])
+    return name if name in project.defined else None
+
+
+def _own_volumes(project: Project, short: str, section: Section) -> list[Volume]:
+    volumes = long_volumes(section)
+    entries = (entry for service in project.defined.values() for entry in service.get("volumes_from") or ())
+    is_lent = any(_lender(project, entry) == short for entry in entries)
+    targets = {PurePosixPath(volume.keys.get("target", "")) for volume in volumes}
+
+    def named(volume: Volume) -> Volume:
+        if volume.keys.get("type") != "volume" or volume.keys.get("source"):
+            return volume
+        target = PurePosixPath(volume.keys.get("target", ""))
+        if not is_lent and (targets.intersection(target.parents) or any(map(target.is_relative_to, _SCRATCH))):
+            return volume
+        return replace(volume, kept_as=f"{short}:{target}", suffix="" if is_lent else "-{{.Task.Slot}}")
+
+    return list(map(named, volumes))
+
+
+def long_volumes(section: Section) -> list[Volume]:
+    """Take `volumes`, as they are written."""
+    found = []
+    for item, position in section.items("volumes"):
+        keys = dict(item) if isinstance(item, dict) else section.parsed(item, _long_form, position)
+        if keys.get("target"):
+            keys["target"] = posixpath.normpath(keys["target"])
+        found.append(Volume(keys, position))
+    return found
+
+
+def _long_form(text: str) -> dict[str, Any]:
+    """The long form of `[SOURCE:]TARGET[:OPTIONS]`; ValueError when it is no volume."""
+    short = parse_short_volume(text)
+    found: dict[str, Any] = {"type": "bind" if short.is_path else "volume", "target": short.target}
+    if short.source:
+        found["source"] = short.source
+    found[found["type"]] = {}
+    for option in short.options:
+        if option in ("ro", "rw"):
+            found["read_only"] = option == "ro"
+        elif option == "nocopy":
+            found["volume"] = {"nocopy": True}
+        elif option in PROPAGATIONS:
+            found.setdefault("bind", {})["propagation"] = option
+        elif option in ("z", "Z"):
+            found.setdefault("bind", {})["selinux"] = option
+        elif option not in _IGNORED_OPTIONS:
+            raise ValueError(f"{option!r} is not a volume option")
+    return found
