@@ -7,6 +7,7 @@ import pytest
 
 from testbed.host import Host
 from testbed.layout import CHECKOUT
+from testbed.load import Load
 from testbed.process import wait_until
 from testbed.swarm import Swarm
 
@@ -73,6 +74,16 @@ def test_dns_follows_scaling(rnn: Swarm) -> None:
     wait_until(lambda: len(names_in_dns(rnn, "worker")) == 1, "one virtual address in DNS", 20)
     seen = {answer(rnn.hosts[0], rnn.hosts[1].address).get("worker") for _ in range(12)}
     assert len(seen - {None}) == 2 and None not in seen
+
+
+def test_scaling_under_load_loses_no_request(rnn: Swarm) -> None:
+    with Load(rnn.hosts[-2:], 8080, requests_a_second=15) as load:
+        rnn.cli("service", "scale", "rnn_worker=6", "rnn_front=3")
+        rnn.cli("service", "scale", "rnn_worker=3", "rnn_front=2")
+        wait_until(lambda: sum(len(host.engine.containers()) for host in rnn.hosts) == 6, "six containers", 60, 0.3)
+        clients = load.stop().values()
+    assert all(client.requests for client in clients)
+    assert [failure for client in clients for failure in client.failures] == []
 
 
 def test_deploying_the_same_file_again_restarts_nothing(rnn: Swarm) -> None:
