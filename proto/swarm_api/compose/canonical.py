@@ -143,7 +143,7 @@ def _volume(project: Project, section: Section, volume: Volume) -> dict[str, Any
     return found if FOLDER_KEY in found else _without_false(found)  # of the project's files, `rw` means something
 
 
-def _with_forms(mapping: Mapping[str, Any], **forms: Callable[[Any], Any]) -> dict[str, Any]:
+def _with_forms(mapping: Mapping[str, Any], /, **forms: Callable[[Any], Any]) -> dict[str, Any]:
     """The mapping without its empty keys, and with the values of some in their long forms."""
     return {key: forms[key](value) if key in forms else value for key, value in mapping.items() if value is not None}
 

@@ -40,7 +40,7 @@ def volumes_of(project: Project, short: str, warnings: Warnings) -> list[Volume]
         section = Section(project.defined[name], ("services", name), warnings)
         for volume in _own_volumes(project, name, section):
             keys = volume.keys | ({"read_only": True} if is_read_only else {})
-            found.setdefault(keys.get("target", ""), replace(volume, keys=keys))
+            found.setdefault(volume.keys.get("target", ""), replace(volume, keys=keys))
         for entry, position in section.items("volumes_from"):
             lender = _lender(project, entry)
             if lender is None:

@@ -70,8 +70,8 @@ def split_short(text: str) -> tuple[str, str, list[int], str]:
     """The host address, published ports, targets and protocol of the short form; ValueError when it is none."""
     spec, slash, protocol = text.strip().partition("/")
     outer, _, target = spec.rpartition(":")
-    host_ip, colon, published = outer.rpartition(":")
-    if colon:
+    host_ip, _, published = outer.rpartition(":")
+    if host_ip:
         host_ip = host_ip.strip("[]")
         try:
             ipaddress.ip_address(host_ip)

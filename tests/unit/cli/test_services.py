@@ -431,7 +431,7 @@ def test_inspect_shows_a_task_with_all_it_went_through(cluster: ServedCluster, s
     ("flags", "sentence"),
     [
         ("--constraint node.colour==red nginx", "Error: --constraint: "),
-        ("--hostname a_b nginx", "Error: --hostname 'a_b' is not a host name."),
+        ("--hostname a/b nginx", "Error: --hostname 'a/b' is not a host name."),
         (
             "--limit-memory 64m --reserve-memory 128m nginx",
             "--reserve-memory is 128 MiB, more than the 64 MiB of --limit",

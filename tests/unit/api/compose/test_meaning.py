@@ -68,7 +68,7 @@ def test_an_empty_command_is_not_a_missing_one() -> None:
 
 
 def test_port_forms() -> None:
-    ports = web("ports: ['0:80', '3000-3001:3000', {target: 90, published: 91-92}]").endpoint.ports
+    ports = web("ports: ['0:80', ':3000-3001:3000', {target: 90, published: 91-92}]").endpoint.ports
     assert [(p.published_port, p.target_port) for p in ports] == [
         (0, 80),
         (3000, 3000),
