@@ -2200,6 +2200,7 @@ class DeployStackRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
+    FOLDER_FIELD_NUMBER: _builtins.int
     NETWORKS_FIELD_NUMBER: _builtins.int
     SECRETS_FIELD_NUMBER: _builtins.int
     CONFIGS_FIELD_NUMBER: _builtins.int
@@ -2213,6 +2214,8 @@ class DeployStackRequest(_message.Message):
     name: _builtins.str
     source: _builtins.str
     """the compose file, for people"""
+    folder: _builtins.str
+    """that of the compose file: two folders of one name mean the same stack"""
     prune: _builtins.bool
     """remove services of the stack that the file no longer has"""
     dry_run: _builtins.bool
@@ -2245,6 +2248,7 @@ class DeployStackRequest(_message.Message):
         *,
         name: _builtins.str = ...,
         source: _builtins.str = ...,
+        folder: _builtins.str = ...,
         networks: _abc.Iterable[_specs_pb2.NetworkSpec] | None = ...,
         secrets: _abc.Iterable[_specs_pb2.SecretSpec] | None = ...,
         configs: _abc.Iterable[_specs_pb2.ConfigSpec] | None = ...,
@@ -2258,7 +2262,7 @@ class DeployStackRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "dry_run", b"dry_run", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "dry_run", b"dry_run", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2479,7 +2483,10 @@ class DeployStackResponse(_message.Message):
 
     STACK_ID_FIELD_NUMBER: _builtins.int
     CHANGES_FIELD_NUMBER: _builtins.int
+    PREVIOUS_FOLDER_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
+    previous_folder: _builtins.str
+    """set when the stack was last deployed from another folder than the request's"""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackChange]: ...
     def __init__(
@@ -2487,10 +2494,11 @@ class DeployStackResponse(_message.Message):
         *,
         stack_id: _builtins.str = ...,
         changes: _abc.Iterable[Global___StackChange] | None = ...,
+        previous_folder: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "stack_id", b"stack_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "previous_folder", b"previous_folder", "stack_id", b"stack_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1348,10 +1348,13 @@ class Stack(_message.Message):
     META_FIELD_NUMBER: _builtins.int
     ANNOTATIONS_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
+    FOLDER_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     source: _builtins.str
     """the compose file as it was deployed"""
+    folder: _builtins.str
+    """that of the compose file, on the machine that deployed it"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1369,11 +1372,12 @@ class Stack(_message.Message):
         meta: _types_pb2.Meta | None = ...,
         annotations: _types_pb2.Annotations | None = ...,
         source: _builtins.str = ...,
+        folder: _builtins.str = ...,
         history: _abc.Iterable[Global___StackRevision] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "history", b"history", "id", b"id", "meta", b"meta", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "folder", b"folder", "history", b"history", "id", b"id", "meta", b"meta", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -40,6 +40,7 @@ def deploy(
     for warning in conversion.warnings:
         warn(warning)
     request = conversion.request
+    request.folder = bytes(project.folder.resolve()).decode(errors="replace")
     request.recreate.extend(name_in_stack(stack, short) for short in replace)
     request.keep_services.extend(
         name_in_stack(stack, short) for short in project.defined if short not in project.services
@@ -51,7 +52,13 @@ def deploy(
         warn("A dry run builds nothing, so it does not show the tasks that a new image would replace.")
     if conversion.builds:
         _provide_images(session, conversion, build=build)
-    conclude(session, session.client.stacks.deploy(request), wait, dry_run=dry_run)
+    response = session.client.stacks.deploy(request)
+    if response.previous_folder:
+        warn(
+            f"The stack {stack} was last deployed from {response.previous_folder}; if this is another project, give it "
+            "a name of its own with -p NAME."
+        )
+    conclude(session, response, wait, dry_run=dry_run)
 
 
 def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool) -> None:

@@ -149,7 +149,13 @@ class Deployment:
             self._changes.follow(follower)
             if sees(self._txn)(follower):
                 self._note(follower, StackChange.ACTION_UPDATED)
-        return DeployStackResponse(stack_id=stack_id, changes=self._summary)
+        return DeployStackResponse(stack_id=stack_id, changes=self._summary, previous_folder=self._previous_folder())
+
+    def _previous_folder(self) -> str:
+        known = self._before.named(STACK, self._request.name)
+        if known is None or not sees(self._before)(known) or self._request.folder in ("", known.folder):
+            return ""
+        return known.folder
 
     def _deploy_stack(self) -> str:
         """Store the stack's own object, with a new revision if a member has changed; its id."""
@@ -157,6 +163,7 @@ class Deployment:
         known = self._before.named(STACK, request.name)
         stack = Stack(id=new_id()) if known is None else copy_of(known)
         stack.annotations.name, stack.source = request.name, request.source
+        stack.folder = request.folder or stack.folder
         if summary := stack_history.summary_of(self._summary):
             earlier = [] if known is None else stack_history.revisions_of(self._before, known)
             revision = stack_history.next_revision(self._txn, request, earlier)

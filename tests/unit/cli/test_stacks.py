@@ -345,3 +345,12 @@ def test_nothing_is_built_for_what_the_managers_refuse(
     swarm("service", "create", "-d", "--name", "first", "-p", "8080:80", "nginx")
     assert "Port 8080/tcp is already published by service first" in swarm("up").err
     assert not (folder / "log").exists()
+
+
+def test_two_folders_of_one_name_are_noticed(folder: Path, cluster: ServedCluster, swarm: Run) -> None:
+    other = folder / "copy" / folder.name / "compose.yaml"
+    other.parent.mkdir(parents=True)
+    other.write_text(FILE)
+    assert "last deployed" not in swarm("up").err
+    assert f"last deployed from {folder};" in swarm("up", "-f", str(other)).err
+    assert "last deployed" not in swarm("up", "-f", str(other)).err
