@@ -64,6 +64,21 @@ def fetch(version: str, *, any_package: bool = False) -> Path:
     return target / "bin"
 
 
+def fetch_compose() -> Path:
+    """Have the newest docker compose that Debian offers in the cache, and return the program."""
+    program = _folder() / "docker-compose"
+    with locked(_folder()):
+        if not program.exists():
+            with tempfile.TemporaryDirectory(dir=_folder(), prefix="archives-") as name:
+                archives = Path(name)
+                apt = _Apt(archives, "sid")
+                (package,) = apt.offered([program.name])
+                apt.download([package])
+                run(["dpkg-deb", "-x", archives / package.file, archives])
+                next(archives.glob(f"usr/*/docker/cli-plugins/{program.name}")).rename(program)
+    return program
+
+
 def _make(version: str, archives: Path, target: Path, *, any_package: bool) -> None:
     pins = _pins()[version]
     release = pins["release"]
