@@ -764,9 +764,12 @@ class UpdateTaskStatusRequest(_message.Message):
     REPORTS_FIELD_NUMBER: _builtins.int
     DESCRIPTION_FIELD_NUMBER: _builtins.int
     LEAVING_FIELD_NUMBER: _builtins.int
+    RESTARTING_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     leaving: _builtins.bool
     """the last report of a node that leaves the cluster: it is down from then on"""
+    restarting: _builtins.bool
+    """the last report of a daemon that stops while its containers keep running"""
     @_builtins.property
     def reports(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskReport]: ...
     @_builtins.property
@@ -780,10 +783,11 @@ class UpdateTaskStatusRequest(_message.Message):
         reports: _abc.Iterable[Global___TaskReport] | None = ...,
         description: _objects_pb2.NodeDescription | None = ...,
         leaving: _builtins.bool = ...,
+        restarting: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "leaving", b"leaving", "reports", b"reports", "session_id", b"session_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "leaving", b"leaving", "reports", b"reports", "restarting", b"restarting", "session_id", b"session_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1308,6 +1308,8 @@ class ClusterSpec(_message.Message):
     ORPHAN_AFTER_FIELD_NUMBER: _builtins.int
     AUTOLOCK_FIELD_NUMBER: _builtins.int
     REMOVE_DEAD_MANAGERS_AFTER_FIELD_NUMBER: _builtins.int
+    RESTART_GRACE_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_GRACE_FIELD_NUMBER: _builtins.int
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
     NAMESPACE_POLICIES_FIELD_NUMBER: _builtins.int
     ENCRYPTED_OVERLAYS_FIELD_NUMBER: _builtins.int
@@ -1351,6 +1353,14 @@ class ClusterSpec(_message.Message):
         """The leader demotes managers that have been unreachable for this long, if the quorum stays safe; unset: never."""
 
     @_builtins.property
+    def restart_grace(self) -> _duration_pb2.Duration:
+        """for how long a node whose daemon was stopped stays READY; unset: 30 s"""
+
+    @_builtins.property
+    def maintenance_grace(self) -> _duration_pb2.Duration:
+        """for how long tasks wait for a node in maintenance; unset: 10 min"""
+
+    @_builtins.property
     def bind_roots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """with the policy `restricted`: the only folders of nodes that services may mount"""
 
@@ -1372,13 +1382,15 @@ class ClusterSpec(_message.Message):
         orphan_after: _duration_pb2.Duration | None = ...,
         autolock: _builtins.bool = ...,
         remove_dead_managers_after: _duration_pb2.Duration | None = ...,
+        restart_grace: _duration_pb2.Duration | None = ...,
+        maintenance_grace: _duration_pb2.Duration | None = ...,
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
         namespace_policies: _abc.Iterable[Global___NamespacePolicy] | None = ...,
         encrypted_overlays: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "remove_dead_managers_after", b"remove_dead_managers_after", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,8 +4,8 @@ A task's states are SwarmKit's; they only move forward (types.proto, TaskState).
 """
 
 from swarm_api.enums import label
-from swarm_api.objects_pb2 import Task, TaskStatus
-from swarm_api.types_pb2 import TaskState
+from swarm_api.objects_pb2 import Node, Task, TaskStatus
+from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY, TaskState
 
 #: Tasks in these states have no running container and never will have one again.
 #: The managers' state machine uses this set: with another one, it would make another state from the same log.
@@ -75,3 +75,14 @@ def may_advance(current: int, new: int) -> bool:
 def quorum_of(voters: int) -> int:
     """How many of this number of voting managers must be reachable, or nothing can be changed."""
     return voters // 2 + 1
+
+
+def is_restarting(node: Node) -> bool:
+    """Whether the node's daemon was stopped on purpose, and is expected back. Its containers keep serving."""
+    return node.status.state == NODE_STATE_READY and node.status.HasField("expected_by")
+
+
+def is_rebooting(node: Node) -> bool:
+    """Whether the node is down for maintenance, and its tasks still wait for it."""
+    is_expected = node.status.state == NODE_STATE_DOWN and node.status.HasField("expected_by")
+    return is_expected and node.spec.availability == NODE_AVAILABILITY_MAINTENANCE

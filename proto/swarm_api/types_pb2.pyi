@@ -116,6 +116,8 @@ class _NodeAvailabilityEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Node
     """keeps its tasks, takes no new ones"""
     NODE_AVAILABILITY_DRAIN: _NodeAvailability.ValueType  # 2
     """its tasks move to other nodes"""
+    NODE_AVAILABILITY_MAINTENANCE: _NodeAvailability.ValueType  # 3
+    """As PAUSE, but its tasks wait for it while it is down, and are started there again: for a reboot."""
 
 class NodeAvailability(_NodeAvailability, metaclass=_NodeAvailabilityEnumTypeWrapper): ...
 
@@ -125,6 +127,8 @@ NODE_AVAILABILITY_PAUSE: NodeAvailability.ValueType  # 1
 """keeps its tasks, takes no new ones"""
 NODE_AVAILABILITY_DRAIN: NodeAvailability.ValueType  # 2
 """its tasks move to other nodes"""
+NODE_AVAILABILITY_MAINTENANCE: NodeAvailability.ValueType  # 3
+"""As PAUSE, but its tasks wait for it while it is down, and are started there again: for a reboot."""
 Global___NodeAvailability: _TypeAlias = NodeAvailability  # noqa: Y015
 
 class _NodeState:

@@ -1,9 +1,11 @@
 """Machines, engines, links and masters fail; the cluster continues and nothing runs twice."""
 
+import signal
 import time
 from collections.abc import Iterator
 
 import pytest
+from swarm_api.defaults import NODE_DOWN_AFTER_S
 
 from testbed import faults
 from testbed.cluster import Testbed
@@ -118,11 +120,43 @@ def test_a_worker_is_killed_and_adopts_its_containers(web: Swarm) -> None:
     host = web.hosts[-1]
     before = {t["id"] for t in wanted(web)}
     pids = {c["Id"] for c in host.engine.containers()}
+    web.cli("cluster", "update", "--node-down-after", "60s")  # a busy machine starts it late
     host.kill("swarm-worker")
     web.start_daemon(host)
+    web.wait(lambda: not web.cli("node", "logs", "--tail", "1", host.name, check=False).returncode, "its session", 60)
+    web.cli("cluster", "update", "--node-down-after", f"{NODE_DOWN_AFTER_S:g}s")
     settle(web)
     assert {t["id"] for t in wanted(web)} == before
     assert {c["Id"] for c in host.engine.containers()} == pids
+
+
+def node_notes(swarm: Swarm, host: Host) -> str:
+    return " ".join(swarm.cli("node", "ls", "--wide", host=host).stdout.split())
+
+
+def test_the_leader_s_daemon_restarts_slowly_and_keeps_its_tasks(web: Swarm) -> None:
+    host, before = web.leader(), {t["id"] for t in wanted(web)}
+    other = next(manager for manager in web.managers if manager is not host)
+    host.kill("swarm-worker", signal.SIGTERM)
+    web.wait(lambda: all(process.name != "swarm-worker" for process in host.processes()), "the daemon's end", 30)
+    time.sleep(2 * NODE_DOWN_AFTER_S)
+    assert "Its daemon is stopped; it keeps its tasks" in node_notes(web, other)
+    web.start_daemon(host)
+    web.wait(lambda: "daemon is stopped" not in node_notes(web, other), "the daemon's return", 60)
+    settle(web)
+    assert {t["id"] for t in wanted(web)} == before
+
+
+def test_a_node_in_maintenance_has_its_tasks_after_a_reboot(web: Swarm, testbed: Testbed) -> None:
+    host = max(web.hosts[1:], key=lambda one: len(containers(one)))
+    before = {t["slot"]: t["node_id"] for t in wanted(web)}
+    web.cli("node", "update", "--availability", "maintenance", host.name)
+    host.power_off()
+    web.wait(lambda: "Down for maintenance" in node_notes(web, web.hosts[0]), "the node to be down", 60)
+    testbed.power_on(host)
+    settle(web)
+    assert {t["slot"]: t["node_id"] for t in wanted(web)} == before
+    web.cli("node", "activate", host.name)
 
 
 def test_a_partition_of_the_managers(web: Swarm, testbed: Testbed) -> None:

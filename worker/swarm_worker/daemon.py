@@ -101,6 +101,8 @@ async def _serve(settings: Config) -> None:
     following.cancel()
     log.info("stopping; containers keep running")
     await server.stop(0.5)
+    if node.services:
+        await node.services.announce_restart()
     await node.stop()
 
 

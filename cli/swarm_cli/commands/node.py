@@ -92,8 +92,9 @@ def logs(names: tuple[str, ...], **options: Any) -> None:
 @click.argument("name", type=NODE, metavar="NODE")
 @click.option(
     "--availability",
-    type=click.Choice(["active", "pause", "drain"]),
-    help="Availability of the node: active, pause (no new tasks) or drain (no tasks).",
+    type=click.Choice(["active", "pause", "maintenance", "drain"]),
+    help="Availability of the node: active, pause (no new tasks), maintenance (keeps its tasks over a reboot) "
+    "or drain (no tasks).",
 )
 @click.option("--role", type=click.Choice(["worker", "manager"]), help="Role of the node.")
 @click.option("--label-add", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Add or update a node label.")

@@ -4,6 +4,7 @@ from typing import Any
 
 import click
 from google.protobuf.duration_pb2 import Duration
+from swarm_api.defaults import MAINTENANCE_GRACE_S, NODE_DOWN_AFTER_S, RESTART_GRACE_S
 from swarm_api.enums import from_label
 from swarm_api.specs_pb2 import ClusterSpec, NamespacePolicy, Placement, PrivilegePolicy
 from swarm_api.syntax.quantities import parse_duration
@@ -20,6 +21,9 @@ from swarm_cli.session import current
 _DURATIONS = (
     ("cert_expiry", "certificate_validity"),
     ("orphan_after", "orphan_after"),
+    ("node_down_after", "node_down_after"),
+    ("restart_grace", "restart_grace"),
+    ("maintenance_grace", "maintenance_grace"),
     ("autopilot", "remove_dead_managers_after"),
 )
 _AUTOPILOT_ON = "24h"
@@ -69,6 +73,19 @@ def inspect() -> None:
 @click.option("--cert-expiry", type=DURATION, help="Validity period for certificates, such as 2160h.")
 @click.option(
     "--orphan-after", type=DURATION, help="Time after which tasks of an unreachable node are orphaned, such as 24h."
+)
+@click.option(
+    "--node-down-after", type=DURATION, help=f"Silence after which a node is down. Default: {NODE_DOWN_AFTER_S:g}s."
+)
+@click.option(
+    "--restart-grace",
+    type=DURATION,
+    help=f"Time that a node keeps its tasks while its daemon is stopped. Default: {RESTART_GRACE_S:g}s.",
+)
+@click.option(
+    "--maintenance-grace",
+    type=DURATION,
+    help=f"Time that tasks wait for a node that is down for maintenance. Default: {MAINTENANCE_GRACE_S / 60:g}m.",
 )
 @click.option(
     "--autopilot",

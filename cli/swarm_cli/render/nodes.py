@@ -8,6 +8,7 @@ from swarm_api.enums import label
 from swarm_api.naming import node_name
 from swarm_api.node_claims import usable_resources
 from swarm_api.objects_pb2 import Node, Reachability
+from swarm_api.states import is_rebooting, is_restarting
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 
 from swarm_cli.render.text import Cell, Column, Table
@@ -23,6 +24,7 @@ _COLUMNS = (
     Column("CPUS", right=True, rank=3),
     Column("MEMORY", right=True, rank=2),
     Column("ENGINE", rank=4),
+    Column("VERSION", rank=5),
 )
 NO_WARNINGS: Mapping[str, str] = MappingProxyType({})
 _STATE_STYLES = {
@@ -55,6 +57,7 @@ def node_table(
             cpus(usable.nano_cpus) if usable.nano_cpus else "-",
             size(usable.memory_bytes) if usable.memory_bytes else "-",
             node.description.engine.version or "-",
+            node.description.raftswarm_version or "-",
         ]
         table.add(*row, *([Cell(notes[node.id], "yellow")] if with_notes else []), of=node)
     return table
@@ -76,8 +79,12 @@ def manager(node: Node) -> str:
 
 def note(node: Node, now_s: float | None = None) -> str:
     """Why the node runs no tasks, or is down, and for how long."""
+    now_s = time.time() if now_s is None else now_s
+    if is_restarting(node) or is_rebooting(node):
+        why = "Its daemon is stopped" if is_restarting(node) else "Down for maintenance"
+        return f"{why}; it keeps its tasks for {span(node.status.expected_by.seconds - now_s)} more."
     if node.status.state in (NodeState.NODE_STATE_DOWN, NodeState.NODE_STATE_DISCONNECTED):
         since = node.status.since.seconds
-        down_for = span((time.time() if now_s is None else now_s) - since)
+        down_for = span(now_s - since)
         return f"{state(node)} for {down_for}. {node.status.message}" if since else node.status.message
     return f"cannot run tasks: {node.description.engine_error}" if node.description.engine_error else ""

@@ -14,6 +14,7 @@ from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import NodeState
 
+from swarm_manager.core.cluster import absence
 from swarm_manager.core.state import status
 from swarm_manager.core.state.node_names import LEFT
 from swarm_manager.core.state.snapshot import View
@@ -36,6 +37,7 @@ class _FromNode:
     description: NodeDescription | None = None
     address: str = ""
     leaves: bool = False
+    restarts: bool = False
     waiting: list["asyncio.Future[None]"] = field(default_factory=list)
 
 
@@ -55,10 +57,12 @@ class Reports:
         address: str = "",
         *,
         leaves: bool = False,
+        restarts: bool = False,
     ) -> None:
         """Return when the reports are committed.
 
-        A node that sends its description is READY from then on; one that `leaves` is DOWN.
+        A node that sends its description is READY from then on; one that `leaves` is DOWN, and one that `restarts`
+        is expected back.
         """
         node = self._gathered.setdefault(node_id, _FromNode())
         node.reports.extend(reports)
@@ -66,6 +70,7 @@ class Reports:
             node.description, node.address = description, address
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         node.leaves = node.leaves or leaves
+        node.restarts = restarts
         node.waiting.append(done)
         self._arrived.set()
         await done
@@ -145,7 +150,9 @@ def _batches(gathered: dict[str, _FromNode]) -> list[dict[str, _FromNode]]:
 def _merged(view: View, batch: dict[str, _FromNode], now: Timestamp) -> list[Change]:
     changes: list[Change] = []
     for node_id, node in batch.items():
-        if node.description is not None:
+        if node.restarts:
+            changes += absence.announced(view, node_id, now)
+        elif node.description is not None:
             changes += status.node_seen(view, node_id, node.description, node.address, now)
         if node.reports:
             changes += status.merge_reports(view, node_id, node.reports, now)

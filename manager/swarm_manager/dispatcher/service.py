@@ -167,7 +167,9 @@ class DispatcherRpcs:
             description = None
         shorten_reports(request)
         address = node.status.address if node is not None else ""
-        await self._reports.submit(node_id, list(request.reports), description, address, leaves=request.leaving)
+        await self._reports.submit(
+            node_id, list(request.reports), description, address, leaves=request.leaving, restarts=request.restarting
+        )
         return UpdateTaskStatusResponse()
 
     async def WaitApplied(self, request: WaitAppliedRequest) -> WaitAppliedResponse:

@@ -61,7 +61,15 @@ from swarm_api.specs_pb2 import (
     TaskSpec,
     UserSpec,
 )
-from swarm_api.types_pb2 import Annotations, EndpointSpec, Mount, PortConfig, RestartPolicy, UpdateConfig
+from swarm_api.types_pb2 import (
+    Annotations,
+    EndpointSpec,
+    Mount,
+    NodeAvailability,
+    PortConfig,
+    RestartPolicy,
+    UpdateConfig,
+)
 
 _OVERLAY_KEY_BYTES = 32  # WireGuard's
 _MAX_WORD_LENGTH = 256  # of what a machine says of its kernel and engine, in a column of a table
@@ -213,8 +221,8 @@ def _node(spec: NodeSpec) -> Iterator[str]:
         yield "resources are negative; use 0 for no limit."
     if spec.role not in (0, 1):
         yield f"role is {spec.role}; a node is a worker or a manager."
-    if spec.availability not in (0, 1, 2):
-        yield f"availability is {spec.availability}; it is active, pause or drain."
+    if spec.availability not in NodeAvailability.values():
+        yield f"availability is {spec.availability}; it is active, pause, maintenance or drain."
 
 
 def _user(spec: UserSpec) -> Iterator[str]:
@@ -288,6 +296,8 @@ def _cluster(spec: ClusterSpec) -> Iterator[str]:
         "spec",
         heartbeat_period=spec.heartbeat_period,
         node_down_after=spec.node_down_after,
+        restart_grace=spec.restart_grace,
+        maintenance_grace=spec.maintenance_grace,
         certificate_validity=spec.certificate_validity,
         orphan_after=spec.orphan_after,
         remove_dead_managers_after=spec.remove_dead_managers_after,
@@ -295,7 +305,7 @@ def _cluster(spec: ClusterSpec) -> Iterator[str]:
     if spec.HasField("heartbeat_period") and spec.HasField("node_down_after"):
         period, down_after = spec.heartbeat_period.ToTimedelta(), spec.node_down_after.ToTimedelta()
         if down_after <= period:
-            yield "node_down_after must be longer than heartbeat_period, or every node is down between two heartbeats."
+            yield f"--node-down-after must be longer than the {period.total_seconds():g}s between two heartbeats."
     yield from cluster_network_problems(spec)
     yield from _policies(spec)
 

@@ -263,7 +263,7 @@ def test_clusters() -> None:
     spec.heartbeat_period.seconds = 5
     spec.node_down_after.seconds = 3
     found = " ".join(problems(spec))
-    for words in ("longer than heartbeat_period", "overlap", "'x'", "subnet_prefix_length is 30", "vxlan_port"):
+    for words in ("between two heartbeats", "overlap", "'x'", "subnet_prefix_length is 30", "vxlan_port"):
         assert words in found
     assert problems(ClusterSpec(address_pools=["10.0.0.0/24"], subnet_prefix_length=20)) != []
     assert "reserved for loopback addresses" in problems(ClusterSpec(address_pools=["127.0.0.0/8"]))[0]

@@ -90,6 +90,16 @@ class TestNodeMonitor:
     def _down(self, store: MemoryStore) -> set[str]:
         return {n.id for n in store.snapshot.nodes.values() if n.status.state == NodeState.NODE_STATE_DOWN}
 
+    async def test_a_grace_period_holds_until_it_ends(self, store: MemoryStore, watching: Callable[[], None]) -> None:
+        restarting, late, rebooting = node("restarting"), node("late"), node("rebooting")
+        rebooting.status.state = NodeState.NODE_STATE_DOWN
+        for one, left_s in ((restarting, 3600), (late, -1), (rebooting, -1)):
+            one.status.expected_by.FromSeconds(int(time.time()) + left_s)
+        store.put(restarting, late, rebooting)
+        watching()
+        await until(lambda: not store.snapshot.nodes["rebooting"].status.HasField("expected_by"))
+        assert self._down(store) == {"m1", "late", "rebooting"}
+
     async def test_a_node_that_may_still_come_back_is_not_given_up(
         self, store: MemoryStore, watching: Callable[[], None]
     ) -> None:

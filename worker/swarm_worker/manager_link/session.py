@@ -113,6 +113,7 @@ class Session:
         self.connected = asyncio.Event()
         self.reported = asyncio.Event()  # the leader has all reports
         self._is_leaving = False
+        self._comes_back = False
         self.leader = ""
         self.last_error = ""
 
@@ -138,9 +139,12 @@ class Session:
         """Open a new session because the certificate changed. Tasks are not affected."""
         self._renew.set()
 
-    async def report_leaving(self, timeout_s: float) -> None:
-        """Send all reports, then tell the leader that this node leaves for good. Gives up after `timeout_s`."""
-        self._is_leaving = True
+    async def report_leaving(self, timeout_s: float, *, comes_back: bool = False) -> None:
+        """Send all reports, then tell the leader that this node leaves: for good, unless it `comes_back`.
+
+        Gives up after `timeout_s`.
+        """
+        self._is_leaving, self._comes_back = True, comes_back
         self.reported.clear()
         self._agent.has_updates.set()
         with contextlib.suppress(TimeoutError):
@@ -290,9 +294,8 @@ class Session:
             is_last = self._is_leaving and not reports
             if not reports and changed is None and not is_last:
                 return
-            request = UpdateTaskStatusRequest(
-                session_id=session.first.session_id, reports=reports, description=changed, leaving=is_last
-            )
+            request = UpdateTaskStatusRequest(session_id=session.first.session_id, reports=reports, description=changed)
+            request.leaving, request.restarting = is_last and not self._comes_back, is_last and self._comes_back
             try:
                 with closed_calls_as_session_errors(session.address):
                     await session.stub.UpdateTaskStatus(request, timeout=REPORT_TIMEOUT_S)

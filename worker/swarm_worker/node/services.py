@@ -31,6 +31,7 @@ from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.manager_command import manager_command
 from swarm_worker.node.storage import NodeStore
 from swarm_worker.node.supervisor import Supervisor
+from swarm_worker.node.systemd import is_shutting_down
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.files import TaskFiles
@@ -188,6 +189,12 @@ class NodeServices:
         self._group.create_task(work)
 
     # -------------------------------------------------------------------------------------------- leaving
+
+    async def announce_restart(self) -> None:
+        """Have the leader keep this node's tasks while the daemon is away, unless they end with the machine."""
+        if self._session_task and not await asyncio.to_thread(is_shutting_down):
+            await self.session.report_leaving(LAST_REPORTS_S, comes_back=True)
+            self._session_task.cancel()  # another session would say that the daemon is back
 
     async def leave_raft(self) -> None:
         """Remove this node's manager from Raft. ManagerError says why that is impossible."""

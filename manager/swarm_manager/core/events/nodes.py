@@ -6,7 +6,7 @@ from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Node
 from swarm_api.spec.field_diff import differences
-from swarm_api.states import is_wanted
+from swarm_api.states import is_restarting, is_wanted
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 
 from swarm_manager.core.state.objects import is_live
@@ -16,6 +16,7 @@ _AVAILABILITY = {
     NodeAvailability.NODE_AVAILABILITY_ACTIVE: "activate",
     NodeAvailability.NODE_AVAILABILITY_PAUSE: "pause",
     NodeAvailability.NODE_AVAILABILITY_DRAIN: "drain",
+    NodeAvailability.NODE_AVAILABILITY_MAINTENANCE: "maintenance",
 }
 _STATES = {
     NodeState.NODE_STATE_DOWN: "down",
@@ -32,6 +33,8 @@ def events_of_node(view: View, old: Node | None, new: Node) -> Iterator[ClusterE
         return
     if new.status.state != old.status.state and new.status.state in _STATES:
         yield _new_state(view, new)
+    elif is_restarting(new) != is_restarting(old):
+        yield ClusterEvent(action="daemon-stop" if is_restarting(new) else "daemon-start")
     if new.description.engine_error != old.description.engine_error:
         problem = new.description.engine_error
         yield ClusterEvent(action="engine-down" if problem else "engine-up", reason=problem.rstrip("."))

@@ -5,6 +5,7 @@ from enum import Enum
 from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.spec.constraints import Constraint, ConstraintError, parse_constraints
 from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.states import is_rebooting
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
@@ -53,7 +54,7 @@ class NodeRules:
         if node is None:
             return Stay.LOST
         if node.status.state == NodeState.NODE_STATE_DOWN:
-            return Stay.MAY_STAY if self._keeps_disconnected else Stay.LOST
+            return Stay.MAY_STAY if self._keeps_disconnected or is_rebooting(node) else Stay.LOST
         if has_lost_partner(view, task):
             return Stay.LOST
         if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.admit(node):

@@ -21,7 +21,7 @@ from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
 from swarm_manager.core.schedule.volumes import has_local_volumes, record_volumes
-from swarm_manager.core.state.node_resources import NO_LOAD
+from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.schema1 import waiting_for
@@ -71,7 +71,15 @@ class _Placer:
         pinned: list[Task] = []
         free: list[Task] = []
         for task in tasks:
-            (pinned if task.node_id else free).append(task)
+            if task.replaces and (home := self._home_in_maintenance(task)) and admits(home, filters):
+                self._assign(task, home, demand)
+            else:
+                (pinned if task.node_id else free).append(task)
+        if self._group:  # affinities must see where those are
+            self._finish_group(first)
+            if pinned or free:
+                self.place_group([*pinned, *free])
+            return
         if len(free) > 1 and any(affinity.is_first for affinity in affinities):
             self.place_group([*pinned, free[0]])
             self.place_group(free[1:])  # they follow the first one
@@ -92,6 +100,9 @@ class _Placer:
                 self._place_in_branches(free, filters, demand, Tree(keys, strategy))
             else:
                 self._place_free(free, filters, demand, strategy)
+        self._finish_group(first)
+
+    def _finish_group(self, first: Task) -> None:
         self._txn.assign_tasks(self._group)
         if has_local_volumes(first.spec):
             record_volumes(self._txn, (task for assigned in self._group.values() for task in assigned.values()))
@@ -105,6 +116,14 @@ class _Placer:
         if info is None and (facts := self._facts.get(node_id)) is not None:
             info = self._kept[node_id] = NodeInfo(node_id, facts, self._loads.get(node_id, NO_LOAD))
         return info
+
+    def _home_in_maintenance(self, task: Task) -> NodeInfo | None:
+        """The node of the task that this one replaces, if it is in maintenance: it keeps its tasks over a reboot."""
+        old = self._txn.tasks.get(task.replaces)
+        if old is None or task.node_id not in ("", old.node_id) or old.status.state == TASK_STATE_REJECTED:
+            return None
+        info = self._info(old.node_id)
+        return info if info and info.facts.refusal == IN_MAINTENANCE and not info.facts.has_network_faults else None
 
     def _all(self) -> Iterator[NodeInfo]:
         """Every node; those that are not kept are made on the fly."""

@@ -5,12 +5,15 @@ from typing import NamedTuple
 
 from swarm_api.node_claims import usable_resources
 from swarm_api.objects_pb2 import Node, Task
+from swarm_api.states import is_restarting
 from swarm_api.types_pb2 import NodeAvailability, NodeState
 
 #: Why a node takes no tasks at all: the words of the explanation, "2 nodes are not ready".
 NOT_READY = "not ready"
 PAUSED = "paused"
 DRAINED = "drained"
+RESTARTING = "restarting"
+IN_MAINTENANCE = "in maintenance"  # and otherwise able to take tasks
 NO_ENGINE = "without a usable engine"
 
 
@@ -66,7 +69,11 @@ def _refusal(node: Node) -> str:
         return DRAINED
     if availability == NodeAvailability.NODE_AVAILABILITY_PAUSE:
         return PAUSED
-    return NO_ENGINE if node.description.engine_error else ""
+    if node.description.engine_error:
+        return NO_ENGINE
+    if is_restarting(node):
+        return RESTARTING
+    return IN_MAINTENANCE if availability == NodeAvailability.NODE_AVAILABILITY_MAINTENANCE else ""
 
 
 def add_task(load: NodeLoad, task: Task, count: int) -> NodeLoad:

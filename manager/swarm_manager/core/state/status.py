@@ -21,6 +21,7 @@ from swarm_manager.core.state.machine import record_state
 from swarm_manager.core.state.node_names import name_node
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns, readable_ns
 
 
 def merge_reports(view: View, node_id: str, reports: Iterable[TaskReport], now: Timestamp) -> list[Change]:
@@ -110,11 +111,26 @@ def node_lost(view: View, node_id: str, state: NodeState.ValueType, message: str
     return _update(node, new)
 
 
+def node_expected(
+    view: View, node_id: str, state: NodeState.ValueType, message: str, now: Timestamp, grace_ns: int
+) -> list[Change]:
+    """The changes when a node is away on purpose, and keeps its tasks for `grace_ns` more; with 0, no longer."""
+    node = view.nodes.get(node_id)
+    if node is None:
+        return []
+    new = copy_of(node)
+    _set_state(new, state, message, now)
+    if grace_ns:
+        new.status.expected_by.FromNanoseconds(readable_ns(ns(now) + grace_ns))
+    return _update(node, new)
+
+
 def _set_state(node: Node, state: NodeState.ValueType, message: str, now: Timestamp) -> None:
     if node.status.state != state:
         node.status.since.CopyFrom(now)
     node.status.state = state
     node.status.message = message
+    node.status.ClearField("expected_by")
 
 
 def _update(old: Stored, new: Stored) -> list[Change]:
