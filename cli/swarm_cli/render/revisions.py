@@ -82,5 +82,9 @@ def value_text(value: Any) -> str:
     if isinstance(value, list):
         return ", ".join(map(value_text, value))
     if isinstance(value, dict):
-        return ", ".join(f"{key}={value_text(one)}" for key, one in value.items() if one not in ("", [], {}, 0, False))
+        given = {key: one for key, one in value.items() if one not in ("", [], {}, 0, False)}
+        return ", ".join(
+            f"{key}=({value_text(one)})" if isinstance(one, dict) else f"{key}={value_text(one)}"
+            for key, one in given.items()
+        )
     return "" if value is None else str(value)
