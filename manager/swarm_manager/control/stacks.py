@@ -249,7 +249,7 @@ class Deployment:
             if kept is None and (not self._request.prune or name_of(service) in self._request.keep_services):
                 continue
             named = {port_key(port) for port in service.spec.endpoint.ports if port.published_port}
-            given_up = set(published_ports(service)) if kept is None else named - kept
+            given_up = {*named, *published_ports(service)} if kept is None else named - kept
             if given_up:
                 self._txn.put(SERVICE.number, _without_ports(service, given_up))
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from itertools import product
 from typing import Any
 
 import pytest
@@ -281,6 +282,14 @@ async def test_a_stack_is_judged_by_its_end_state(
             store.snapshot.services[owner].spec.annotations.name: key for key, owner in store.snapshot.published.items()
         }
         assert held == {f"shop_{name}": f"tcp/{port}" for name, port in after.items() if port}
+
+
+@pytest.mark.parametrize("modes", list(product(PortConfig.PublishMode.values(), repeat=2)))
+async def test_a_port_is_handed_over_whatever_its_modes(control: ControlRpcs, modes: tuple[int, int]) -> None:
+    for name, mode in zip("ab", modes, strict=True):
+        request = with_ports(**{name: 8091})
+        request.services[0].endpoint.ports[0].publish_mode = mode
+        assert (await deploy(control, request))[f"shop_{name}"] == CREATED
 
 
 async def test_a_stack_that_keeps_a_service_keeps_its_port(control: ControlRpcs) -> None:
