@@ -19,6 +19,7 @@ CLUSTER_TIMES = frozenset(
         "Meta.created_at",
         "Meta.updated_at",
         "Network.unused_since",
+        "NodeStatus.expected_by",
         "NodeStatus.since",
         "Restoration.nodes_due",
         "Restoration.restored_at",
