@@ -150,14 +150,15 @@ def _batches(gathered: dict[str, _FromNode]) -> list[dict[str, _FromNode]]:
 def _merged(view: View, batch: dict[str, _FromNode], now: Timestamp) -> list[Change]:
     changes: list[Change] = []
     for node_id, node in batch.items():
-        if node.restarts:
+        # One change of the node at most: a second would conflict with the first, and fail the whole batch.
+        if node.leaves:
+            changes += status.node_lost(view, node_id, NodeState.NODE_STATE_DOWN, LEFT, now)
+        elif node.restarts:
             changes += absence.announced(view, node_id, now)
         elif node.description is not None:
             changes += status.node_seen(view, node_id, node.description, node.address, now)
         if node.reports:
             changes += status.merge_reports(view, node_id, node.reports, now)
-        if node.leaves:
-            changes += status.node_lost(view, node_id, NodeState.NODE_STATE_DOWN, LEFT, now)
     return changes
 
 

@@ -132,3 +132,15 @@ async def test_a_report_to_a_former_leader_fails(store: MemoryStore, reports: Re
     store.failures = [NotLeaderError("this manager does not lead")]
     with pytest.raises(NotLeaderError):
         await reports.submit("n0", [report("t0", TaskState.TASK_STATE_RUNNING)])
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_a_node_that_contradicts_itself_holds_up_no_other(
+    store: MemoryStore, reports: Reports, restarts: bool
+) -> None:
+    await asyncio.gather(
+        reports.submit("n1", [report("t1", TaskState.TASK_STATE_RUNNING)]),
+        reports.submit("n0", [], NodeDescription(hostname="here"), leaves=True, restarts=restarts),
+    )
+    assert store.snapshot.tasks["t1"].status.state == TaskState.TASK_STATE_RUNNING
+    assert store.snapshot.nodes["n0"].status.state == NodeState.NODE_STATE_DOWN
