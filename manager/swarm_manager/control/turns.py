@@ -26,7 +26,7 @@ class Mode(Enum):
     INDEPENDENT = auto()  # it refers to nothing and removes nothing
     REFERS = auto()  # it may begin to use other objects
     REMOVES_DATA = auto()  # secrets or configs, and nothing else
-    EXCLUSIVE = auto()  # any other removal, a new dependency or subnet, or a change of what a user may do
+    EXCLUSIVE = auto()  # any other removal, a new dependency, subnet or version of data, or a change of permissions
 
 
 _EXCLUDES = {
@@ -85,10 +85,11 @@ class Turns:
 def mode_of(change_set: ChangeSet, view: View) -> Mode:
     """The mode of a write that makes these changes to this state."""
     changes = change_set.changes
+    replaces_data = any(change.object.secret.replaced_by or change.object.config.replaced_by for change in changes)
+    if replaces_data or changes_access(change_set):
+        return Mode.EXCLUSIVE
     if all(change.kind in (SECRET.number, CONFIG.number) for change in changes):
         return Mode.REMOVES_DATA if any(change.delete for change in changes) else Mode.INDEPENDENT
-    if changes_access(change_set):
-        return Mode.EXCLUSIVE
     for change in changes:
         if change.delete or change.object.network.pending_delete or change.object.network.spec.ipam:
             return Mode.EXCLUSIVE

@@ -25,6 +25,7 @@ from swarm_manager.errors import AlreadyExistsError, BadRequestError, NotFoundEr
 from swarm_manager.rpc.auth import LOCAL_ADMIN
 from swarm_manager.store.change_sets import ChangeSetBuilder, change_set
 
+from tests.unit.core.simulated import service_spec
 from tests.unit.manager.in_process_manager import InProcessManager
 from tests.unit.manager.stores import MemoryStore, cluster
 
@@ -70,6 +71,18 @@ def store() -> LaggingStore:
 @pytest.fixture
 def control(store: LaggingStore) -> ControlRpcs:
     return ControlRpcs(store)
+
+
+@pytest.fixture
+def slow_commits(store: LaggingStore, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Other writes are decided while one is being committed."""
+    propose = store.propose
+
+    async def slowly(change_set: ChangeSet, term: int | None = None) -> Outcome:
+        await asyncio.sleep(0.01)
+        return await propose(change_set, term)
+
+    monkeypatch.setattr(store, "propose", slowly)
 
 
 def config(name: str, data: bytes = b"x") -> CreateConfigRequest:
@@ -169,8 +182,9 @@ async def test_a_decision_holds_for_the_term_of_its_snapshot_only(store: Lagging
 
 
 @pytest.mark.parametrize("removal_first", [False, True])
+@pytest.mark.usefixtures("slow_commits")
 async def test_what_is_being_removed_cannot_come_into_use(
-    control: ControlRpcs, store: LaggingStore, monkeypatch: pytest.MonkeyPatch, removal_first: bool
+    control: ControlRpcs, store: LaggingStore, removal_first: bool
 ) -> None:
     secret = CreateSecretRequest(spec=SecretSpec(data=b"x"))
     secret.spec.annotations.name = "key"
@@ -180,13 +194,6 @@ async def test_what_is_being_removed_cannot_come_into_use(
     service.task.container.image = "app:1"
     service.replicated.replicas = 1
     service.task.container.secrets.add(secret_name="key").target.name = "key"
-    propose = store.propose
-
-    async def slowly(change_set: ChangeSet, term: int | None = None) -> Outcome:
-        await asyncio.sleep(0.01)  # what comes meanwhile is decided before this is committed
-        return await propose(change_set, term)
-
-    monkeypatch.setattr(store, "propose", slowly)
     requests = [
         control.CreateService(CreateServiceRequest(spec=service)),
         control.RemoveSecret(RemoveRequest(id="key")),
@@ -196,16 +203,8 @@ async def test_what_is_being_removed_cannot_come_into_use(
     assert len(store.snapshot.services) == len(store.snapshot.secrets)
 
 
-async def test_two_services_cannot_begin_to_depend_on_each_other(
-    control: ControlRpcs, store: LaggingStore, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    propose = store.propose
-
-    async def slowly(change_set: ChangeSet, term: int | None = None) -> Outcome:
-        await asyncio.sleep(0.01)
-        return await propose(change_set, term)
-
-    monkeypatch.setattr(store, "propose", slowly)
+@pytest.mark.usefixtures("slow_commits")
+async def test_two_services_cannot_begin_to_depend_on_each_other(control: ControlRpcs, store: LaggingStore) -> None:
     requests = []
     for name, other in (("web", "db"), ("db", "web")):
         service = ServiceSpec()
@@ -303,3 +302,30 @@ async def test_removals_of_configs_share_their_commits(
     removals = [control.RemoveConfig(RemoveRequest(id=name)) for name in "ab"]
     await asyncio.wait_for(asyncio.gather(*removals, control.CreateConfig(config("c"))), 10)
     assert [found.spec.annotations.name for found in store.snapshot.configs.values()] == ["c"]
+
+
+def user_of_config(name: str) -> CreateServiceRequest:
+    spec = service_spec(name)
+    spec.task.container.configs.add(config_name="a")
+    return CreateServiceRequest(spec=spec)
+
+
+@pytest.mark.usefixtures("slow_commits")
+@pytest.mark.parametrize("order", [1, -1])
+async def test_a_service_that_is_created_during_an_update_of_its_config_gets_the_new_data(
+    control: ControlRpcs, store: LaggingStore, order: int
+) -> None:
+    await control.CreateConfig(config("a"))
+    await control.CreateService(user_of_config("web"))
+    update = control.UpdateConfig(UpdateConfigRequest(id="a", spec=ConfigSpec(data=b"new")))
+    await asyncio.gather(*[update, control.CreateService(user_of_config("db"))][::order])
+    used = [service.spec.task.container.configs[0].config_id for service in store.snapshot.services.values()]
+    assert [store.snapshot.configs[one].spec.data for one in used] == [b"new", b"new"]
+
+
+@pytest.mark.usefixtures("slow_commits")
+async def test_a_config_that_is_removed_during_its_update_is_gone(control: ControlRpcs, store: LaggingStore) -> None:
+    await control.CreateConfig(config("a"))
+    update = control.UpdateConfig(UpdateConfigRequest(id="a", spec=ConfigSpec(data=b"new")))
+    await asyncio.gather(update, control.RemoveConfig(RemoveRequest(id="a")))
+    assert not store.snapshot.configs
