@@ -15,6 +15,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.store_pb2 import Change, ChangeSet
 from swarm_api.types_pb2 import NodeAvailability, Share, TaskState, UpdateConfig
 from swarm_manager.control.service_updates import promoted, rolled_back
+from swarm_manager.core.cluster import absence
 from swarm_manager.core.invariants import index_drift
 from swarm_manager.core.orchestrate.canary import size_of
 from swarm_manager.core.state.codec import dump, load
@@ -118,19 +119,27 @@ def service_changes(draw: st.DrawFn) -> Step:
 @st.composite
 def node_events(draw: st.DrawFn) -> Step:
     node_id = draw(st.sampled_from(NODES))
-    what = draw(st.sampled_from(("lose", "connect", "drain", "activate", "pause", "hang", "wake", "repeat")))
     shuffle = draw(st.randoms(use_true_random=False)).shuffle
     availability = {
         "drain": NodeAvailability.NODE_AVAILABILITY_DRAIN,
         "activate": NodeAvailability.NODE_AVAILABILITY_ACTIVE,
         "pause": NodeAvailability.NODE_AVAILABILITY_PAUSE,
+        "maintenance": NodeAvailability.NODE_AVAILABILITY_MAINTENANCE,
     }
+    what = draw(st.sampled_from(("lose", "connect", "restart", "reboot", "hang", "wake", "repeat", *availability)))
 
     def happen(cluster: SimulatedCluster) -> None:
         if what == "lose":
             cluster.lose(node_id)
         elif what == "connect":
             cluster.connect(node_id)
+        elif what == "restart":
+            cluster.cut_off.add(node_id)
+            cluster.commit(absence.announced(cluster.snapshot, node_id, cluster.now))
+        elif what == "reboot":
+            cluster.set_availability(node_id, availability["maintenance"])
+            cluster.cut_off.add(node_id)
+            cluster.commit(absence.silent(cluster.snapshot, cluster.snapshot.nodes[node_id], cluster.now))
         elif what in ("hang", "wake"):
             cluster.workers[node_id].hangs = what == "hang"
         elif what == "repeat":

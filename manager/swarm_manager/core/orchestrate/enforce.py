@@ -54,7 +54,8 @@ class NodeRules:
         if node is None:
             return Stay.LOST
         if node.status.state == NodeState.NODE_STATE_DOWN:
-            return Stay.MAY_STAY if self._keeps_disconnected or is_rebooting(node) else Stay.LOST
+            waits = is_rebooting(node) and not has_lost_partner(view, task)
+            return Stay.MAY_STAY if self._keeps_disconnected or waits else Stay.LOST
         if has_lost_partner(view, task):
             return Stay.LOST
         if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.admit(node):

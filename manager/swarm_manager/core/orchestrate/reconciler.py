@@ -103,6 +103,10 @@ class ServiceReconciler:
         """The slots, sorted by number and node."""
         return [self.slots[key] for key in sorted(self.slots)]
 
+    def is_running(self, task: Task) -> bool:
+        """Whether the task runs on a node that is up; on one that is down it only keeps its last state."""
+        return task.status.state == TASK_STATE_RUNNING and not self.txn.node_is_gone(task.node_id)
+
     # Operations
 
     def create(

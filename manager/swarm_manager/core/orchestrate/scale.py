@@ -55,7 +55,7 @@ def _add(reconciler: ServiceReconciler, count: int) -> None:
 
 def _by_removal_order(reconciler: ServiceReconciler, slots: list[Slot]) -> list[Slot]:
     """The slots in the order to remove them: those that do not run first, then those on the fullest nodes."""
-    running = {slot.key: any(task.status.state == TASK_STATE_RUNNING for task in slot.wanted()) for slot in slots}
+    running = {slot.key: any(map(reconciler.is_running, slot.wanted())) for slot in slots}
     on_node: dict[str, int] = {}
     keyed = []
     for slot in sorted(slots, key=lambda s: (not running[s.key], s.key)):

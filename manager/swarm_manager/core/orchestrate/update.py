@@ -133,9 +133,9 @@ class Update:
         chosen = {slot.key for slot, _ in self._slots if sides[slot.key] is _Side.CURRENT or self._was_tried(slot)}
         missing = self._target() - len(chosen)
 
-        def order(item: tuple[Slot, Task]) -> tuple[bool, bool, SlotKey]:
+        def order(item: tuple[Slot, Task]) -> tuple[bool, bool, bool, SlotKey]:
             slot, task = item
-            return (sides[slot.key] is _Side.STABLE, task.status.state == TASK_STATE_RUNNING, slot.key)
+            return (self._is_away(task), sides[slot.key] is _Side.STABLE, self._reconciler.is_running(task), slot.key)
 
         for slot, task in sorted(self._slots, key=order):
             if sides[slot.key] is _Side.CURRENT:
@@ -145,6 +145,10 @@ class Update:
                 yield slot, task, True
             elif sides[slot.key] is _Side.NEITHER:
                 yield slot, task, False
+
+    def _is_away(self, task: Task) -> bool:
+        """Whether it is a global service's task for a node that is down: the update does not wait for that node."""
+        return not task.slot and self._reconciler.txn.node_is_gone(task.node_id)
 
     def _was_tried(self, slot: Slot) -> bool:
         """Whether this update gave the slot the current spec, and the new task failed while the old one still runs."""
@@ -158,7 +162,7 @@ class Update:
     def _is_busy(self, slot: Slot, task: Task) -> bool:
         """Whether the slot's new task does not run yet, or the delay after it has not passed."""
         replaced = slot.tasks.get(task.replaces)
-        if replaced is None or not self._is_update_step(replaced, task):
+        if replaced is None or self._is_away(task) or not self._is_update_step(replaced, task):
             return False
         if is_live(task) and task.status.state < TASK_STATE_RUNNING:
             return True
@@ -264,7 +268,7 @@ class Update:
 
     def _complete_after_monitoring(self) -> None:
         """Complete the update once all new tasks have run for the monitoring period. A canary then waits."""
-        updated = [task for _, task in self._slots if self._side(task) is _Side.CURRENT]
+        updated = [task for _, task in self._slots if self._side(task) is _Side.CURRENT and not self._is_away(task)]
         if any(is_live(task) and task.status.state < TASK_STATE_RUNNING for task in updated):
             return
         started_ns = ns(self._status.started_at)
