@@ -11,7 +11,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.spec.network_modes import is_network, shared_service
 from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_common import cycle_problem, find_cycle
-from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec
+from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec, TaskSpec
 
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.port_checks import refuse_taken_ports
@@ -23,6 +23,7 @@ from swarm_manager.core.orchestrate.task_template import cluster_attachments
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import NotFoundError, RefusedError
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.time_zones import zone_of
 
 _SHOWN = 60  # characters of a value: a security profile may have thousands
@@ -125,13 +126,19 @@ def _resolve_references(view: View, spec: ServiceSpec, existing: Service | None)
 
 
 def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -> None:
-    """Refuse new privileges only: under a stricter policy, a service that has them can still be scaled."""
+    """Refuse new privileges only: under a stricter policy, a service that has them can still be scaled.
+
+    Another image, command or hook would have them too, which is as much as entering the container
+    (containers/entry.py). So a changed container keeps them only if the caller may change policies.
+    """
     name = spec.annotations.name
     policy, bind_roots = policy_of(view.cluster, name)
     macvlans = macvlans_of(view, spec.task)
+    before = TaskSpec() if existing is None else existing.spec.task
+    keeps = before.container == spec.task.container or grants(view).may("update", "policy", "")
 
     def asked(policy: PrivilegePolicy.ValueType, roots: Sequence[str] = bind_roots) -> list[str]:
-        had = privileges(existing.spec.task, policy, roots, macvlans) if existing is not None else []
+        had = privileges(before, policy, roots, macvlans) if keeps else []
         return [text for text in privileges(spec.task, policy, roots, macvlans) if text not in had]
 
     if refused := asked(policy):

@@ -37,7 +37,7 @@ from swarm_api.objects_pb2 import (
 )
 from swarm_api.security.identity import new_key_and_csr
 from swarm_api.spec.permissions import NAMESPACED, parse_permission
-from swarm_api.specs_pb2 import PrivilegePolicy
+from swarm_api.specs_pb2 import ContainerSpec, Hook, PrivilegePolicy
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import Mount, NodeRole, TaskState
 from swarm_manager.control.references import references
@@ -346,6 +346,23 @@ async def test_what_an_admin_attached_stays_when_others_scale(ask: Ask, store: M
     request = api.UpdateServiceRequest(id="shop_service", spec=attached.spec)
     request.spec.replicated.replicas = 5
     assert (await ask("bob", "UpdateService", request)).service.spec.replicated.replicas == 5
+
+
+@pytest.mark.parametrize("own", [ContainerSpec(post_start=[Hook(command=["sh"])]), ContainerSpec(image="evil:1")])
+async def test_privileges_from_before_the_policy_are_not_for_other_programs(
+    ask: Ask, store: MemoryStore, own: ContainerSpec
+) -> None:
+    older = copy_of(store.snapshot.services["service-shop"])
+    older.spec.task.container.privileged = True
+    store.put(older)
+    request = api.UpdateServiceRequest(id="shop_service", spec=older.spec)
+    request.spec.replicated.replicas, request.spec.task.force_update = 5, 1
+    assert isinstance(await ask("bob", "UpdateService", request), api.UpdateServiceResponse)
+    request.spec.task.container.MergeFrom(own)
+    deploy = api.DeployStackRequest(name="shop", services=[request.spec])
+    for answer in (await ask("bob", "UpdateService", request), await ask("bob", "DeployStack", deploy)):
+        assert "asks for privileged" in refused(answer, grpc.StatusCode.FAILED_PRECONDITION)
+    assert isinstance(await ask("alice", "UpdateService", request), api.UpdateServiceResponse)
 
 
 async def test_a_secrets_users_follow_its_update_and_stay_unnamed(ask: Ask, store: MemoryStore) -> None:
