@@ -63,6 +63,7 @@ def web(cluster: Cluster) -> list[Endpoint]:
 
 
 def test_the_names_of_a_service(cluster: Cluster, web: list[Endpoint]) -> None:
+    assert cluster.nodes[0].sh("stat -c %a /run/raftswarm/resolver.json").strip() == "600", "they are for root only"
     n1 = cluster.nodes[0]
     addresses = [task.address for task in web]
     for name in ("shop_Web", "SHOP_web", "web", "shop"):

@@ -16,6 +16,7 @@ from swarm_api.containers_pb2 import (
     ForwardRequest,
     ForwardStart,
     ListProcessesRequest,
+    PauseTaskRequest,
     ProcessInput,
     ProcessOutput,
     RunRequest,
@@ -41,6 +42,7 @@ from tests.unit.test_tunnels import Link, linked
 from tests.unit.worker.waiting import until
 
 EXEC, RUN = "/swarm.v1.Containers/Exec", "/swarm.v1.Containers/Run"
+PAUSE = "/swarm.v1.Containers/PauseTask"
 RUNNING, FAILED = TaskState.TASK_STATE_RUNNING, TaskState.TASK_STATE_FAILED
 
 
@@ -66,7 +68,7 @@ class Entrance:
         self.job = Service()
         link.worker = node_side.Tunnels(grpc.aio.insecure_channel, self._answer)
         rpcs = ContainerRpcs(link.store, link.tunnels, self._record, self._ask)
-        self.door: Door = door_to({EXEC: rpcs.Exec, RUN: rpcs.Run})
+        self.door: Door = door_to({EXEC: rpcs.Exec, RUN: rpcs.Run, PAUSE: rpcs.PauseTask})
         self.store.put(person("bob", "deployer@shop", "deployer@blog"), person("alice", "admin"))
 
     async def _record(self, records: list[bytes]) -> None:
@@ -88,7 +90,8 @@ class Entrance:
         self.running += 1
         try:
             async for request in requests:
-                yield ProcessOutput(stdout=ExecRequest.FromString(request).input.stdin).SerializeToString()
+                typed = b"" if rpc == "PauseTask" else ExecRequest.FromString(request).input.stdin
+                yield ProcessOutput(stdout=typed).SerializeToString()
         finally:
             self.running -= 1
 
@@ -183,6 +186,18 @@ async def test_the_audit_log_has_the_program_and_not_its_arguments() -> None:
         (record,) = entrance.records
         assert (record["user"], record["program"], record["objects"][0]["name"]) == ("bob", "mysql", "shop_web.1")
         assert "secret" not in json.dumps(record)
+
+
+async def test_a_pause_ends_at_the_namespace_and_is_recorded() -> None:
+    async with linked() as link:
+        entrance = Entrance(link)
+        link.store.put(task("shop_web"), task("bank_web"), person("bob", "deployer@shop", "viewer"))
+        bob = Caller(USER, "bob", fingerprint="his", proof=b"a certificate")
+        with pytest.raises(StatusError, match="may not exec task bank_web"):
+            await entrance.door.handle(bob, PAUSE, PauseTaskRequest(task_id="bank", paused=True).SerializeToString())
+        await entrance.door.handle(bob, PAUSE, PauseTaskRequest(task_id="shop", paused=True).SerializeToString())
+        record = entrance.records[0]
+        assert (record["user"], record["method"], record["objects"][0]["name"]) == ("bob", "PauseTask", "shop_web.1")
 
 
 async def test_only_who_may_enter_a_container_sees_the_variables_of_its_processes() -> None:
