@@ -3,10 +3,12 @@
 It imports little, so that `swarm-cli --help` is fast.
 """
 
+import gc
 import os
 import sys
 from typing import NoReturn, cast
 
+from swarm_api.heap import reuse_large_buffers
 from swarm_api.similar_names import did_you_mean
 
 from swarm_cli.render.output import echo
@@ -23,6 +25,7 @@ from swarm_cli.lazy import Entry, LazyGroup
 from swarm_cli.session import Session
 
 _COMMANDS = "swarm_cli.commands"
+_OBJECTS_OF_IMPORTS = 100_000  # none of them is garbage, so a short command need not look for any
 #: What other tools call our commands.
 _SYNONYMS = {
     "list": "ls", "delete": "rm", "remove": "rm", "show": "inspect", "describe": "inspect", "get": "inspect",
@@ -180,6 +183,8 @@ def cli(
 
 def main() -> NoReturn:
     """Run swarm-cli and exit."""
+    gc.set_threshold(_OBJECTS_OF_IMPORTS)
+    reuse_large_buffers()
     code = run(sys.argv[1:])
     # A closed pipe (`| head`) is not an error.
     try:

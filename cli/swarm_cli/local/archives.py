@@ -116,31 +116,41 @@ def _content(file: str, size: int) -> Iterator[bytes]:
 
 
 class _Chunks(io.RawIOBase):
-    """An iterator of chunks as a file."""
+    """An iterator of chunks as a file that seeks only forward; tarfile's own mode for streams copies much more."""
 
     def __init__(self, chunks: Iterable[bytes]) -> None:
         self._chunks = iter(chunks)
         self._rest = memoryview(b"")
+        self._position = 0
 
-    def readable(self) -> bool:
-        return True
+    def read(self, size: int = -1) -> bytes:
+        parts = []
+        while size:
+            if not self._rest:
+                if (chunk := next(self._chunks, None)) is None:
+                    break
+                self._rest = memoryview(chunk)
+            part = self._rest[:size] if size > 0 else self._rest
+            parts.append(part)
+            self._rest, self._position, size = self._rest[len(part) :], self._position + len(part), size - len(part)
+        return b"".join(parts)
 
-    def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]  # always given one
-        while not self._rest:
-            chunk = next(self._chunks, None)
-            if chunk is None:
-                return 0
-            self._rest = memoryview(chunk)
-        count = min(len(buffer), len(self._rest))
-        buffer[:count], self._rest = self._rest[:count], self._rest[count:]
-        return count
+    def tell(self) -> int:
+        return self._position
+
+    def seek(self, position: int, whence: int = os.SEEK_SET) -> int:
+        if whence != os.SEEK_SET or position < self._position:
+            raise tarfile.StreamError("seeking backwards is not allowed")
+        while self.read(min(position - self._position, _CHUNK_BYTES)):
+            continue
+        return self._position
 
 
 def unpack(chunks: Iterable[bytes], folder: str, own_name: str, name: str, *, keep_owner: bool) -> None:
     """Extract a container's archive; its top entry `own_name` gets the name `name`, unless that is empty."""
     root = Path(folder)
     folders: list[tarfile.TarInfo] = []
-    with tarfile.open(fileobj=io.BufferedReader(_Chunks(chunks), _CHUNK_BYTES), mode="r|", bufsize=_CHUNK_BYTES) as tar:
+    with tarfile.open(fileobj=_Chunks(chunks), mode="r:") as tar:
         tar.extraction_filter = _unchanged
         tar.copybufsize = _CHUNK_BYTES  # type: ignore[attr-defined]
         for entry in tar:

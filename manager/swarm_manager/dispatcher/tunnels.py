@@ -27,6 +27,7 @@ import grpc
 from google.protobuf.message import Message
 from swarm_api.cancellation import reraise_if_cancelled
 from swarm_api.dispatcher_pb2 import TunnelDownward, TunnelUpward
+from swarm_api.heap import reuse_large_buffers
 from swarm_api.objects_pb2 import ObjectKind
 from swarm_api.types_pb2 import NodeState
 
@@ -127,6 +128,7 @@ class Tunnels:
         self, node_id: str, method: str, requests: AsyncIterator[bytes], over: asyncio.Event | None = None
     ) -> AsyncGenerator[bytes, None]:
         """Call a node (`NodeCalls`)."""
+        reuse_large_buffers()
         tunnel = _Tunnel(node_id, method, requests, over=over or asyncio.Event())
         self._tunnels[tunnel.id] = tunnel
         try:

@@ -130,7 +130,7 @@ async def _exchange(call: Any, reader: asyncio.StreamReader, writer: asyncio.Str
     sending = asyncio.create_task(_send(call, reader))
     try:
         while isinstance(answer := await call.read(), ForwardResponse):
-            writer.write(answer.data)
+            writer.write(memoryview(answer.data))  # of bytes, asyncio would copy twice what has to wait
             await writer.drain()
     finally:
         sending.cancel()

@@ -16,7 +16,7 @@ from swarm_worker.core.record import TaskRecord
 from swarm_worker.net.families import family_of
 from swarm_worker.tasks.runtime import RefusedError, UnavailableError
 
-_CHUNK_BYTES = 1024 * 1024  # while a message is on its way, so much more may come
+_CHUNK_BYTES = 1024 * 1024
 _CONNECT_TIMEOUT_S = 5.0
 
 
@@ -31,17 +31,17 @@ class PortRpcs(ContainerRpcs):
         assert record is not None
         if any(attachment.target == "none" for attachment in record.task.spec.networks):
             raise RefusedError("The task has no network (none), so nothing can connect to it.")
-        reader, writer = await _connected(pid, _addresses(record), start.port)
-        sending = asyncio.create_task(_send(requests, writer))
+        connection = await _connected(pid, _addresses(record), start.port)
+        sending = asyncio.create_task(_send(requests, connection))
         try:
             yield ForwardResponse()
-            while data := await reader.read(_CHUNK_BYTES):
+            while data := await asyncio.get_running_loop().sock_recv(connection, _CHUNK_BYTES):
                 yield ForwardResponse(data=data)
         except ConnectionError as error:
             raise UnavailableError(f"The task closed the connection to its port {start.port}.") from error
         finally:
+            sending.add_done_callback(lambda _: connection.close())  # when the event loop no longer watches it
             sending.cancel()
-            writer.close()
 
 
 def _addresses(record: TaskRecord) -> list[str]:
@@ -50,7 +50,7 @@ def _addresses(record: TaskRecord) -> list[str]:
     return ["127.0.0.1", *own, "::1"]
 
 
-async def _connected(pid: int, addresses: list[str], port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def _connected(pid: int, addresses: list[str], port: int) -> socket.socket:
     """A connection to the first address that accepts one, in the network namespace of this process."""
     loop = asyncio.get_running_loop()
     problem = "nothing listens there"
@@ -70,16 +70,15 @@ async def _connected(pid: int, addresses: list[str], port: int) -> tuple[asyncio
                 problem = f"{address} does not answer"
             continue
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return await asyncio.open_connection(sock=connection, limit=_CHUNK_BYTES)
+        return connection  # not as a stream of asyncio, which would copy each byte three more times
     raise RefusedError(f"The task accepts no connection on port {port}: {problem}.")
 
 
-async def _send(requests: AsyncIterator[ForwardRequest], writer: asyncio.StreamWriter) -> None:
+async def _send(requests: AsyncIterator[ForwardRequest], connection: socket.socket) -> None:
     try:
         async for request in requests:
-            writer.write(request.data)
-            await writer.drain()
-        writer.write_eof()
-    except ConnectionError:
+            await asyncio.get_running_loop().sock_sendall(connection, request.data)
+        connection.shutdown(socket.SHUT_WR)
+    except OSError:
         async for _ in requests:  # the task reads no more, and may still send
             pass

@@ -8,6 +8,7 @@ import grpc
 from google.protobuf.message_factory import GetMessageClass
 from swarm_api import containers_pb2, images_pb2, trace_pb2
 from swarm_api.containers_pb2 import ReadLogsRequest, ReadLogsResponse
+from swarm_api.heap import reuse_large_buffers
 
 from swarm_worker.containers.archives import ArchiveRpcs
 from swarm_worker.containers.base import Tasks
@@ -36,6 +37,7 @@ _CODES = {NotFoundError: grpc.StatusCode.NOT_FOUND, UnavailableError: grpc.Statu
 
 def container_service(docker_host: str, tasks: Tasks, log_dir: Path) -> "ContainerService":
     """The service for the tasks on this engine; the manager's log is in `log_dir`."""
+    reuse_large_buffers()
     return ContainerService(EngineHttp(DockerApi(docker_host)), tasks, log_dir)
 
 
