@@ -21,6 +21,7 @@ from swarm_api.kinds import NODE
 from swarm_api.objects_pb2 import Node
 from swarm_api.types_pb2 import NodeState
 
+from swarm_manager.containers.fan_out import FanOut
 from swarm_manager.containers.use_audit import Record, UseAudit
 from swarm_manager.control.permitted import described, find, require
 from swarm_manager.core.access.changes import permission_name
@@ -88,16 +89,19 @@ class ImageRpcs:
                     raise RefusedError(f"The image {name} is in use by {described(view, service)}.")
             return await answer_of(self._nodes, node.id, "RemoveImage", request)
 
-    async def _copies(self, image: ImageOnNode, node_ids: list[str]) -> AsyncGenerator[CopyImageResponse]:
+    def _copies(self, image: ImageOnNode, node_ids: list[str]) -> AsyncGenerator[CopyImageResponse]:
         """Copy an image to several nodes; an answer as each is done."""
         turns = asyncio.Semaphore(AT_ONCE)
-        copies = [asyncio.create_task(self._copy(image, node_id, turns)) for node_id in node_ids]
-        try:
-            for copy in asyncio.as_completed(copies):
-                yield await copy
-        finally:
-            for task in copies:
-                task.cancel()
+        parts: FanOut[CopyImageResponse] = FanOut(self._store, self._nodes)
+
+        async def copy_to(node_id: str) -> None:
+            async with turns:
+                error = await _copy(parts, image, node_id)
+            await parts.send(CopyImageResponse(node_id=node_id, error=error))
+
+        for node_id in node_ids:
+            parts.start(copy_to, node_id)
+        return parts.answers()
 
     @asynccontextmanager
     async def _recorded_node(self, image: ImageOnNode) -> AsyncIterator[Node]:
@@ -106,30 +110,27 @@ class ImageRpcs:
         async with self._audit.recorded(node, verb="update"):
             yield node
 
-    async def _copy(self, image: ImageOnNode, node_id: str, turns: asyncio.Semaphore) -> CopyImageResponse:
-        """Copy it to one node; the answer says how that went."""
-        is_lacking = asyncio.Event()
 
-        async def data() -> AsyncIterator[bytes]:
-            wanted = LoadImageRequest(image=ImageOnNode(node_id=node_id, name=image.name, id=image.id))
-            yield wanted.SerializeToString()
-            await is_lacking.wait()
-            request = SaveImageRequest(image=image)
-            async with aclosing(self._nodes.call(image.node_id, "SaveImage", serialized(request))) as saved:
-                async for part in saved:
-                    yield LoadImageRequest(data=SaveImageResponse.FromString(part).data).SerializeToString()
+async def _copy(parts: FanOut[CopyImageResponse], image: ImageOnNode, node_id: str) -> str:
+    """Copy an image to one node; why that failed, or nothing."""
+    is_lacking = asyncio.Event()
 
-        async with turns:
-            try:
-                async with aclosing(self._nodes.call(node_id, "LoadImage", data())) as answers:
-                    async for answer in answers:
-                        response = LoadImageResponse.FromString(answer)
-                        if response.is_there:
-                            return CopyImageResponse(node_id=node_id)
-                        is_lacking.set()
-            except ManagerError as error:
-                return CopyImageResponse(node_id=node_id, error=str(error))
-        return CopyImageResponse(node_id=node_id, error="The node did not say whether it has the image.")
+    async def data() -> AsyncIterator[LoadImageRequest]:
+        await is_lacking.wait()
+        async with parts.call(image.node_id, "SaveImage", SaveImageRequest(image=image)) as saved:
+            async for part in saved:
+                yield LoadImageRequest(data=SaveImageResponse.FromString(part).data)
+
+    wanted = LoadImageRequest(image=ImageOnNode(node_id=node_id, name=image.name, id=image.id))
+    try:
+        async with parts.call(node_id, "LoadImage", wanted, data()) as answers:
+            async for answer in answers:
+                if LoadImageResponse.FromString(answer).is_there:
+                    return ""
+                is_lacking.set()
+    except ManagerError as error:
+        return str(error)
+    return "The node did not say whether it has the image."
 
 
 def _ready_node(view: View, text: str) -> Node:

@@ -12,10 +12,7 @@ Theory of operation
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
-from contextlib import aclosing
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import AsyncGenerator, AsyncIterator
 
 import grpc
 from swarm_api.containers_pb2 import (
@@ -29,9 +26,10 @@ from swarm_api.containers_pb2 import (
 from swarm_api.defaults import LOG_WINDOW
 from swarm_api.objects_pb2 import ObjectKind
 
+from swarm_manager.containers.fan_out import FanOut
 from swarm_manager.containers.log_selection import Selection
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized, why_lost
+from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import BadRequestError, ManagerError, TooOldError
 from swarm_manager.rpc.auth import method
 from swarm_manager.rpc.status import status_of
@@ -46,32 +44,16 @@ class LogCall:
 
     def __init__(self, store: Store, nodes: NodeCalls, selection: Selection) -> None:
         self._store = store
-        self._nodes = nodes
         self._selection = selection
-        self._answers: asyncio.Queue[ReadLogsResponse | bytes | Exception | None] = asyncio.Queue(1)
+        self._parts: FanOut[ReadLogsResponse | bytes] = FanOut(store, nodes)
         self._named: dict[str, LogSource] = {}  # what the caller knows
-        self._reads: dict[str, _Reading] = {}  # by log
+        self._windows: dict[str, asyncio.Semaphore] = {}  # of the logs being read: the chunks that may be sent
 
-    async def answers(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncGenerator[ReadLogsResponse | bytes]:
+    def answers(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncGenerator[ReadLogsResponse | bytes]:
         """The answers, until the caller sends no more requests."""
-        parts = [asyncio.create_task(self._part(work)) for work in (self._name_sources(), self._take(requests))]
-        try:
-            while (answer := await self._answers.get()) is not None:
-                if isinstance(answer, Exception):
-                    raise answer
-                yield answer
-        finally:
-            for part in parts:
-                part.cancel()
-
-    async def _part(self, work: Coroutine[Any, Any, None]) -> None:
-        """Do the work; the call ends with it."""
-        try:
-            await work
-        except Exception as error:  # noqa: BLE001 - raised to the caller
-            await self._answers.put(error)
-        else:
-            await self._answers.put(None)
+        self._parts.start(self._name_sources)
+        self._parts.start(self._take, requests)
+        return self._parts.answers()
 
     async def _name_sources(self) -> None:
         """Name the selection's logs, and those of later tasks; UnavailableError when this manager learns of none."""
@@ -94,20 +76,18 @@ class LogCall:
         is_complete = self._selection.is_complete(view)
         if sources or is_complete or not self._named:
             self._named.update({source.id: source for source in sources})
-            await self._answers.put(ReadLogsResponse(sources=LogSources(sources=sources, complete=is_complete)))
+            await self._parts.send(ReadLogsResponse(sources=LogSources(sources=sources, complete=is_complete)))
         return is_complete
 
     async def _take(self, requests: AsyncIterator[ReadLogsRequest]) -> None:
         """Read logs as the caller asks."""
-        async with asyncio.TaskGroup() as group:  # a bug in one ends the call
-            async for request in requests:
-                if request.taken in self._reads:
-                    self._reads[request.taken].window.release()
-                elif request.HasField("read") and request.read.log not in self._reads:
-                    self._reads[request.read.log] = reading = _Reading()
-                    reading.work = group.create_task(self._read(request.read, reading.window))
-            for reading in self._reads.values():
-                reading.work.cancel()
+        async for request in requests:
+            if request.taken in self._windows:
+                self._windows[request.taken].release()
+            elif request.HasField("read") and request.read.log not in self._windows:
+                self._windows[request.read.log] = window = asyncio.Semaphore(LOG_WINDOW)
+                self._parts.start(self._read, request.read, window)
+        await self._parts.end()
 
     async def _read(self, read: LogRead, window: asyncio.Semaphore) -> None:
         """Pass on a log, and say how it ended."""
@@ -123,22 +103,11 @@ class LogCall:
             status = status_of(error)
             end.problem = str(status)
             end.again = status is not None and status.code is grpc.StatusCode.UNAVAILABLE
-        del self._reads[read.log]
-        await self._answers.put(ReadLogsResponse(end=end))
+        del self._windows[read.log]
+        await self._parts.send(ReadLogsResponse(end=end))
 
     async def _pass_on(self, node_id: str, read: LogRead, window: asyncio.Semaphore) -> None:
-        if reason := why_lost(self._store.snapshot, node_id):
-            raise reason
-        request = serialized(ReadLogsRequest(read=read))
-        async with aclosing(self._nodes.call(node_id, method(), request)) as chunks:
+        async with self._parts.call(node_id, method(), ReadLogsRequest(read=read)) as chunks:
             async for chunk in chunks:
                 await window.acquire()
-                await self._answers.put(chunk)
-
-
-@dataclass(slots=True)
-class _Reading:
-    """A log that is being read."""
-
-    window: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(LOG_WINDOW))  # chunks that may be sent
-    work: "asyncio.Task[None]" = field(init=False)
+                await self._parts.send(chunk)

@@ -1,12 +1,11 @@
 """One call of WatchUsage: asks the nodes of the selected tasks, and passes on what they measure.
 
 Each node is asked through a tunnel of its own, for all its containers; what the caller did not select, or may not see,
-is left out here.  Answers wait for the caller one at a time, so a slow one holds the nodes back.
+is left out here.
 """
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterable
-from contextlib import aclosing
 
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.containers_pb2 import NodeUsage, WatchUsageRequest
@@ -16,11 +15,12 @@ from swarm_api.similar_names import did_you_mean
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TaskState
 
+from swarm_manager.containers.fan_out import FanOut
 from swarm_manager.containers.targets import tasks_of
 from swarm_manager.control.permitted import sees
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized, why_lost
+from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, UnavailableError, sentence
 from swarm_manager.rpc.auth import method
 from swarm_manager.store.interface import Store
@@ -69,67 +69,47 @@ class UsageCall:
     def __init__(self, store: Store, nodes: NodeCalls, request: WatchUsageRequest) -> None:
         """Raises BadRequestError and NotFoundError."""
         self._store = store
-        self._calls = nodes
         self._period_s = _period_s(request)
         self._selection = Selection(store.snapshot, request.names)
-        self._answers: asyncio.Queue[NodeUsage] = asyncio.Queue(1)
-        self._nodes: dict[str, asyncio.Task[None]] = {}
+        self._parts: FanOut[NodeUsage] = FanOut(store, nodes)
+        self._asked: set[str] = set()
 
-    async def answers(self) -> AsyncGenerator[NodeUsage, None]:
+    def answers(self) -> AsyncGenerator[NodeUsage, None]:
         """The answers of all nodes as they come; without a period, one of each."""
-        clock = asyncio.get_running_loop().time
-        look_at = clock()
-        try:
-            while True:
-                if clock() >= look_at:
-                    look_at = clock() + POLL_INTERVAL_S
-                    self._ask_nodes()
-                if not self._nodes and not self._period_s:
-                    return
-                try:
-                    async with asyncio.timeout_at(look_at):
-                        answer = await self._answers.get()
-                except TimeoutError:
-                    continue
-                yield answer
-                if not self._period_s:
-                    self._nodes.pop(answer.node_id).cancel()
-        finally:
-            for asking in self._nodes.values():
-                asking.cancel()
+        self._parts.start(self._ask_nodes)
+        return self._parts.answers()
 
-    def _ask_nodes(self) -> None:
-        """Ask the nodes that have such tasks now; with a period, also those again whose answers ended."""
-        for asking in self._nodes.values():
-            if asking.done():
-                asking.result()  # raises what is a bug: everything else is an answer
-        if self._nodes and not self._period_s:
-            return
-        for node_id in self._selection.nodes(self._store.snapshot):
-            if node_id not in self._nodes or self._nodes[node_id].done():
-                self._nodes[node_id] = asyncio.create_task(self._ask(node_id))
+    async def _ask_nodes(self) -> None:
+        """Ask the nodes that have such tasks; with a period, also later ones, and those again whose answers ended."""
+        while True:
+            for node_id in self._selection.nodes(self._store.snapshot) - self._asked:
+                self._asked.add(node_id)
+                self._parts.start(self._ask, node_id)
+            if not self._period_s:
+                return
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def _ask(self, node_id: str) -> None:
         try:
             await self._pass_on(node_id)
         except ManagerError as error:
             name = self._store.snapshot.name_of_node(node_id)
-            await self._answers.put(NodeUsage(node_id=node_id, node=name, problem=sentence(str(error))))
+            await self._parts.send(NodeUsage(node_id=node_id, node=name, problem=sentence(str(error))))
+        if self._period_s:
             await asyncio.sleep(RETRY_S)
+            self._asked.remove(node_id)
 
     async def _pass_on(self, node_id: str) -> None:
-        if reason := why_lost(self._store.snapshot, node_id):
-            raise reason
         period = Duration()
         period.FromNanoseconds(int(self._period_s * SECOND_NS))
-        request = serialized(WatchUsageRequest(period=period if self._period_s else None))
-        async with aclosing(self._calls.call(node_id, method(), request)) as answers:
+        request = WatchUsageRequest(period=period if self._period_s else None)
+        async with self._parts.call(node_id, method(), request) as answers:
             while True:
                 answer = await self._next(answers)
                 view = self._store.snapshot
                 found = [one for one in answer.containers if self._selection.has(view, node_id, one.task_id)]
                 shown = NodeUsage(node_id=node_id, node=view.name_of_node(node_id), containers=found)
-                await self._answers.put(shown)
+                await self._parts.send(shown)
                 if not self._period_s:
                     return
 
