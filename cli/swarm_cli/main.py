@@ -135,7 +135,8 @@ def _print_version(ctx: click.Context, param: click.Parameter, value: bool) -> N
     metavar="FORMAT",
     default="table",
     show_default=True,
-    help="Output format: table, json, yaml, or a template such as '{{.Name}}'. Commands that read accept it, too.",
+    help="Output format: table, json, yaml, jsonpath=PATH, or a template such as '{{.Name}}'. Commands that read "
+    "accept it, too.",
 )
 @click.option(
     "--state-dir", metavar="DIR", help="Node's data directory. Default: $RAFTSWARM_STATE_DIR, or /var/lib/raftswarm."

@@ -32,7 +32,7 @@ def format_option(command: _Command) -> _Command:
         metavar="FORMAT",
         expose_value=False,
         callback=store,
-        help="Output format: table, json, yaml, or a template such as '{{.Name}}'.",
+        help="Output format: table, json, yaml, jsonpath=PATH, or a template such as '{{.Name}}'.",
     )(command)
 
 

@@ -14,14 +14,13 @@ FORMATS = ("table", "json", "yaml")
 #: What others write, and what to write instead.
 _OF_OTHERS = {
     "wide": "--wide shows all columns",
-    "jsonpath": "write a template such as '{{.Spec.Mode}}', or use --format json with jq",
     "go-template": "write the template alone, such as '{{.Name}}'",
     "custom-columns": "write a template such as 'table {{.Name}}\\t{{.ID}}'",
 }
 
 
 class _OutputFormat(_ParamType):
-    """`table`, `json`, `yaml`, or a template; kubectl's `name` is the template `{{.Name}}`."""
+    """`table`, `json`, `yaml`, a template, or `jsonpath=...`; kubectl's `name` is the template `{{.Name}}`."""
 
     name = "format"
 
@@ -35,13 +34,16 @@ class _OutputFormat(_ParamType):
         kind = text.partition("=")[0]
         if kind in _OF_OTHERS:
             self.fail(f"{kind!r} is not supported: {_OF_OTHERS[kind]}", param, ctx)
-        if "{{" not in text:
-            self.fail(f"{text!r} is not one of {', '.join(FORMATS)} or a template such as '{{{{.Name}}}}'", param, ctx)
+        if "{{" not in text and kind != "jsonpath":
+            known = ", ".join((*FORMATS, "jsonpath=PATH"))
+            self.fail(f"{text!r} is not one of {known} or a template such as '{{{{.Name}}}}'", param, ctx)
         from swarm_cli.errors import InputError
+        from swarm_cli.render.document import json_path_of
         from swarm_cli.render.template import parse
 
         try:
-            parse(text)
+            if json_path_of(text) is None:
+                parse(text)
         except InputError as error:
             self.fail(str(error), param, ctx)
         return text

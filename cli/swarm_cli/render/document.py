@@ -1,12 +1,27 @@
 """Messages of the API as one JSON or YAML document, or as a template says."""
 
-from typing import Any
+from functools import cache
+from typing import TYPE_CHECKING, Any
 
 from google.protobuf.message import Message
 
 from swarm_cli.render.output import as_json, echo, is_printable, printable
 from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.template import is_template, parse, print_with, scope_of
+
+if TYPE_CHECKING:
+    from swarm_cli.render.json_path import JsonPathTemplate
+
+
+@cache
+def json_path_of(form: str) -> "JsonPathTemplate | None":
+    """The template of the format `jsonpath=...`; None for other formats.  InputError says what is wrong with it."""
+    kind, _, text = form.partition("=")
+    if kind != "jsonpath":
+        return None
+    from swarm_cli.render.json_path import JsonPathTemplate
+
+    return JsonPathTemplate(text)
 
 
 def print_document(message: Message | list[Message] | Any, form: str) -> None:
@@ -21,11 +36,15 @@ def format_item(data: Any, form: str) -> str:
     """One of many documents, with a newline: a line of JSON, YAML after `---`, or a line as a template says."""
     if is_template(form):
         return printable(parse(form).apply(scope_of(data))) + "\n"
+    if json_path_of(form):
+        return format_document(data, form)
     return as_json(data) + "\n" if form == "json" else f"---\n{format_document(data, form)}"
 
 
 def format_document(data: Any, form: str) -> str:
     """Plain data as text that ends with a newline."""
+    if template := json_path_of(form):
+        return printable(template.apply(data)).removesuffix("\n") + "\n"
     if form == "json":
         return as_json(data, indent=2) + "\n"
     import yaml

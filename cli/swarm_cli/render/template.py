@@ -2,7 +2,7 @@
 
 What a template can name are the columns of the command's table, and the fields of the API (as `--format json` prints
 them), in any case and with or without `_`.  Of Go's functions there are `json`, `join` and `index`; for conditions and
-loops there is `--format json` with jq.
+loops there is JSONPath (json_path.py).
 """
 
 import re
