@@ -1,6 +1,5 @@
 """The name that someone meant who wrote another."""
 
-import difflib
 from collections.abc import Iterable
 from itertools import islice
 
@@ -13,6 +12,8 @@ def closest(written: str, known: Iterable[str]) -> str:
 
     `web` also means `shop_web`, the service web of a stack, and `--env` means `--env-add`, not `--env-rm`.
     """
+    import difflib  # not above: every command imports this module, and few have a typing error
+
     names = {name: name for name in islice(known, _COMPARED)}
     if (adding := f"{written}-add") in names:
         return adding
