@@ -19,6 +19,8 @@ class Action(NamedTuple):
 
 _OF_ANY = {"create": Action("was created"), "update": Action("was updated"), "remove": Action("was removed")}
 _OF_TASK = {
+    "pull-start": Action("pulls its image"),
+    "pull": Action("has pulled its image"),
     "start": Action("is running"),
     "complete": Action("completed"),
     "stop": Action("stopped"),

@@ -576,6 +576,21 @@ class TaskStatus(_message.Message):
     WAITING_FOR_SERVICES: TaskStatus.WaitingFor.ValueType  # 3
     """that its own depends on"""
 
+    class _Pull:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _PullEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[TaskStatus._Pull.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        PULL_NONE: TaskStatus._Pull.ValueType  # 0
+        PULL_STARTED: TaskStatus._Pull.ValueType  # 1
+        PULL_COMPLETE: TaskStatus._Pull.ValueType  # 2
+
+    class Pull(_Pull, metaclass=_PullEnumTypeWrapper): ...
+    PULL_NONE: TaskStatus.Pull.ValueType  # 0
+    PULL_STARTED: TaskStatus.Pull.ValueType  # 1
+    PULL_COMPLETE: TaskStatus.Pull.ValueType  # 2
+
     TIMESTAMP_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
@@ -586,6 +601,7 @@ class TaskStatus(_message.Message):
     RUNNING_SINCE_FIELD_NUMBER: _builtins.int
     STATES_FIELD_NUMBER: _builtins.int
     WAITING_FOR_FIELD_NUMBER: _builtins.int
+    PULL_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     message: _builtins.str
     """what happened last"""
@@ -595,6 +611,8 @@ class TaskStatus(_message.Message):
     """node or manager that reported it"""
     waiting_for: Global___TaskStatus.WaitingFor.ValueType
     """before the task has a node; `err` says why it has to wait"""
+    pull: Global___TaskStatus.Pull.ValueType
+    """of its image from a registry; only moves forward"""
     @_builtins.property
     def timestamp(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -622,10 +640,11 @@ class TaskStatus(_message.Message):
         running_since: _timestamp_pb2.Timestamp | None = ...,
         states: _abc.Iterable[Global___StateSince] | None = ...,
         waiting_for: Global___TaskStatus.WaitingFor.ValueType = ...,
+        pull: Global___TaskStatus.Pull.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_by", b"applied_by", "container", b"container", "err", b"err", "host_ports", b"host_ports", "message", b"message", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_by", b"applied_by", "container", b"container", "err", b"err", "host_ports", b"host_ports", "message", b"message", "pull", b"pull", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -90,6 +90,22 @@ def test_how_a_container_ended(status: TaskStatus, action: str, exit_code: int |
     ]
 
 
+@pytest.mark.parametrize("steps", [("STARTED", "COMPLETE"), ("COMPLETE",), ("STARTED", "NONE", "STARTED", "COMPLETE")])
+def test_a_pull_has_its_events_once_whichever_reports_arrive(steps: tuple[str, ...]) -> None:
+    cluster = SimulatedCluster("n1")
+    cluster.create(service_spec("web", image="web:1", replicas=1))
+    cluster.plan()
+    (task_id,), before = cluster.snapshot.tasks, cluster.snapshot.events.end - 1
+    for step in steps:
+        said = report(task_id, TaskState.TASK_STATE_PREPARING)
+        said.status.pull = TaskStatus.Pull.Value(f"PULL_{step}")
+        cluster.commit(merge_reports(cluster.snapshot, "n1", [said], cluster.now))
+    assert told(cluster.snapshot, before) == [
+        "task web.1 on n1 pulls its image: web:1",
+        "task web.1 on n1 has pulled its image: web:1",
+    ]
+
+
 def test_a_long_reason_is_cut() -> None:
     cluster, before = running("n1", replicas=1)
     (task,) = cluster.running("web")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from swarm_api.dispatcher_pb2 import Assignment, ConfigAssignment, NetworkAssignment, SecretAssignment, SessionMessage
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import Task, TaskStatus
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import Mount, TaskState
 from swarm_worker.net.errors import Problem
@@ -106,6 +106,7 @@ async def test_a_missing_image_is_pulled_once_for_all_tasks_that_wait_for_it(tmp
         worker.assign(*tasks)
         await until(lambda: all(worker.state(t.id) == TaskState.TASK_STATE_RUNNING for t in tasks))
         assert worker.engine.calls.count("pull remote/web:1") == 1
+        assert TaskStatus.PULL_COMPLETE in {report.status.pull for report in worker.agent.reports.batch(3)}
 
 
 @pytest.mark.parametrize(

@@ -193,6 +193,14 @@ class TimerFired:
 
 
 @dataclass(frozen=True, slots=True)
+class PullAdvanced:
+    """The pull of a task's image has started, or is complete."""
+
+    task_id: str
+    is_complete: bool
+
+
+@dataclass(frozen=True, slots=True)
 class UserConnected:
     """The user of a one-off task is connected to its container, which can start now."""
 
@@ -215,5 +223,6 @@ Event = (
     | PauseChanged
     | HooksEnded
     | TimerFired
+    | PullAdvanced
     | UserConnected
 )

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any
 
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import Task, TaskStatus
 from swarm_api.states import TERMINAL
 from swarm_api.types_pb2 import TaskState
 
@@ -44,6 +44,7 @@ class Machine:
             events.PauseChanged: self._on_pause,
             events.HooksEnded: self._on_hooks_ended,
             events.TimerFired: self._on_timer,
+            events.PullAdvanced: self._on_pull,
             events.UserConnected: self._on_user,
         }
 
@@ -153,6 +154,14 @@ class Machine:
             record.container, record.half_made = None, False
         elif event.container:
             record.container = _newer(record.container, event.container)
+        return self._plan([event.task_id])
+
+    def _on_pull(self, event: events.PullAdvanced) -> list[Effect]:
+        record = self.records.get(event.task_id)
+        if record is None:
+            return []
+        record.pull = TaskStatus.PULL_COMPLETE if event.is_complete else TaskStatus.PULL_STARTED
+        record.advance(TaskState.TASK_STATE_PREPARING, "preparing" if event.is_complete else "pulling its image")
         return self._plan([event.task_id])
 
     def _on_refused(self, event: events.StepRefused) -> list[Effect]:

@@ -42,6 +42,7 @@ class TaskRecord:
     message: str = ""
     err: str = ""
     container: Container | None = None
+    pull: TaskStatus.Pull.ValueType = TaskStatus.PULL_NONE
     assigned: bool = True
     network_generation: int = 0  # the networking must have applied it before the container is stopped
     current_step: Step | None = None
@@ -102,6 +103,7 @@ class TaskRecord:
     def status(self) -> TaskStatus:
         """The observed status, without a timestamp."""
         status = TaskStatus(state=self.state, message=self.message, err=self.err)  # type: ignore[arg-type]  # enum's int
+        status.pull = self.pull
         if container := self.container:
             status.container.container_id, status.container.pid = container.id, container.pid
             status.container.exit_code, status.container.oom_killed = container.exit_code, container.oom_killed

@@ -66,7 +66,14 @@ class Agent:
         self._network = network
         self._reconciler = NetworkReconciler(network, self.assignments, self._on_networks)
         self._executor = TaskExecutor(
-            runtime, network, files, self._file_content, self._own_description, node_id=node_id, cluster_id=cluster_id
+            runtime,
+            network,
+            files,
+            self._file_content,
+            self._own_description,
+            self.post,
+            node_id=node_id,
+            cluster_id=cluster_id,
         )
         self._timers: dict[str, asyncio.Task[None]] = {}
         self._background: set[asyncio.Task[None]] = set()

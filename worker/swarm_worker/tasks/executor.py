@@ -16,7 +16,16 @@ from swarm_api.spec.templates import TemplateError, Values, expand, expand_conta
 from swarm_api.specs_pb2 import ContainerSpec, Hook
 
 from swarm_worker.core import effects
-from swarm_worker.core.events import Container, Event, HooksEnded, Step, StepDeferred, StepDone, StepRefused
+from swarm_worker.core.events import (
+    Container,
+    Event,
+    HooksEnded,
+    PullAdvanced,
+    Step,
+    StepDeferred,
+    StepDone,
+    StepRefused,
+)
 from swarm_worker.tasks.binds import provide_sources, refuse_detours
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.resolv_conf import resolv_conf
@@ -66,16 +75,18 @@ class TaskExecutor:
         files: TaskFiles,
         content: Callable[[str], FileContent],
         node: Callable[[], Awaitable[NodeDescription]],
+        post: Callable[[Event], None],
         *,
         node_id: str,
         cluster_id: str,
     ) -> None:
-        """`content` returns a secret or config by its key, `node` the description of this node."""
+        """`content` returns a secret or config by its key, `node` this node's description; `post` takes progress."""
         self._runtime = runtime
         self._addressing = addressing
         self._files = files
         self._content = content
         self._node = node
+        self._post = post
         self._node_id, self._cluster_id = node_id, cluster_id
         self._starts = ThreadPoolExecutor(MAX_PARALLEL_STARTS, "start")
         self._stops = ThreadPoolExecutor(MAX_PARALLEL_STOPS, "stop")
@@ -137,7 +148,7 @@ class TaskExecutor:
         await self._run_in(self._starts, provide_sources, task.spec.container.mounts, node.hostname)
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS:
-            await self._pull(spec.image)
+            await self._pull(task.id, spec.image)
         try:
             return await self._run_in(self._starts, self._create, task, values)
         except ImageMissingError as missing:
@@ -145,7 +156,7 @@ class TaskExecutor:
                 raise RefusedError(
                     f"image {spec.image} is not on this node, and its pull policy is never: load it on the node"
                 ) from missing
-        await self._pull(spec.image)
+        await self._pull(task.id, spec.image)
         return await self._run_in(self._starts, self._create, task, values)
 
     async def _run_hooks(self, container_id: str, hooks: Sequence[Hook]) -> str:
@@ -188,7 +199,8 @@ class TaskExecutor:
         resolvers = self._addressing.container_dns(task)
         return resolv_conf(resolvers, task.spec.container.dns_config) if resolvers else ""
 
-    async def _pull(self, image: str) -> None:
+    async def _pull(self, task_id: str, image: str) -> None:
+        self._post(PullAdvanced(task_id, is_complete=False))
         pull = self._pulling.get(image)
         if pull is None:
             log.info("pulling image", image=image)
@@ -202,6 +214,7 @@ class TaskExecutor:
         except EngineError as error:
             reason = f"image {image} is not on this node and could not be pulled: {error}"
             raise RefusedError(reason) from error
+        self._post(PullAdvanced(task_id, is_complete=True))
 
     async def _run_in(self, pool: ThreadPoolExecutor, function: Callable[..., T], *args: object) -> T:
         return await asyncio.get_running_loop().run_in_executor(pool, functools.partial(function, *args))

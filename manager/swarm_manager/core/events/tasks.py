@@ -28,6 +28,7 @@ _ACTIONS = {
     TASK_STATE_REJECTED: "reject",
     TASK_STATE_ORPHANED: "lose",
 }
+_PULLS = {TaskStatus.PULL_STARTED: "pull-start", TaskStatus.PULL_COMPLETE: "pull"}
 
 _REASONS = {
     Cause.REBALANCE: "moves to balance the load",
@@ -46,8 +47,10 @@ def events_of_tasks(view: View, tasks: Iterable[Task]) -> Iterator[ClusterEvent]
         state = task.status.state
         if old is None:
             yield from _replacement(view, task)
-        elif state != old.status.state and state in _ACTIONS:
-            yield _new_state(view, task)
+        else:
+            yield from _pull(view, old, task)
+            if state != old.status.state and state in _ACTIONS:
+                yield _new_state(view, task)
         if state < TASK_STATE_ASSIGNED and _waits(task) and (old is None or not _waits(old)):
             event = waiting.setdefault(task.service_id, _about(OBJECT_KIND_SERVICE, task.service_id, task))
             event.action, event.reason = "wait", task.status.err.rstrip(".")
@@ -57,6 +60,15 @@ def events_of_tasks(view: View, tasks: Iterable[Task]) -> Iterator[ClusterEvent]
 
 def _waits(task: Task) -> bool:
     return task.status.waiting_for == TaskStatus.WAITING_FOR_NODE and bool(task.status.err)
+
+
+def _pull(view: View, old: Task, task: Task) -> Iterator[ClusterEvent]:
+    """The steps of its image's pull since the last report."""
+    for step, action in _PULLS.items():
+        if old.status.pull < step <= task.status.pull:
+            event = _of_task(view, task)
+            event.action, event.reason = action, task.spec.container.image
+            yield event
 
 
 def _new_state(view: View, task: Task) -> ClusterEvent:

@@ -50,6 +50,7 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     status.applied_by = task.node_id
     # What the manager keeps, whatever the worker says of it.
     status.timestamp.CopyFrom(old.timestamp if is_same_state else now)
+    status.pull = max(old.pull, reported.pull)
     status.ClearField("states")
     status.states.extend(old.states)
     record_state(status, now)
