@@ -187,6 +187,25 @@ async def test_a_call_to_a_node_that_goes_down_ends_with_the_reason() -> None:
             await anext(answers)
 
 
+async def test_a_call_ends_also_when_a_write_to_the_lost_node_is_stuck() -> None:
+    async def frozen(tunnel_id: str) -> AsyncIterator[TunnelUpward]:
+        yield TunnelUpward(tunnel_id=tunnel_id, grant=1)
+        is_waiting.set()
+        await asyncio.Event().wait()
+
+    is_waiting = asyncio.Event()
+    async with linked() as link:
+        link.lost_orders = MANY
+        answer = asyncio.ensure_future(anext(link.call("Echo", CHUNK)))
+        await until(lambda: bool(link.ordered))
+        async with contextlib.aclosing(link.tunnels.serve("w1", frozen(*link.ordered))) as downward:
+            await anext(downward)
+            await is_waiting.wait()
+            link.tunnels._end_lost(furnished(cluster()).snapshot)
+            with pytest.raises(UnavailableError, match="Lost node"):
+                await answer
+
+
 async def test_a_call_ends_when_the_node_stops() -> None:
     async with linked() as link:
         answers = link.call("Wait")
@@ -228,8 +247,11 @@ async def test_a_tunnel_that_no_one_waits_for_is_refused() -> None:
             await call.read()
 
 
-async def test_many_tunnels_use_several_connections(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_side, "MAX_TUNNELS", 3)
+@pytest.mark.parametrize(("limit", "value", "connections"), [("MAX_TUNNELS", 3, 3), ("FRESH_S", 0, 7)])
+async def test_a_full_or_old_connection_takes_no_more_tunnels(
+    monkeypatch: pytest.MonkeyPatch, limit: str, value: int, connections: int
+) -> None:
+    monkeypatch.setattr(node_side, limit, value)
     opened: list[str] = []
 
     def open_channel(address: str) -> grpc.aio.Channel:
@@ -240,7 +262,7 @@ async def test_many_tunnels_use_several_connections(monkeypatch: pytest.MonkeyPa
         link.worker = node_side.Tunnels(open_channel, link.node.answer)
         calls = [link.call("Wait") for _ in range(7)]
         assert await asyncio.gather(*(anext(call) for call in calls)) == [b"waiting"] * 7
-        assert len(opened) == 3
+        assert len(opened) == connections
         await asyncio.gather(*(call.aclose() for call in calls))
 
 

@@ -60,6 +60,14 @@ class _Tunnel:
     granted: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(0))  # requests that may be sent
     over: asyncio.Event = field(default_factory=asyncio.Event)
     lost: str = ""  # why the node cannot answer any more
+    waiting: asyncio.Timeout | None = None  # while the caller waits for the node
+
+    def lose(self, why: str) -> None:
+        """End the call.  Its caller is woken too: the RPC that serves the tunnel may be stuck in a write."""
+        if self.waiting is not None and not self.lost:
+            self.waiting.reschedule(0)
+        self.lost = why
+        self.over.set()
 
     def grant(self, count: int) -> None:
         """Let so many more requests be sent."""
@@ -171,8 +179,7 @@ class Tunnels:
     def _end_lost(self, view: View) -> None:
         for tunnel in self._tunnels.values():
             if reason := why_lost(view, tunnel.node_id):
-                tunnel.lost = str(reason)
-                tunnel.over.set()
+                tunnel.lose(str(reason))
 
     async def _opened(self, tunnel: _Tunnel) -> AsyncIterator[TunnelUpward]:
         """The node's side of the tunnel, when it is this one's turn."""
@@ -202,12 +209,16 @@ class Tunnels:
     async def _next(self, tunnel: _Tunnel, upward: AsyncIterator[TunnelUpward]) -> TunnelUpward:
         """The node's next answer or status; UnavailableError when the tunnel broke."""
         try:
-            async for message in upward:
-                if not message.grant:
-                    return message
-                tunnel.grant(message.grant)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(0 if tunnel.lost else None) as tunnel.waiting:
+                    async for message in upward:
+                        if not message.grant:
+                            return message
+                        tunnel.grant(message.grant)
         except asyncio.CancelledError:  # raised also when the node's own call was cancelled
             reraise_if_cancelled()
+        finally:
+            tunnel.waiting = None
         why = tunnel.lost or "The connection broke."
         raise UnavailableError(f"Lost node {self._name_of(tunnel.node_id)}. {why}")
 

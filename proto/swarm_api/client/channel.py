@@ -35,9 +35,9 @@ from swarm_api.client.errors import (
     StreamBrokenError,
 )
 from swarm_api.client.manager_channel import (
-    Option,
     channel_options,
     is_retried,
+    keepalive,
     may_be_done,
     tls_credentials,
 )
@@ -51,10 +51,7 @@ _REFUSED_TIMEOUT_S = 2.0  # when nothing listens, wait this long for a manager t
 _PROBE_TIMEOUT_S = 0.5
 _BACKOFF_S = (0.05, 0.4)  # between rounds: first and longest
 _MIN_ATTEMPT_S = 0.4  # a manager without a leader reports that shortly before the deadline
-_KEEPALIVE: tuple[Option, ...] = (  # a stream must notice that its manager lost power
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 3_000),
-)
+_KEEPALIVE = keepalive(10, 3)  # a stream must notice that its manager lost power
 
 _Request = TypeVar("_Request", bound=Message)
 _Response = TypeVar("_Response")

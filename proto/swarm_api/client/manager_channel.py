@@ -5,7 +5,7 @@ Each kind of caller adds its own options, and finds the right manager in its own
     clients     client/channel.py                   Any manager will do, because followers forward requests. Users wait
                                                     for the response, so all attempts end within seconds.
     workers     swarm_worker/manager_link/          A session needs the leader itself. Heartbeats tell whether it lives,
-                                                    so keepalive pings would only cost.
+                                                    so keepalive pings would only cost; its tunnels have them.
     managers    swarm_manager/rpc/peer_channels.py  Raft names the leader. Keepalive must notice a cut link before the
                                                     caller of the forwarded request gives up.
 """
@@ -51,6 +51,15 @@ def channel_options(*own: Option, connect_timeout_s: float = 2.0) -> tuple[Optio
         ("grpc.use_local_subchannel_pool", 1),  # else channels share a connection, its streams and its backoff
         _RECEIVE_LIMIT,
         *own,
+    )
+
+
+def keepalive(period_s: float, timeout_s: float) -> tuple[Option, ...]:
+    """Options that end the calls of a channel at most `period_s + timeout_s` after its manager went silent."""
+    return (
+        ("grpc.keepalive_time_ms", int(period_s * 1000)),
+        ("grpc.keepalive_timeout_ms", int(timeout_s * 1000)),
+        ("grpc.http2.max_pings_without_data", 0),  # else an idle stream gets one ping a minute
     )
 
 

@@ -5,6 +5,8 @@ through another manager, or to another task of the service.
 """
 
 import asyncio
+import socket
+import struct
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -13,7 +15,7 @@ from typing import Any
 import grpc
 
 from swarm_api.client.access import Endpoint
-from swarm_api.client.channel import open_async_channel
+from swarm_api.client.channel import broken_stream, open_async_channel
 from swarm_api.client.errors import ClientError
 from swarm_api.client.manager_channel import is_retried
 from swarm_api.containers_pb2 import FindTaskResponse, ForwardRequest, ForwardResponse, ForwardStart
@@ -67,13 +69,20 @@ class PortForwarder:
             async with self._connected(port) as call:
                 await _exchange(call, reader, writer)
         except grpc.aio.AioRpcError as error:
-            self._on_problem(f"Port {port}: {error.details()}")
+            self._reset(writer, f"Port {port}: {broken_stream(error)}")
         except (ClientError, _NotConnectedError) as error:
-            self._on_problem(f"Port {port}: {error}")
+            self._reset(writer, f"Port {port}: {error}")
         except ConnectionError:
             pass  # the program here left
         finally:
             writer.close()
+
+    def _reset(self, writer: asyncio.StreamWriter, problem: str) -> None:
+        """Reset a connection, so that the program here does not take a part of the data for all of them."""
+        self._on_problem(problem)
+        if not writer.is_closing():
+            writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            writer.transport.abort()
 
     @asynccontextmanager
     async def _connected(self, port: int) -> AsyncIterator[Any]:
@@ -120,7 +129,7 @@ async def _connect(route: _Route, port: int) -> Any:
         await call.read()
     except grpc.aio.AioRpcError as error:
         if is_retried(error) or error.code() in _GONE:
-            raise _NotConnectedError(route, error.details() or "no answer") from None
+            raise _NotConnectedError(route, str(broken_stream(error))) from None
         raise
     return call
 

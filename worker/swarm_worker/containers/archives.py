@@ -1,4 +1,8 @@
-"""Files on their way into and out of containers, as tar archives of the engine."""
+"""Files on their way into and out of containers, as tar archives of the engine.
+
+During a copy the engine keeps the container locked: it can be neither stopped nor inspected.  So a copy ends when its
+caller takes or sends nothing for a while.
+"""
 
 import asyncio
 import base64
@@ -21,7 +25,8 @@ from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 
 _CHUNK_BYTES = 1024 * 1024  # managers take up to 4 MiB from a node
 _STAT = "X-Docker-Container-Path-Stat"
-_SEND_TIMEOUT_S = 30.0
+_STALL_S = 30.0
+_STALLED = f"The copy stood still for {_STALL_S:.0f} s while it locked the container; use a file, not a slow pipe."
 # Go's os.FileMode
 _FOLDER = 1 << 31
 _NO_REGULAR_FILE = _FOLDER | 1 << 27 | 1 << 26 | 1 << 25 | 1 << 24 | 1 << 21 | 1 << 19
@@ -40,20 +45,19 @@ class ArchiveRpcs(ContainerRpcs):
             raise _missing(request.path) from error
 
     async def GetArchive(self, request: GetArchiveRequest) -> AsyncGenerator[ArchiveChunk, None]:
-        """A path in a task's container as a tar archive.
-
-        Meanwhile the engine keeps the container locked: it could be neither stopped nor inspected.  So the copy ends if
-        its caller takes nothing for a while.
-        """
+        """A path in a task's container as a tar archive."""
         path = f"/containers/{self._container(request.task_id).id}/archive"
+        loop = asyncio.get_running_loop()
         options: dict[str, Any] = {"params": {"path": request.path}, "read_bufsize": _CHUNK_BYTES // 4}
         try:
             async with self._engine.request("GET", path, **options) as response:
                 yield ArchiveChunk(stat=_stat(response.headers[_STAT]))
                 async for data in _in_chunks(response.content):
-                    leaving = asyncio.get_running_loop().call_later(_SEND_TIMEOUT_S, response.close)
+                    leaving = loop.call_later(_STALL_S, response.close)
                     yield ArchiveChunk(data=data)
                     leaving.cancel()
+                    if loop.time() >= leaving.when():
+                        raise RefusedError(_STALLED)
         except NotFoundError as error:
             raise _missing(request.path) from error
 
@@ -63,14 +67,30 @@ class ArchiveRpcs(ContainerRpcs):
         path = f"/containers/{self._container(start.task_id).id}/archive"
         wanted = {"path": start.folder, "noOverwriteDirNonDir": "true"}
         try:
-            async with self._engine.request("PUT", path, params=wanted, data=(one.data async for one in requests)):
+            async with (
+                asyncio.timeout(None) as stall,
+                self._engine.request("PUT", path, params=wanted, data=_data(requests, stall)),
+            ):
                 return PutArchiveResponse()
+        except TimeoutError as error:
+            raise RefusedError(_STALLED) from error
         except NotFoundError as error:
             raise _missing(start.folder) from error
         except RefusedError as error:
             if "no space left on device" in str(error):
                 raise RefusedError("The disk of the task's node is full; a part of the files was copied.") from error
             raise
+
+
+async def _data(requests: AsyncIterator[PutArchiveRequest], stall: asyncio.Timeout) -> AsyncIterator[bytes]:
+    """The archive; `stall` runs while the caller is waited for, and not while the engine is."""
+    while True:
+        stall.reschedule(asyncio.get_running_loop().time() + _STALL_S)
+        request = await anext(requests, None)
+        stall.reschedule(None)
+        if request is None:
+            return
+        yield request.data
 
 
 async def _in_chunks(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:

@@ -4,6 +4,7 @@ too much, and Docker's own library loses what arrives with the headers of an upg
 
 import asyncio
 import json
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -55,7 +56,7 @@ class EngineHttp:
         except TimeoutError as error:
             raise UnavailableError("Docker did not answer in time.") from error
         except (aiohttp.ClientError, OSError) as error:
-            raise UnavailableError(f"Docker does not answer: {error}") from error
+            raise _unavailable(error) from error
 
     @asynccontextmanager
     async def upgraded(
@@ -71,13 +72,13 @@ class EngineHttp:
         try:
             reader, writer = await self._connect()
         except OSError as error:
-            raise UnavailableError(f"Docker does not answer: {error}") from error
+            raise _unavailable(error) from error
         try:
             writer.write(head.encode() + content)
             await _read_upgrade(reader)
             yield reader, writer
         except OSError as error:
-            raise UnavailableError(f"Docker closed the connection: {error}") from error
+            raise _unavailable(error) from error
         finally:
             writer.close()
 
@@ -119,6 +120,12 @@ async def _read_upgrade(reader: asyncio.StreamReader) -> None:
         return
     lengths = (line.partition(":")[2] for line in headers if line.lower().startswith("content-length:"))
     raise _error(code, (await reader.read(int(next(lengths, "65536")))).decode(errors="replace"))
+
+
+def _unavailable(error: Exception) -> UnavailableError:
+    """A failed connection in plain words; aiohttp's own name its classes."""
+    why = os.strerror(error.errno).lower() if isinstance(error, OSError) and error.errno else "the connection broke"
+    return UnavailableError(f"Docker does not answer on the node ({why}); try again when it runs.")
 
 
 def _error(status: int, body: str) -> EngineError:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 import grpc
 from swarm_api.cancellation import reraise_if_cancelled
 from swarm_api.client.errors import LEADER_ADDRESS
-from swarm_api.client.manager_channel import channel_options, tls_credentials
+from swarm_api.client.manager_channel import channel_options, keepalive, tls_credentials
 from swarm_api.security.identity import NodeCredentials
 
 from swarm_worker.errors import SessionError
@@ -25,6 +25,12 @@ def open_channel(
 ) -> grpc.aio.Channel:
     """A channel to the manager at HOST:PORT. It connects with its first call."""
     options = channel_options(*_OPTIONS, connect_timeout_s=connect_timeout_s)
+    return grpc.aio.secure_channel(address, tls_credentials(credentials), options)
+
+
+def open_tunnel_channel(address: str, credentials: NodeCredentials) -> grpc.aio.Channel:
+    """The same for tunnels, which have no heartbeats: without pings, an idle shell would outlive its manager."""
+    options = channel_options(*_OPTIONS, *keepalive(20, 20), connect_timeout_s=CONNECT_TIMEOUT_S)
     return grpc.aio.secure_channel(address, tls_credentials(credentials), options)
 
 

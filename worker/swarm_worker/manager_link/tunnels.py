@@ -7,6 +7,7 @@ not depend on the session that it was ordered on.
 """
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
@@ -23,6 +24,8 @@ from swarm_worker.errors import CallError
 
 #: Tunnels on one connection. Managers admit 256 streams, and more would wait without a word.
 MAX_TUNNELS = 100
+#: For how long a connection takes new tunnels. Managers close it after about an hour, with all that it carries.
+FRESH_S = 300.0
 _WINDOW = 16  # requests that the manager may send ahead
 
 log = structlog.get_logger(__name__)
@@ -156,11 +159,14 @@ class _Connections:
     def __init__(self, open_channel: Callable[[str], grpc.aio.Channel]) -> None:
         self._open_channel = open_channel
         self._current: list[_Connection] = []
+        self._retired_at = time.monotonic()
         self._closing = BackgroundTasks()
 
     @asynccontextmanager
     async def use(self, address: str) -> AsyncIterator[grpc.aio.Channel]:
         """A channel to the manager at this address, for one tunnel."""
+        if time.monotonic() - self._retired_at >= FRESH_S:
+            self.retire()
         usable = (one for one in self._current if one.address == address and one.tunnels < MAX_TUNNELS)
         connection = next(usable, None)
         if connection is None:
@@ -177,6 +183,7 @@ class _Connections:
     def retire(self) -> None:
         """Open others from now on; close these when their tunnels have ended."""
         retired, self._current = self._current, []
+        self._retired_at = time.monotonic()
         for connection in retired:
             if not connection.tunnels:
                 self._close(connection)
