@@ -272,21 +272,25 @@ class ProcessEnd(_message.Message):
     EXIT_CODE_FIELD_NUMBER: _builtins.int
     DETACHED_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
     exit_code: _builtins.int
     detached: _builtins.bool
-    """by Ctrl-P Ctrl-Q on a terminal: the process continues, and has no exit code yet"""
+    """as asked, or by Ctrl-P Ctrl-Q on a terminal: the process continues, and has no exit code yet"""
     error: _builtins.str
     """why the command could not be started; exit_code is then 126 or 127, as in a shell"""
+    task_id: _builtins.str
+    """of a one-off task that was started with `detach`"""
     def __init__(
         self,
         *,
         exit_code: _builtins.int = ...,
         detached: _builtins.bool = ...,
         error: _builtins.str = ...,
+        task_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["detached", b"detached", "error", b"error", "exit_code", b"exit_code"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["detached", b"detached", "error", b"error", "exit_code", b"exit_code", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -330,6 +334,7 @@ class ExecStart(_message.Message):
     PRIVILEGED_FIELD_NUMBER: _builtins.int
     STDIN_FIELD_NUMBER: _builtins.int
     TERMINAL_FIELD_NUMBER: _builtins.int
+    DETACH_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     user: _builtins.str
     """empty: the container's"""
@@ -338,6 +343,8 @@ class ExecStart(_message.Message):
     privileged: _builtins.bool
     stdin: _builtins.bool
     """whether the command gets the caller's input"""
+    detach: _builtins.bool
+    """the call ends when the command has started; its output is discarded"""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -359,10 +366,11 @@ class ExecStart(_message.Message):
         privileged: _builtins.bool = ...,
         stdin: _builtins.bool = ...,
         terminal: Global___TerminalSize | None = ...,
+        detach: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "env", b"env", "privileged", b"privileged", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "detach", b"detach", "env", b"env", "privileged", b"privileged", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -402,10 +410,13 @@ class AttachStart(_message.Message):
     STDIN_FIELD_NUMBER: _builtins.int
     TERMINAL_FIELD_NUMBER: _builtins.int
     BEGIN_FIELD_NUMBER: _builtins.int
+    DETACH_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     stdin: _builtins.bool
     begin: _builtins.bool
     """starts a one-off task, which has waited for this, and ends it when the caller leaves"""
+    detach: _builtins.bool
+    """with `begin`: the call ends when the task has started, and the task continues"""
     @_builtins.property
     def terminal(self) -> Global___TerminalSize:
         """the caller's; unset: it has none"""
@@ -417,10 +428,11 @@ class AttachStart(_message.Message):
         stdin: _builtins.bool = ...,
         terminal: Global___TerminalSize | None = ...,
         begin: _builtins.bool = ...,
+        detach: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "detach", b"detach", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -464,9 +476,12 @@ class RunStart(_message.Message):
     WORKING_DIR_FIELD_NUMBER: _builtins.int
     STDIN_FIELD_NUMBER: _builtins.int
     TERMINAL_FIELD_NUMBER: _builtins.int
+    DETACH_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     working_dir: _builtins.str
     stdin: _builtins.bool
+    detach: _builtins.bool
+    """the call ends when the command has started"""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """names; the first that exists counts"""
@@ -498,10 +513,11 @@ class RunStart(_message.Message):
         working_dir: _builtins.str = ...,
         stdin: _builtins.bool = ...,
         terminal: Global___TerminalSize | None = ...,
+        detach: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "entrypoint", b"entrypoint", "env", b"env", "services", b"services", "stdin", b"stdin", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "detach", b"detach", "entrypoint", b"entrypoint", "env", b"env", "services", b"services", "stdin", b"stdin", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -621,10 +637,13 @@ class LogSelection(_message.Message):
     TASKS_FIELD_NUMBER: _builtins.int
     FOLLOW_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
+    NETWORK_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     """all services of the stack"""
     follow: _builtins.bool
     """name the logs of later tasks, too"""
+    network: _builtins.bool
+    """with `nodes`: in place of their logs, what their kernels say of addresses, routes and the firewall"""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """names or ids"""
@@ -645,10 +664,11 @@ class LogSelection(_message.Message):
         tasks: _abc.Iterable[_builtins.str] | None = ...,
         follow: _builtins.bool = ...,
         nodes: _abc.Iterable[_builtins.str] | None = ...,
+        network: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "nodes", b"nodes", "services", b"services", "stack", b"stack", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "network", b"network", "nodes", b"nodes", "services", b"services", "stack", b"stack", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -772,9 +792,9 @@ class LogSource(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """of its task; of a node, NODE/worker or NODE/manager"""
+    """of its task; of a node, NODE/worker, NODE/manager or NODE/network"""
     service: _builtins.str
-    """its name; of a node, worker or manager"""
+    """its name; of a node, worker, manager or network"""
     slot: _builtins.int
     """0: of a global service, or a node"""
     node_id: _builtins.str

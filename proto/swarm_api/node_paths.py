@@ -82,6 +82,11 @@ class NodePaths:
         return self.worker_dir / "no-ipv6-router"
 
     @property
+    def commands_dir(self) -> Path:
+        """Has a file for each command of `exec` that is to end when its user is gone."""
+        return self.run_dir / "commands"
+
+    @property
     def log_dir(self) -> Path:
         """Logs of processes that run in the background."""
         return self.state_dir / "log"

@@ -1,7 +1,7 @@
 """A process in a container, as if it ran here: its streams, its terminal, its exit code."""
 
 import sys
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -66,18 +66,32 @@ def connect_streams(call: Call, *, stdin: bool, terminal: bool) -> int:
     with ExitStack() as stack:
         outputs = stack.enter_context(closing(call(iter(given))))
         stack.callback(given.close)
-        end = None
-        for output in outputs:  # to its own end: leaving earlier would look like leaving the process
-            if output.started and stdin and terminal:
-                stack.enter_context(raw_terminal())
-            elif output.waits_for:
-                echo(f"Waiting: {output.waits_for}", err=True)
-            elif output.HasField("end"):
-                end = output.end
-            _write(output)
-        if end is None:
-            raise CliError("The command ended without an exit code.")
+        end = _follow(outputs, on_start=lambda: stack.enter_context(raw_terminal()) if stdin and terminal else None)
     return _result(end)
+
+
+def start_detached(outputs: Iterable[ProcessOutput]) -> int:
+    """Wait until a process has started, and print its task's id if that is new; returns this command's exit code."""
+    end = _follow(outputs, on_start=lambda: None)
+    if end.task_id:
+        echo(end.task_id)
+    return 0 if end.detached else _result(end)
+
+
+def _follow(outputs: Iterable[ProcessOutput], on_start: Callable[[], object]) -> ProcessEnd:
+    """Print the outputs; how they ended."""
+    end = None
+    for output in outputs:  # to its own end: leaving earlier would look like leaving the process
+        if output.started:
+            on_start()
+        elif output.waits_for:
+            echo(f"Waiting: {output.waits_for}", err=True)
+        elif output.HasField("end"):
+            end = output.end
+        _write(output)
+    if end is None:
+        raise CliError("The command ended without an exit code.")
+    return end
 
 
 def _write(output: ProcessOutput) -> None:

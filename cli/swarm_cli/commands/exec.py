@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import click
 from swarm_api.containers_pb2 import AttachStart, ExecStart, RunStart
 
-from swarm_cli.actions.process import check_terminal, choose_task, connect_streams, full_names
+from swarm_cli.actions.process import check_terminal, choose_task, connect_streams, full_names, start_detached
 from swarm_cli.local.terminal import terminal_size
 from swarm_cli.session import current
 
@@ -18,6 +18,8 @@ from swarm_cli.session import current
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED, metavar="COMMAND...")
 @click.option("--interactive", "-i", is_flag=True, help="Pass standard input to the command.")
 @click.option("--tty", "-t", "terminal", is_flag=True, help="Give the command a terminal.")
+@click.option("--no-tty", "-T", is_flag=True, help="Pass standard input without a terminal, as docker compose exec -T.")
+@click.option("--detach", "-d", is_flag=True, help="Return when the command has started, and discard its output.")
 @click.option("--user", "-u", default="", metavar="NAME|UID[:GROUP|GID]", help="User to run the command as.")
 @click.option("--workdir", "-w", default="", metavar="DIR", help="Working directory in the container.")
 @click.option(
@@ -33,6 +35,8 @@ def exec_(
     command: tuple[str, ...],
     interactive: bool,
     terminal: bool,
+    no_tty: bool,
+    detach: bool,
     user: str,
     workdir: str,
     env: tuple[str, ...],
@@ -47,6 +51,11 @@ def exec_(
       swarm-cli exec -it web sh
       tar c . | swarm-cli exec -i web.2 tar x -C /srv
     """
+    if terminal and no_tty:
+        raise click.UsageError("-t asks for a terminal and -T for none; give one of them.")
+    if detach and (interactive or terminal):
+        raise click.UsageError("A command that is started with -d has no input and no terminal; leave out -i and -t.")
+    interactive = interactive or (no_tty and not detach)
     if terminal:
         check_terminal(interactive=interactive)
     session = current()
@@ -59,7 +68,10 @@ def exec_(
         privileged=privileged,
         stdin=interactive,
         terminal=terminal_size() if terminal else None,
+        detach=detach,
     )
+    if detach:
+        return start_detached(session.client.containers.exec(start))
     return connect_streams(
         lambda inputs: session.client.containers.exec(start, inputs), stdin=interactive, terminal=terminal
     )
@@ -90,6 +102,7 @@ def attach(target: str, no_stdin: bool) -> int:
 @click.argument("command", nargs=-1, type=click.UNPROCESSED, metavar="[COMMAND...]")
 @click.option("--rm", is_flag=True, expose_value=False, help="Remove the task when the command ends, as always.")
 @click.option("--no-tty", "-T", is_flag=True, help="Give the command no terminal. Default: one if there is one here.")
+@click.option("--detach", "-d", is_flag=True, help="Return when the command has started, and print its task's ID.")
 @click.option("--entrypoint", metavar="PROGRAM", help="Program to run in place of the service's entrypoint.")
 @click.option("--user", "-u", default="", metavar="NAME|UID[:GROUP|GID]", help="User to run the command as.")
 @click.option("--workdir", "-w", default="", metavar="DIR", help="Working directory in the container.")
@@ -98,6 +111,7 @@ def run(
     service: str,
     command: tuple[str, ...],
     no_tty: bool,
+    detach: bool,
     entrypoint: str | None,
     user: str,
     workdir: str,
@@ -111,7 +125,7 @@ def run(
     \b
       swarm-cli run web ./manage.py migrate
     """
-    terminal = not no_tty and sys.stdin.isatty() and sys.stdout.isatty()
+    terminal = not (no_tty or detach) and sys.stdin.isatty() and sys.stdout.isatty()
     start = RunStart(
         services=full_names(service),
         command=command,
@@ -119,11 +133,14 @@ def run(
         env=_with_values(env),
         user=user,
         working_dir=workdir,
-        stdin=True,
+        stdin=not detach,
+        detach=detach,
         terminal=terminal_size() if terminal else None,
     )
     client = current().client
     client.access()  # finds a manager for the stream
+    if detach:
+        return start_detached(client.containers.run(start))
     return connect_streams(lambda inputs: client.containers.run(start, inputs), stdin=True, terminal=terminal)
 
 

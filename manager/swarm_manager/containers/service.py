@@ -114,7 +114,7 @@ class ContainerRpcs:
                 if isinstance(found, str):
                     yield ProcessOutput(waits_for=found).SerializeToString()
                     continue
-                attach = AttachStart(task_id=found.id, stdin=start.stdin, begin=True)
+                attach = AttachStart(task_id=found.id, stdin=start.stdin, begin=True, detach=start.detach)
                 if start.HasField("terminal"):
                     attach.terminal.CopyFrom(start.terminal)
                 inputs = (AttachRequest(input=request.input) async for request in requests)

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Protocol
 
 from swarm_api.background_tasks import BackgroundTasks
+from swarm_api.node_paths import NodePaths
 
 from swarm_worker.core.events import Container, Event, Phase, Step
 from swarm_worker.core.record import TaskRecord
@@ -39,7 +40,8 @@ class ContainerRpcs:
     an EngineError, whose text is a sentence for the caller.
     """
 
-    def __init__(self, engine: EngineHttp, tasks: Tasks) -> None:
+    def __init__(self, engine: EngineHttp, tasks: Tasks, paths: NodePaths) -> None:
+        self._paths = paths
         self._engine = engine
         self._tasks = tasks
         self._background = BackgroundTasks()
@@ -70,11 +72,16 @@ class ContainerRpcs:
             raise RefusedError(f"The task does not run: {why or 'its container has not started'}.")
         return container
 
-    def _container(self, task_id: str) -> Container:
-        """The task's container, whether it runs or has ended."""
+    def _record(self, task_id: str) -> TaskRecord:
+        """What is known of the task."""
         record = self._tasks.record(task_id)
         if record is None:
             raise NotFoundError(f"Task {task_id} has ended, and its container was removed.")
+        return record
+
+    def _container(self, task_id: str) -> Container:
+        """The task's container, whether it runs or has ended."""
+        record = self._record(task_id)
         if record.container is None:
             raise RefusedError(
                 f"The task has no container yet: {record.err or record.message or 'it was just assigned'}"

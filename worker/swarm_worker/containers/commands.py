@@ -2,8 +2,6 @@
 
 import asyncio
 import contextlib
-import os
-import signal
 from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
 from pathlib import Path
@@ -23,11 +21,13 @@ from swarm_api.containers_pb2 import (
     SignalTaskResponse,
     TerminalSize,
 )
+from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.containers.base import ContainerRpcs
+from swarm_worker.containers.hang_up import hang_up, mark
 from swarm_worker.containers.streams import Input, outputs
 from swarm_worker.core.events import UserConnected
-from swarm_worker.tasks.runtime import EngineError, NotFoundError, UnavailableError
+from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 
 _NOT_EXECUTABLE, _NOT_FOUND = _NOT_STARTED = (126, 127)  # exit codes, as a shell has them; some engines know only one
 _REFUSALS = (
@@ -37,7 +37,7 @@ _REFUSALS = (
     b"exec attach failed",
 )  # come in place of output
 _KILLED = 137
-_HANG_UP_GRACE_S = 10.0
+_START_TIMEOUT_S, _START_POLL_INTERVAL_S = 60.0, 0.1
 _POLL_INTERVAL_S = 1.0
 
 
@@ -48,7 +48,11 @@ class CommandRpcs(ContainerRpcs):
         """Run a command; it is hung up when the caller leaves before its end."""
         start = (await anext(requests)).start
         path = await self._create(start)
+        if start.detach:
+            yield ProcessOutput(end=await self._start_detached(path, start))
+            return
         terminal = start.HasField("terminal")
+        marking = asyncio.create_task(self._mark(path))
         has_ended = False
         refusal = b""
         try:
@@ -66,12 +70,17 @@ class CommandRpcs(ContainerRpcs):
             has_ended = True
         finally:
             if not has_ended:
-                self._background.start(self._hang_up(path))
+                self._background.start(_hang_up(marking))
+            elif not marking.cancel() and (file := marking.result()):
+                file.unlink(missing_ok=True)
         yield ProcessOutput(end=end)
 
     async def Attach(self, requests: AsyncIterator[AttachRequest]) -> AsyncGenerator[ProcessOutput, None]:
         """Connect to the task's first process.  When the caller leaves, only that of a one-off task ends."""
         start = (await anext(requests)).start
+        if start.begin and start.detach:
+            yield ProcessOutput(end=await self._begin_detached(start.task_id))
+            return
         container = self._container(start.task_id) if start.begin else self._running(start.task_id)
         path = f"/containers/{container.id}"
         has_terminal = bool((await self._engine.get(f"{path}/json"))["Config"]["Tty"])
@@ -118,12 +127,30 @@ class CommandRpcs(ContainerRpcs):
             "WorkingDir": start.working_dir,
             "Privileged": start.privileged,
             "AttachStdin": start.stdin,
-            "AttachStdout": True,
-            "AttachStderr": True,
+            "AttachStdout": not start.detach,
+            "AttachStderr": not start.detach,
             "Tty": start.HasField("terminal"),
         }
         created = await self._engine.post(f"/containers/{self._running(start.task_id).id}/exec", body)
         return f"/exec/{created['Id']}"
+
+    async def _start_detached(self, path: str, start: ExecStart) -> ProcessEnd:
+        try:
+            await self._engine.post(f"{path}/start", {"Detach": True})
+        except RefusedError as error:
+            return _refused(str(error).encode(), start.command[0])
+        return ProcessEnd(detached=True)
+
+    async def _begin_detached(self, task_id: str) -> ProcessEnd:
+        """Start a one-off task, and wait until it runs or has ended."""
+        record = self._record(task_id)
+        self._tasks.post(UserConnected(task_id))
+        while record.state < TaskState.TASK_STATE_RUNNING:  # noqa: ASYNC110 - the core has no events for others
+            await asyncio.sleep(_START_POLL_INTERVAL_S)
+        if record.err:
+            code = record.container.exit_code if record.container else 0
+            return ProcessEnd(exit_code=code or _NOT_EXECUTABLE, error=record.err)
+        return ProcessEnd(detached=True, task_id=task_id)
 
     async def _resize(self, path: str, size: TerminalSize) -> None:
         await self._engine.post(f"{path}/resize", h=str(size.rows), w=str(size.columns))
@@ -168,17 +195,22 @@ class CommandRpcs(ContainerRpcs):
             async with self._engine.request("POST", f"{path}/stop"):
                 pass
 
-    async def _hang_up(self, path: str) -> None:
-        """End a command as when its terminal is closed; one that ignores that is killed later."""
-        with contextlib.suppress(EngineError, OSError):  # it has ended
-            found = await self._engine.get(f"{path}/json")
-            pid = int(found.get("Pid") or 0)
-            if not found["Running"] or not _is_in(pid, found["ContainerID"]):
-                return
-            os.killpg(pid, signal.SIGHUP)  # the engine makes each command the leader of a group
-            await asyncio.sleep(_HANG_UP_GRACE_S)
-            if (await self._engine.get(f"{path}/json"))["Running"]:
-                os.killpg(pid, signal.SIGKILL)
+    async def _mark(self, path: str) -> Path | None:
+        """Mark the command's process as soon as there is one; None if it has ended, or does not start."""
+        with contextlib.suppress(EngineError, OSError):
+            async with asyncio.timeout(_START_TIMEOUT_S):
+                while True:
+                    await asyncio.sleep(_START_POLL_INTERVAL_S)
+                    found = await self._engine.get(f"{path}/json")
+                    if pid := found.get("Pid"):
+                        is_there = found["Running"] and _is_in(pid, found["ContainerID"])
+                        return mark(self._paths.commands_dir, pid) if is_there else None
+        return None
+
+
+async def _hang_up(marking: "asyncio.Task[Path | None]") -> None:
+    if file := await marking:
+        await hang_up(file)
 
 
 async def _inputs(requests: AsyncIterator[ExecRequest] | AsyncIterator[AttachRequest]) -> AsyncIterator[ProcessInput]:

@@ -26,9 +26,8 @@ class PortRpcs(ContainerRpcs):
     async def Forward(self, requests: AsyncIterator[ForwardRequest]) -> AsyncGenerator[ForwardResponse, None]:
         """A connection to a port of a task."""
         start = (await anext(requests)).start
-        record = self._tasks.record(start.task_id)
+        record = self._record(start.task_id)
         pid = await self._pid(start.task_id)
-        assert record is not None
         if any(attachment.target == "none" for attachment in record.task.spec.networks):
             raise RefusedError("The task has no network (none), so nothing can connect to it.")
         connection = await _connected(pid, _addresses(record), start.port)

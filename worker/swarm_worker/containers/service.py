@@ -1,7 +1,7 @@
 """The Containers service of a node: takes the calls that come through tunnels to the methods that answer them."""
 
 from collections.abc import AsyncGenerator, AsyncIterator
-from pathlib import Path
+from contextlib import aclosing
 from typing import Any
 
 import grpc
@@ -9,6 +9,7 @@ from google.protobuf.message_factory import GetMessageClass
 from swarm_api import containers_pb2, images_pb2, trace_pb2
 from swarm_api.containers_pb2 import ReadLogsRequest, ReadLogsResponse
 from swarm_api.heap import reuse_large_buffers
+from swarm_api.node_paths import NodePaths
 
 from swarm_worker.containers.archives import ArchiveRpcs
 from swarm_worker.containers.base import Tasks
@@ -35,10 +36,10 @@ _RPCS = {method.name: method for service in _SERVICES for method in service.meth
 _CODES = {NotFoundError: grpc.StatusCode.NOT_FOUND, UnavailableError: grpc.StatusCode.UNAVAILABLE}
 
 
-def container_service(docker_host: str, tasks: Tasks, log_dir: Path) -> "ContainerService":
-    """The service for the tasks on this engine; the manager's log is in `log_dir`."""
+def container_service(docker_host: str, tasks: Tasks, paths: NodePaths) -> "ContainerService":
+    """The service for the tasks on this engine."""
     reuse_large_buffers()
-    return ContainerService(EngineHttp(DockerApi(docker_host)), tasks, log_dir)
+    return ContainerService(EngineHttp(DockerApi(docker_host)), tasks, paths)
 
 
 class ContainerService(
@@ -46,13 +47,9 @@ class ContainerService(
 ):
     """Every RPC of containers.proto, images.proto and trace.proto that a node answers."""
 
-    def __init__(self, engine: EngineHttp, tasks: Tasks, log_dir: Path) -> None:
-        super().__init__(engine, tasks)
-        self._log_dir = log_dir
-
     def ReadNodeLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse]:
         """What Raftswarm's own programs log on this node."""
-        return read_node_log(requests, self._log_dir)
+        return read_node_log(requests, self._paths.log_dir)
 
     async def answer(self, name: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         """The serialized answers of an RPC; CallError when it fails."""
@@ -65,8 +62,9 @@ class ContainerService(
         method = getattr(self, name)
         try:
             if rpc.server_streaming:
-                async for message in method(request):
-                    yield message.SerializeToString()
+                async with aclosing(method(request)) as answers:
+                    async for message in answers:
+                        yield message.SerializeToString()
             else:
                 yield (await method(request)).SerializeToString()
         except EngineError as error:

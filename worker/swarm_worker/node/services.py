@@ -21,8 +21,9 @@ from swarm_api.raft_pb2_grpc import RaftMembershipStub
 from swarm_api.specs_pb2 import NodeSpec
 
 from swarm_worker.config import Config, metrics_endpoint
+from swarm_worker.containers.hang_up import hang_up
 from swarm_worker.errors import ManagerError
-from swarm_worker.manager_link.channels import ChannelPool, open_channel
+from swarm_worker.manager_link.channels import ChannelPool, open_channel, open_tunnel_channel
 from swarm_worker.manager_link.session import SESSION_CONNECT_TIMEOUT_S, Session
 from swarm_worker.manager_link.tunnels import Tunnels
 from swarm_worker.net.reconciler import Network
@@ -69,7 +70,7 @@ class NodeServices:
             cluster_id=node.cluster_id,
         )
         self._containers: ContainerService | None = None
-        self._tunnels = Tunnels(lambda address: open_channel(address, identity.credentials), self._answer)
+        self._tunnels = Tunnels(lambda address: open_tunnel_channel(address, identity.credentials), self._answer)
         self.session = Session(
             self.agent,
             ChannelPool(lambda address: open_channel(address, identity.credentials, SESSION_CONNECT_TIMEOUT_S)),
@@ -110,6 +111,8 @@ class NodeServices:
     async def _run(self) -> None:
         async with self._group:
             self._match_role()
+            for command in self._config.commands_dir.glob("*"):  # their users were connected to the worker before
+                self._spawn(hang_up(command))
             self._group.create_task(self.agent.run(), name="agent")
             self._group.create_task(self._certificates.run(), name="certificates")
             self._session_task = self._group.create_task(self.session.run(), name="session")
@@ -131,7 +134,7 @@ class NodeServices:
         # Imported here, not above: aiohttp takes several megabytes.
         from swarm_worker.containers.service import container_service
 
-        return container_service(self._config.docker_host, self.agent, self._config.log_dir)
+        return container_service(self._config.docker_host, self.agent, self._config)
 
     # --------------------------------------------------------------------------------------------- role
 
