@@ -147,6 +147,8 @@ def _add_cluster(archive: _Archive, client: Client) -> None:
             archive.add_redacted(f"{name}.json", format_document(data, "json"), meaning)
     with written.part("logs"):
         _add_logs(archive, client)
+    with written.part("network"):
+        _add_network_states(archive, client)
     with written.part("events"):
         archive.add("events.txt", _events(client, written, _latest_change(found)), "events of the last day")
 
@@ -203,21 +205,31 @@ def _events(client: Client, written: Written, latest_change: datetime) -> str:
 
 def _add_logs(archive: _Archive, client: Client) -> None:
     """The last lines of Raftswarm's programs; nodes that do not answer are named."""
+    for source, text in _of_nodes(archive, client, "logs", LogSelection(), LogOptions(tail=LOG_LINES)):
+        archive.add(f"logs/{_folder(source)}/{source.service}.log", text, "the last log lines of each node's programs")
+
+
+def _add_network_states(archive: _Archive, client: Client) -> None:
+    for source, text in _of_nodes(archive, client, "network", LogSelection(network=True), LogOptions()):
+        archive.add(f"network/{_folder(source)}.txt", text, "addresses, routes and firewall rules of each node")
+
+
+def _of_nodes(
+    archive: _Archive, client: Client, part: str, selection: LogSelection, options: LogOptions
+) -> Iterator[tuple[LogSource, str]]:
+    """These texts of all nodes."""
     if not archive.nodes:
         return
     lines: dict[str, list[str]] = {}
     sources: dict[str, LogSource] = {}
-    selection = LogSelection(nodes=[one.id for one in archive.nodes])
-    stream = client.logs(
-        selection, LogOptions(tail=LOG_LINES), on_problem=lambda text: archive.written.miss(f"logs: {text}")
-    )
+    selection.nodes.extend(one.id for one in archive.nodes)
+    stream = client.logs(selection, options, on_problem=lambda text: archive.written.miss(f"{part}: {text}"))
     for batch in stream:
         for line in batch:
             sources[line.source.id] = line.source
             lines.setdefault(line.source.id, []).append(line.text.decode(errors="replace"))
     for log, source in sorted(sources.items()):
-        text = "\n".join(lines.pop(log)) + "\n"
-        archive.add(f"logs/{_folder(source)}/{source.service}.log", text, "the last log lines of each node's programs")
+        yield source, "\n".join(lines.pop(log)) + "\n"
 
 
 def _folder(source: LogSource) -> str:

@@ -91,6 +91,7 @@ class NodeLogs:
 
     def __init__(self, view: View, wanted: LogSelection) -> None:
         self._nodes = [find(view, NODE, name) for name in wanted.nodes]
+        self._is_network = wanted.network
         if not self._nodes:
             raise BadRequestError("which logs? name a node")
         self.check(view)
@@ -106,8 +107,8 @@ class NodeLogs:
     def sources(self, view: View) -> Iterator[LogSource]:
         del view
         for node in self._nodes:
-            yield _program(node, "worker")
-            if node.role == NodeRole.NODE_ROLE_MANAGER:
+            yield _program(node, "network" if self._is_network else "worker")
+            if node.role == NodeRole.NODE_ROLE_MANAGER and not self._is_network:
                 yield _program(node, "manager")
 
     def has_ended(self, view: View, log: str) -> bool:

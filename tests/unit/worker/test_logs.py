@@ -66,6 +66,8 @@ async def test_a_manager_s_log_is_read_with_its_older_part(tmp_path: Path) -> No
     since = Timestamp()
     since.FromJsonString("2026-12-22T18:00:01.5Z")
     assert await read(tmp_path, LogRead(since=since, until=since)) == new[:2]
+    since.nanos += 1  # where a follower continues after that event
+    assert await read(tmp_path, LogRead(since=since)) == new[1:]
 
 
 async def test_a_log_is_followed_through_its_rotation(tmp_path: Path) -> None:

@@ -1,6 +1,7 @@
 """What Raftswarm's own programs log on this node, as if they were containers.
 
 The manager's log is a file.  The worker's is wherever its standard error goes: a file too, or systemd's journal.
+The state of the node's network, which `debug bundle` asks for, is read like a log.
 """
 
 import asyncio
@@ -19,7 +20,12 @@ from swarm_worker.tasks.runtime import RefusedError
 
 _BLOCK_BYTES = 64 * 1024
 _LINES_PER_CHUNK = 200
-_JOURNAL = ("journalctl", "--unit=raftswarm.service", "--output=cat", "--no-pager", "--quiet", "--lines=all")
+_JOURNAL = (
+    *("journalctl", "--output=cat", "--all", "--no-pager", "--quiet", "--lines=all"),
+    *("_SYSTEMD_UNIT=raftswarm.service", "+", "UNIT=raftswarm.service", "_PID=1"),  # the unit, and systemd about it
+    *("+", "SYSLOG_IDENTIFIER=swarm-worker", f"_UID={os.getuid()}"),  # in a unit that an administrator wrote
+)
+_NETWORK = ("ip -details address", "ip route show table all", "ip neighbour", "bridge fdb", "nft list ruleset")
 #: The time of an event, whose fraction of a second may have any number of digits: in JSON, and on a terminal.
 _TIME = re.compile(rb'(?:"timestamp": "|^)(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\.?(\d*)Z')
 _NO_TIME = b"1970-01-01T00:00:00.000000000Z"
@@ -45,19 +51,26 @@ async def read_node_log(requests: AsyncIterator[ReadLogsRequest], log_dir: Path)
 
 
 class _Lines:
-    """The lines that are wanted, with their times; one without a time belongs to the one before."""
+    """The lines that are wanted, with their times.
+
+    One without a time belongs to the event before it.  It gets a nanosecond more than the line before, because a reader
+    continues after the time of its last line.
+    """
 
     def __init__(self, read: LogRead) -> None:
         self._since = _text(read.since) if read.HasField("since") else b""
         self._until = _text(read.until) if read.HasField("until") else b"z"
-        self._at = _NO_TIME
+        self._event_at = self._at = _NO_TIME
 
     def framed(self, lines: Iterable[bytes]) -> Iterator[bytes]:
         """Those among these lines, each in a frame."""
         for line in lines:
             if found := _TIME.search(line):
-                self._at = found[1] + b"." + found[2].ljust(9, b"0") + b"Z"
-            if self._since <= self._at <= self._until:
+                self._event_at = self._at = found[1] + b"." + found[2].ljust(9, b"0") + b"Z"
+            else:
+                second, _, nanos = self._at[:-1].partition(b".")
+                self._at = b"%s.%09dZ" % (second, min(int(nanos) + 1, 10**9 - 1))
+            if self._since <= self._at and self._event_at <= self._until:
                 yield frame(self._at + b" " + line + b"\n")
 
 
@@ -81,9 +94,17 @@ async def _output_of(command: list[str]) -> AsyncIterator[asyncio.StreamReader]:
         await process.wait()
 
 
+def _logs_to_journal() -> bool:
+    """The variable alone does not tell: a worker whose output goes to a file may have inherited it."""
+    stderr = os.fstat(2)
+    return os.environ.get("JOURNAL_STREAM") == f"{stderr.st_dev}:{stderr.st_ino}"
+
+
 def _command(program: str, log_dir: Path, *, follow: bool) -> list[str]:
     """What prints the log."""
-    if program == "worker" and "JOURNAL_STREAM" in os.environ:
+    if program == "network":
+        return ["sh", "-c", "; ".join(f"echo '$ {command}'; {command} 2>&1" for command in _NETWORK)]
+    if program == "worker" and _logs_to_journal():
         return [*_JOURNAL, "--follow"] if follow else list(_JOURNAL)
     log = log_dir / "manager.log" if program == "manager" else Path("/proc/self/fd/2").readlink()
     if not log.is_file():
