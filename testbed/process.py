@@ -54,7 +54,7 @@ def run(
         try:
             out, err = child.communicate(stdin, timeout=timeout_s)
         except BaseException as error:
-            _kill_tree(child.pid)
+            kill_tree(child.pid)
             if isinstance(error, subprocess.TimeoutExpired):
                 raise CommandFailed(f"{shown} did not end within {timeout_s:g} s") from error
             raise
@@ -64,10 +64,10 @@ def run(
     return subprocess.CompletedProcess(words, child.returncode, out, err)
 
 
-def _kill_tree(pid: int) -> None:
+def kill_tree(pid: int) -> None:
     """Kill a process and all below it: nsenter, killed alone, would leave its child running in the host."""
     for child in children(pid):
-        _kill_tree(child)
+        kill_tree(child)
     send_signal(pid, signal.SIGKILL)
 
 

@@ -2,16 +2,15 @@
 
 import hashlib
 import re
-import subprocess
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
-from testbed.errors import HostUnavailable
-from testbed.host import Host
+from testbed.cluster import Testbed
 from testbed.swarm import Swarm
+from tests.e2e.terminal import on_terminal
+from tests.stream_faults import faults, streams
+from tests.stream_faults.command import Command
 
 IMAGE = "busybox:local"
 ENDS_WITHIN_S = 20  # a few seconds, on a machine that is busy
@@ -25,20 +24,6 @@ def web(swarm: Swarm) -> Swarm:
         *(IMAGE, "sh", "-c", "mkdir /www; echo hello > /www/index.html; httpd -f -p 127.0.0.1:8080 -h /www"),
     )
     return swarm
-
-
-@contextmanager
-def started(host: Host, *words: str) -> Iterator["subprocess.Popen[str]"]:
-    """A swarm-cli on a host that has printed its first line."""
-    command = host.exec_argv(["swarm-cli", *words])
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with subprocess.Popen(command, text=True, env=host.environment(), **pipes) as process:  # type: ignore[call-overload]
-        try:
-            assert process.stdout.readline(), process.stderr.read()
-            yield process
-        finally:
-            with suppress(HostUnavailable):  # it has ended
-                host.kill("swarm-cli")
 
 
 def test_a_command_has_its_streams_and_its_exit_code(web: Swarm) -> None:
@@ -62,36 +47,105 @@ def test_a_tree_comes_back_from_a_container_as_it_went_there(web: Swarm, tmp_pat
 
 def test_many_connections_reach_a_port_that_is_not_published(web: Swarm) -> None:
     host = web.hosts[1]
-    with started(host, "port-forward", "web", "0:8080") as forwarding:
-        assert forwarding.poll() is None
-        listening = host.run(["sh", "-c", "ss -Hltnp | grep swarm-cli"]).stdout
-        port = re.search(r"127\.0\.0\.1:(\d+)", listening)
-        assert port is not None, listening
+    with Command(host, "swarm-cli", "port-forward", "web", "0:8080") as forwarding:
+        forwarding.wait_for_output()
+        port = re.search(r"127\.0\.0\.1:(\d+)", forwarding.first_output.decode())
+        assert port is not None
         fetch = f"for i in $(seq 20); do curl -s http://127.0.0.1:{port[1]}/ & done; wait"
         assert host.run(["sh", "-c", fetch]).stdout == "hello\n" * 20
 
 
+def services(swarm: Swarm) -> str:
+    return swarm.cli("service", "ls", "--format", "jsonpath={.services[*].spec.annotations.name}").stdout
+
+
 def test_a_one_off_task_is_gone_also_when_its_client_is_killed(web: Swarm) -> None:
-    with started(web.hosts[0], "run", "web", "sh", "-c", "echo on; sleep 1000"):
-        assert len(web.ask("service", "ls")["services"]) == 2
-    web.wait(lambda: len(web.ask("service", "ls")["services"]) == 1, "the task is gone", ENDS_WITHIN_S)
+    with Command(web.hosts[0], "swarm-cli", "run", "web", "sh", "-c", "echo on; sleep 1000") as command:
+        command.wait_for_output()
+        assert "web_run_" in services(web)
+    web.wait(lambda: "web_run_" not in services(web), "the task is gone", ENDS_WITHIN_S)
 
 
-def lose_worker(swarm: Swarm) -> None:
-    swarm.hosts[4].kill("swarm-worker")
+def test_detached_commands_run_on(web: Swarm) -> None:
+    task = web.cli("run", "-d", "web", "sleep", "1000").stdout.strip()
+    assert web.cli("exec", "-d", task, "sleep", "2000").stdout == ""
+    for command in ("exec", "run"):
+        missing = web.cli(command, "-d", "web", "bash", check=False)
+        assert missing.returncode in (126, 127)
+        assert "bash" in missing.stderr
+    assert web.hosts[0].run(["swarm-cli", "exec", "-T", task, "cat"], stdin="in").stdout == "in"
+    assert sorted(re.findall(r"sleep \d+", web.cli("top", task).stdout)) == ["sleep 1000", "sleep 2000"]
+    web.cli("task", "kill", task)
+    web.wait(lambda: "web_run_" not in services(web), "the task is gone", ENDS_WITHIN_S)
+    gone = web.cli("exec", task, "true", check=False)
+    assert (gone.returncode, gone.stderr.count("\n")) == (1, 1)
 
 
-def lose_manager(swarm: Swarm) -> None:
-    swarm.hosts[1].kill("swarm-manager")
+def test_a_command_has_its_user_folder_and_variables(web: Swarm) -> None:
+    done = web.cli("exec", "-u", "7", "-w", "/www", "-e", "A=b", "web", "sh", "-c", "echo $(id -u) $PWD $A")
+    assert done.stdout == "7 /www b\n"
 
 
-@pytest.mark.parametrize("lose", [lose_worker, lose_manager])
-def test_what_is_open_ends_with_a_sentence_when_its_way_is_lost(web: Swarm, lose: Callable[[Swarm], None]) -> None:
-    with started(web.hosts[1], "exec", "web", "sh", "-c", "echo on; sleep 1000") as command:
-        lose(web)
-        assert command.wait(ENDS_WITHIN_S) == 1
-        assert re.search(r"Error: (Lost node n5|The connection to the manager broke)", command.stderr.read())
-    if lose is lose_worker:
-        web.start_daemon(web.hosts[4])
-    web.wait_ready()
-    web.wait(lambda: web.cli("exec", "web", "true", check=False).returncode == 0, "it can be entered again", 30)
+def test_a_terminal_passes_its_size_and_its_keys(web: Swarm) -> None:
+    with on_terminal(web.hosts[0], "swarm-cli", "exec", "-it", "web", "sh") as terminal:
+        terminal.expect("# ")
+        terminal.type("sh -c 'while :; do stty size; sleep 0.2; done'\r")
+        terminal.expect("24 80")
+        terminal.resize(30, 100)
+        terminal.expect("30 100")
+        terminal.type("\x03")
+        terminal.expect("# ")
+        terminal.type("sh -c 'echo $((6 * 7)); read line'\r")
+        terminal.expect("42")
+        terminal.type("\x1a")
+        terminal.expect("Stopped")
+        terminal.type("\x10\x11")
+        terminal.expect("Detached")
+        assert terminal.process.wait(ENDS_WITHIN_S) == 0
+    assert "read line" in web.cli("top", "web").stdout
+
+
+def test_top_opens_a_shell_and_comes_back(web: Swarm) -> None:
+    with on_terminal(web.hosts[0], "swarm-cli", "top") as terminal:
+        terminal.expect("Ready")
+        terminal.type("2")
+        terminal.expect("web")
+        terminal.type("s")
+        terminal.expect(r"(?s)\$ swarm-cli exec -it \w+ sh.*# ")
+        terminal.type("cat /www/index.html; exit\r")
+        terminal.expect("hello")
+        terminal.expect("web")
+        terminal.type("q")
+        terminal.expect(r"\x1b\[\?1049l")  # leaves the full screen
+        assert terminal.process.wait(ENDS_WITHIN_S) == 0
+
+
+def test_a_task_that_waits_cannot_be_entered(swarm: Swarm) -> None:
+    swarm.cli("service", "create", "-d", "--name", "waits", "--constraint", "node.labels.no == such", IMAGE)
+    done = swarm.cli("exec", "waits", "true", check=False)
+    swarm.cli("service", "rm", "waits")
+    assert (done.returncode, done.stderr.count("\n")) == (1, 1)
+    assert "waits" in done.stderr
+
+
+def test_a_copy_to_a_full_disk_says_so(swarm: Swarm) -> None:
+    small = "type=volume,target=/small,volume-opt=type=tmpfs,volume-opt=device=tmpfs,volume-opt=o=size=1m"
+    swarm.cli("service", "create", "--name", "full", "--init", "--mount", small, IMAGE, "sleep", "1000")
+    here = swarm.hosts[0]
+    here.run(["sh", "-c", "truncate -s 30M /run/large; mkdir /run/small; mount -t tmpfs -o size=4k none /run/small"])
+    assert "disk of the task's node is full" in swarm.cli("cp", "/run/large", "full:/small", check=False).stderr
+    assert "No space left" in swarm.cli("cp", "full:/small/large", "/run/small", check=False).stderr
+    swarm.cli("service", "rm", "full")
+
+
+@pytest.fixture(scope="module")
+def prepared(swarm: Swarm) -> Swarm:
+    streams.prepare(swarm)
+    return swarm
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("fault", faults.SHORT)
+def test_each_stream_ends_with_a_sentence_or_goes_on(prepared: Swarm, testbed: Testbed, fault: faults.Fault) -> None:
+    with streams.under_way(prepared) as opened:
+        fault(opened, testbed)

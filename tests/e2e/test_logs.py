@@ -13,6 +13,8 @@ from testbed.cluster import Testbed
 from testbed.host import Host
 from testbed.process import wait_until
 from testbed.swarm import Swarm
+from tests.e2e.terminal import on_terminal
+from tests.stream_faults.command import Command
 
 IMAGE = "busybox:local"
 COUNT = "i=0; while :; do i=$((i+1)); echo $i; sleep 0.05; done"
@@ -125,3 +127,40 @@ def test_a_job_s_log_ends_with_the_job_and_stays(swarm: Swarm) -> None:
     for words in (("--follow",), ()):
         done = swarm.cli("service", "logs", "job", "--no-prefix", *words, timeout_s=60)
         assert sorted(done.stdout.split()) == ["begin", "begin", "end", "end"]
+
+
+def test_binary_and_long_lines_come_whole_and_do_not_control_a_terminal(swarm: Swarm) -> None:
+    script = r"printf '\033]0;title\007\000\377 end\n'; head -c 1000000 /dev/zero | tr '\0' x"
+    create = ("service", "create", "--name", "odd", "--mode", "replicated-job", "--log-driver", "local")
+    swarm.cli(*create, IMAGE, "sh", "-c", script)
+    host, logs = swarm.hosts[0], ("service", "logs", "--no-prefix", "odd")
+    piped = subprocess.check_output(host.exec_argv(["swarm-cli", *logs]), env=host.environment())
+    first, *others = piped.splitlines()
+    assert (first, [len(line) for line in others]) == (b"\x1b]0;title\x07\x00\xff end", [10**6])
+    for flags in ((), ("--raw",)):
+        with on_terminal(host, "swarm-cli", *logs, *flags) as terminal:
+            assert (b"\x1b]0;" in terminal.expect(" end")) == bool(flags)
+
+
+def test_a_worker_s_log_is_read_from_the_journal(swarm: Swarm) -> None:
+    host = swarm.hosts[4]
+    settings = "[Journal]\nStorage=volatile\nReadKMsg=no\nAudit=\n"  # nothing of it reaches the machine
+    host.run(["tee", "/etc/systemd/journald.conf"], stdin=settings)
+    host.run(["tee", "/etc/machine-id"], stdin=f"{'5' * 32}\n")
+    host.spawn(["/lib/systemd/systemd-journald"], host.folder / "journald.log")
+    swarm.wait(lambda: host.run(["systemd-cat", "echo", "of another program"]).returncode == 0, "the journal", 60)
+    as_worker = ("systemd-cat", "--identifier=swarm-worker")
+    host.run([*as_worker, "echo", "of an earlier worker"])
+    host.kill("swarm-worker")
+    # systemd tells a unit which stream is the journal's; systemd-cat does so only in later versions.
+    start = "JOURNAL_STREAM=$(stat -Lc %d:%i /proc/self/fd/2) exec swarm-worker"
+    host.spawn([*as_worker, "sh", "-c", start], host.folder / "daemon.log")
+    swarm.wait(lambda: '"event"' in swarm.cli("node", "logs", host.name).stdout, "the worker's lines", 60)
+    lines = swarm.cli("node", "logs", host.name).stdout
+    assert "of an earlier worker" in lines
+    assert "of another program" not in lines
+    with Command(swarm.hosts[0], "swarm-cli", "node", "logs", "-f", "--tail", "1", host.name) as follower:
+        follower.wait_for_output()
+        before = follower.received_bytes
+        host.run([*as_worker, "echo", "x" * 5000])
+        follower.wait_for_output(before + 5000)
