@@ -20,8 +20,9 @@ Theory of operation
     The audit log's record of a write is in its change set: there is none without the other.
 """
 
+import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from hashlib import sha256
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
@@ -34,7 +35,7 @@ from swarm_api.spec.field_diff import changed_fields
 from swarm_manager.audit import records
 from swarm_manager.control import permitted
 from swarm_manager.control.turns import Mode, Turns, mode_of
-from swarm_manager.core.state.machine import reused_id
+from swarm_manager.core.state.machine import Outcome, reused_id
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, ManagerError, RefusedError, VersionConflictError
@@ -92,13 +93,24 @@ async def write(store: Store, request: Message, reply_type: type[M], decide: Dec
             builder.change_set.reply = _remembered(reply)
             if (who := calling()) is not None:  # else it is the manager's own work
                 builder.audit(records.of_write(who, method(), builder.change_set, store.snapshot, raft.node_id))
-            outcome = await store.propose(builder.change_set, raft.term)
+            outcome = await _to_its_end(store.propose(builder.change_set, raft.term))
         if isinstance(outcome, Committed):
             return _as_committed(reply_type.FromString(outcome.reply), store.snapshot)
         conflict = outcome
     if conflict is None:
         raise VersionConflictError("Others keep changing what this request is about; try again.")
     raise VersionConflictError(conflict.reason) if conflict.stale else RefusedError(conflict.reason)
+
+
+async def _to_its_end(proposal: Awaitable[Outcome]) -> Outcome:
+    """Wait for the outcome also when the client has gone: the entry may still commit, so the write keeps its turn."""
+    task = asyncio.ensure_future(proposal)
+    try:
+        return await asyncio.shield(task)
+    except asyncio.CancelledError:
+        with contextlib.suppress(ManagerError):
+            await task
+        raise
 
 
 def _fingerprint(request: Message) -> bytes:

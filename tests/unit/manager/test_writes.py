@@ -329,3 +329,28 @@ async def test_a_config_that_is_removed_during_its_update_is_gone(control: Contr
     update = control.UpdateConfig(UpdateConfigRequest(id="a", spec=ConfigSpec(data=b"new")))
     await asyncio.gather(update, control.RemoveConfig(RemoveRequest(id="a")))
     assert not store.snapshot.configs
+
+
+async def test_a_write_keeps_its_turn_when_its_client_has_gone(
+    control: ControlRpcs, store: LaggingStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await control.CreateConfig(config("a"))
+    propose, proposed = store.propose, asyncio.Event()
+
+    async def commit_later(change_set: ChangeSet, term: int | None) -> Outcome:
+        proposed.set()
+        await asyncio.sleep(0.05)
+        return await propose(change_set, term)
+
+    async def as_raft_does(change_set: ChangeSet, term: int | None = None) -> Outcome:
+        return await asyncio.shield(commit_later(change_set, term))
+
+    monkeypatch.setattr(store, "propose", as_raft_does)
+    removal = asyncio.create_task(control.RemoveConfig(RemoveRequest(id="a")))
+    await proposed.wait()
+    removal.cancel()
+    service = ServiceSpec()
+    service.annotations.name, service.task.container.image, service.replicated.replicas = "web", "app:1", 1
+    service.task.container.configs.add(config_name="a").file.name = "/a"
+    with pytest.raises(NotFoundError):
+        await control.CreateService(CreateServiceRequest(spec=service))
