@@ -37,7 +37,7 @@ from testbed.swarm import Swarm
 
 STACK = "real"
 PORT = 65000
-TIMEOUT_S = 900
+TIMEOUT_S = 420
 RESET = ("build", "command", "pull_policy", "platform", "ulimits", "privileged", "cap_add", "devices", "healthcheck")
 
 
@@ -106,7 +106,7 @@ class Trial:
             lines += [f"  {name}:", *(f"    {key}: {value}" for key, value in keys.items())]
         self._override.write_text("\n".join(lines))
         files = ("-c", self._file, "-c", self._override)
-        self._swarm.cli("stack", "deploy", *files, "--timeout", f"{TIMEOUT_S}s", STACK, timeout_s=TIMEOUT_S + 60)
+        self._swarm.cli("stack", "deploy", *files, "--timeout", str(TIMEOUT_S), STACK, timeout_s=TIMEOUT_S + 60)
 
     def _containers(self) -> dict[str, tuple[Host, str]]:
         """A running container of each service, as the engines say."""
