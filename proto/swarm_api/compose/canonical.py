@@ -104,7 +104,7 @@ def _service(project: Project, section: Section, service: Mapping[str, Any]) -> 
     if "network_mode" not in found:
         written = found.get("networks") or [DEFAULT_NETWORK]
         found["networks"] = dict.fromkeys(written) if isinstance(written, list) else written
-    return {key: value for key, value in found.items() if value not in ({}, []) or key in ("command", "entrypoint")}
+    return {key: value for key, value in found.items() if value not in ({}, [], "") or key in ("command", "entrypoint")}
 
 
 def _build(project: Project, written: Any) -> dict[str, Any]:

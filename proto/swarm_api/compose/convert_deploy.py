@@ -198,7 +198,7 @@ def _restart(spec: ServiceSpec, deploy: Section, service: Section) -> None:
         return
     section = deploy.section("restart_policy")
     restart = spec.task.restart
-    condition = section.parse("condition", _choice(RestartPolicy.Condition, "restart condition"))
+    condition = section.parse("condition", _restart_condition)
     restart.condition = condition or RestartPolicy.CONDITION_ANY
     for key in ("delay", "window"):
         duration = section.parse(key, parse_duration)
@@ -206,6 +206,13 @@ def _restart(spec: ServiceSpec, deploy: Section, service: Section) -> None:
             getattr(restart, key).CopyFrom(duration)
     restart.max_attempts = section.parse("max_attempts", lambda value: parse_whole(str(value), "number")) or 0
     section.finish()
+
+
+def _restart_condition(text: str) -> "RestartPolicy.Condition.ValueType":
+    """Compose takes the words of `restart` here, too."""
+    if text in ("always", "unless-stopped", "no"):
+        return parse_restart(text).condition
+    return parse_choice(RestartPolicy.Condition, text, "restart condition")
 
 
 def parse_restart(text: str) -> RestartPolicy:

@@ -34,13 +34,14 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
         place = Section(volume.keys, volume.position, section.warnings)
         folder = folder_of(project, place)
         mount = _mount(project, carried.names, place)
-        mount.bind_create_source &= is_pinned
         if volume.kept_as:
             mount.source = carried.volume_for(project.folder / volume.kept_as, project.folder) + volume.suffix
             mount.volume_labels[STACK_LABEL] = carried.names.stack
         elif mount.type == Mount.TYPE_BIND and folder is not None:
             stays = is_pinned and volume.keys.get("read_only") is False
             container.configs.extend(_carry(mount, carried, folder, place, stays=stays))
+        if mount.bind_create_source and not is_pinned:
+            mount.bind_create_source, mount.bind_create_on_only_node = False, True
         if mount.target:
             container.mounts.append(mount)
     for item, position in section.items("tmpfs"):

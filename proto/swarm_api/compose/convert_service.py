@@ -49,6 +49,7 @@ _PULL = {
 _WITHOUT_EFFECT = ("profiles", "expose")
 _REASONS = {
     "attach": "the cluster runs containers in the background",
+    "container_name": "the cluster names containers, and the service is in none of its networks",
     "develop": "it is for local development",
     "mac_address": "the cluster gives containers their addresses",
     "models": "it needs a plugin of docker compose",

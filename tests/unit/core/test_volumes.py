@@ -1,8 +1,12 @@
 """Volumes whose names are templates are known by the names that the nodes give them."""
 
+from pathlib import Path
+
 import pytest
 from swarm_api.types_pb2 import Mount
 from swarm_manager.core.schedule.volumes import local_volumes
+from swarm_worker.tasks.binds import provide_sources
+from swarm_worker.tasks.runtime import RefusedError
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
@@ -49,3 +53,20 @@ def test_volumes_that_a_later_task_needs_together_begin_on_one_node() -> None:
         cluster.create(spec)
     cluster.run(30)
     assert cluster.running("backup") and cluster.running("export")
+
+
+def test_a_folder_is_made_on_the_only_node_and_an_update_goes_back_to_it(tmp_path: Path) -> None:
+    cluster, folder = SimulatedCluster("n1"), tmp_path / "data"
+    spec = service_spec("db")
+    spec.task.container.mounts.add(source=str(folder), target="/data", bind_create_on_only_node=True)
+    cluster.create(spec)
+    cluster.create(service_spec("load", replicas=3))
+    cluster.run(30)
+    provide_sources(cluster.running("db")[0], "n1")
+    folder.rmdir()
+    cluster.add_node("n2")
+    cluster.update("db", image="app:2")
+    cluster.run(60)
+    assert cluster.nodes_of("db") == ["n1"]
+    with pytest.raises(RefusedError, match="does not exist on node n1"):
+        provide_sources(cluster.running("db")[0], "n1")

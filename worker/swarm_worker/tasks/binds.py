@@ -31,12 +31,12 @@ def refuse_detour(written: Mount, mount: Mount, bind_roots: Iterable[str]) -> No
         )
 
 
-def provide_sources(mounts: Iterable[Mount], hostname: str) -> None:
+def provide_sources(task: Task, hostname: str) -> None:
     """Make a folder where a bind finds nothing and asks for one; RefusedError, naming the node, for the others."""
-    for mount in mounts:
+    for mount in task.spec.container.mounts:
         if mount.type != Mount.TYPE_BIND or Path(mount.source).exists():
             continue
-        if not mount.bind_create_source:
+        if not (mount.bind_create_source or (mount.bind_create_on_only_node and task.on_only_node)):
             raise RefusedError(
                 f"{mount.source} does not exist on node {hostname}: create it there, or choose the node with a "
                 "constraint such as node.hostname==NAME"

@@ -145,7 +145,7 @@ class TaskExecutor:
         values = values_of(assigned, self._node_id, node)
         task = _expand_templates(assigned, values)
         await self._run_in(self._starts, refuse_detours, assigned, task)
-        await self._run_in(self._starts, provide_sources, task.spec.container.mounts, node.hostname)
+        await self._run_in(self._starts, provide_sources, task, node.hostname)
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS:
             await self._pull(task.id, spec.image)

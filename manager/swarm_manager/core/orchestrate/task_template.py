@@ -28,6 +28,7 @@ def task_template(txn: PlanningTransaction, service: Service) -> Task:
     policy, bind_roots = policy_of(txn.cluster, service.spec.annotations.name)
     if policy == PrivilegePolicy.PRIVILEGE_POLICY_RESTRICTED:
         task.bind_roots.extend(bind_roots)
+    task.on_only_node = len(txn.nodes) == 1 and any(m.bind_create_on_only_node for m in task.spec.container.mounts)
     task.networks.extend(_attachments(txn, service))
     if not task.networks:  # nothing to allocate
         task.status.state = TASK_STATE_PENDING

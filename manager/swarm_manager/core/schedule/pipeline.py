@@ -20,7 +20,7 @@ from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
-from swarm_manager.core.schedule.volumes import has_local_volumes, record_volumes
+from swarm_manager.core.schedule.volumes import has_local_volumes, node_with_folders, record_volumes
 from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -40,7 +40,7 @@ def place(txn: PlanningTransaction, tasks: Iterable[Task]) -> list[Task]:
     """Assign each task to a node, or set the reason why not in its status. Return the assigned tasks."""
     groups: dict[tuple[str, int, int], list[Task]] = {}
     for task in tasks:
-        slot = task.slot if has_local_volumes(task.spec) else 0  # each slot has its own data
+        slot = task.slot if has_local_volumes(task.spec) or node_with_folders(txn, task) else 0  # it has its own data
         groups.setdefault((task.service_id, task.spec_version.index, slot), []).append(task)
     if not groups:
         return []
@@ -95,7 +95,10 @@ class _Placer:
             cluster = self._txn.cluster
             default = cluster.spec.default_strategy if cluster is not None else 0
             strategy = strategy_for(first.spec.placement.strategy, default, first.id)
-            strategy = with_soft_rules(strategy, soft_rules(first, affinities))
+            rules = soft_rules(first, affinities)
+            if home := node_with_folders(self._txn, first):
+                rules.append(lambda info: info.id == home)
+            strategy = with_soft_rules(strategy, rules)
             if keys := preference_keys(first.spec.placement):
                 self._place_in_branches(free, filters, demand, Tree(keys, strategy))
             else:

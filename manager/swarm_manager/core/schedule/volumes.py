@@ -19,7 +19,7 @@ from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume
 from swarm_api.spec.templates import expand, expand_mount, values_of
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
 
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -34,6 +34,14 @@ _OF_ONE_TASK = re.compile(r"\{\{\s*\.Task\.(ID|Name)\s*\}\}")
 def has_local_volumes(spec: TaskSpec) -> bool:
     """Whether the task has volumes whose data are on its node alone."""
     return any(map(_is_local, spec.container.mounts))
+
+
+def node_with_folders(view: View, task: Task) -> str:
+    """The node on which the task's predecessor found the paths that it binds; empty if there is none to go back to."""
+    previous = view.tasks.get(task.replaces) if task.replaces and not task.moved else None
+    if previous is None or previous.status.state == TASK_STATE_REJECTED:
+        return ""
+    return previous.node_id if any(mount.type == Mount.TYPE_BIND for mount in task.spec.container.mounts) else ""
 
 
 def local_volumes(task: Task, node: Node) -> list[str]:

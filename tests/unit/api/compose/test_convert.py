@@ -245,13 +245,13 @@ VOLUMES = [
     ("'data:/data'", 'type: TYPE_VOLUME source: "s_data" target: "/data" volume_driver: "local"'),
     ("'data:/data:ro,nocopy'", ('type: TYPE_VOLUME source: "s_data" target: "/data" volume_driver: "local" '
      "read_only: true volume_no_copy: true")),
-    ("'/srv:/srv:ro,rshared'", ('source: "/srv" target: "/srv" read_only: true '
+    ("'/srv:/srv:ro,rshared'", ('source: "/srv" target: "/srv" bind_create_on_only_node: true read_only: true '
      'bind_propagation: "rshared"')),
     ("/run/app", 'type: TYPE_VOLUME target: "/run/app"'),
     ("'ext:/e'", 'type: TYPE_VOLUME source: "ext" target: "/e"'),
     ("'named:/n'", 'type: TYPE_VOLUME source: "other" target: "/n" volume_labels { key: "a" value: "b" }'),
     ("{type: bind, source: /srv, target: /x, read_only: true, bind: {propagation: slave}}",
-     'source: "/srv" target: "/x" read_only: true bind_propagation: "slave"'),
+     'source: "/srv" target: "/x" read_only: true bind_propagation: "slave" bind_create_on_only_node: true'),
     ("{type: volume, source: data, target: /x, volume: {nocopy: true, subpath: p}}",
      'type: TYPE_VOLUME source: "s_data" target: "/x" volume_driver: "local" volume_no_copy: true volume_subpath: "p"'),
     ("{type: tmpfs, target: /x, tmpfs: {size: 1m, mode: 0o700}}",

@@ -126,6 +126,11 @@ def test_a_folder_with_a_placeholder_is_for_data() -> None:
     assert (mount.type, mount.read_only) == (Mount.TYPE_VOLUME, True)
 
 
+def test_a_restart_policy_takes_the_words_of_restart() -> None:
+    for word in ("unless-stopped", "no"):
+        assert web(f"deploy: {{restart_policy: {{condition: {word}}}}}") == web(f"restart: {word}")
+
+
 def test_hooks() -> None:
     spec = web("pre_stop: [{command: a b, user: u, working_dir: /d, environment: {A: 1}, privileged: true}]")
     assert spec.task.container.pre_stop == [Hook(command=["a", "b"], user="u", dir="/d", env=["A=1"], privileged=True)]
