@@ -24,7 +24,7 @@ from swarm_api.compose.validate import dependencies
 from swarm_api.naming import SERVICE_NAME_LABEL
 from swarm_api.spec.network_modes import is_network
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import Mount, RestartPolicy
 
 from bench.arena import IMAGE, Arena, hosts_up, parser
 from bench.figures import Check, Report
@@ -74,6 +74,8 @@ class Trial:
             if options.get("condition") == "service_completed_successfully"
         }
         specs = {spec.annotations.name: spec for spec in convert(self._project, STACK).request.services}
+        never = RestartPolicy.CONDITION_NONE
+        self._one_shots |= {_short(name) for name, spec in specs.items() if spec.task.restart.condition == never}
         self._specs = {name: spec for name, spec in specs.items() if _short(name) not in self._one_shots}
 
     def run(self) -> str:
