@@ -96,8 +96,8 @@ class _Placer:
             default = cluster.spec.default_strategy if cluster is not None else 0
             strategy = strategy_for(first.spec.placement.strategy, default, first.id)
             rules = soft_rules(first, affinities)
-            if home := node_with_folders(self._txn, first):
-                rules.append(lambda info: info.id == home)
+            if previous := node_with_folders(self._txn, first):
+                rules.append(lambda info: info.id == previous)
             strategy = with_soft_rules(strategy, rules)
             if keys := preference_keys(first.spec.placement):
                 self._place_in_branches(free, filters, demand, Tree(keys, strategy))
