@@ -149,6 +149,16 @@ def test_a_process_that_ignores_its_stop_signal_is_killed_after_the_grace_period
     assert kinds(story.happens(events.TimerFired("t1", 2))) == ["Signal", "StartTimer"], "it is killed until it is dead"
 
 
+def test_a_new_grace_period_replaces_the_one_that_runs() -> None:
+    story = Story().brought_up(make_task())
+    story.assigned(make_task(desired=TaskState.TASK_STATE_SHUTDOWN))
+    hurried = make_task(desired=TaskState.TASK_STATE_SHUTDOWN)
+    hurried.stop_grace_period.FromSeconds(1)
+    assert story.assigned(hurried) == [StartTimer("t1", 1.0, 2)]
+    assert story.assigned(hurried) == []
+    assert story.happens(events.TimerFired("t1", 2))[0] == Signal("t1", "c1", "SIGKILL")
+
+
 def test_a_task_is_not_stopped_before_it_is_out_of_load_balancing() -> None:
     story = Story().brought_up(make_task())
     assert story.assigned(make_task(desired=TaskState.TASK_STATE_SHUTDOWN), applied=False) == []

@@ -84,7 +84,10 @@ class Machine:
             return  # the desired state only moves forward
         elif task.desired_state != record.task.desired_state:
             record.network_generation = event.generation
+        grace_s = record.grace_s if record.stop in (Stop.IN_HOOKS, Stop.SIGNALED) else None
         record.task, record.assigned = task, True
+        if grace_s is not None and task.HasField("stop_grace_period") and record.grace_s != grace_s:
+            record.start_timer(record.grace_s)  # a user does not want to wait for the one that runs
         if task.status.state in TERMINAL and record.state not in TERMINAL:
             record.state, record.message, record.err = task.status.state, task.status.message, task.status.err
         if event.repeat and record.state > task.status.state:
