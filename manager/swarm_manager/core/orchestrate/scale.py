@@ -6,6 +6,7 @@ from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import recreate
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
+from swarm_manager.core.schedule.volumes import has_local_volumes
 from swarm_manager.core.state.objects import is_live
 
 # Replicated services
@@ -37,10 +38,13 @@ def _is_abandoned(slot: Slot) -> bool:
 
 
 def _add(reconciler: ServiceReconciler, count: int) -> None:
+    # Data belong to a slot, so a task that needs them waits for the one that still stops there.
+    has_data = has_local_volumes(reconciler.service.spec.task)
+
     def is_occupied(slot: Slot) -> bool:
         return any(
             task.desired_state <= TASK_STATE_RUNNING
-            or (is_live(task) and not reconciler.txn.node_is_gone(task.node_id))
+            or (not has_data and is_live(task) and not reconciler.txn.node_is_gone(task.node_id))
             for task in slot.tasks.values()
         )
 
@@ -54,7 +58,12 @@ def _add(reconciler: ServiceReconciler, count: int) -> None:
 
 
 def _by_removal_order(reconciler: ServiceReconciler, slots: list[Slot]) -> list[Slot]:
-    """The slots in the order to remove them: those that do not run first, then those on the fullest nodes."""
+    """The slots in the order to remove them: those that do not run first, then those on the fullest nodes.
+
+    Slots with data go from the last to the first: those that stay are those that a later start would fill.
+    """
+    if has_local_volumes(reconciler.service.spec.task):
+        return sorted(slots, key=lambda slot: slot.key, reverse=True)
     running = {slot.key: any(map(reconciler.is_running, slot.wanted())) for slot in slots}
     on_node: dict[str, int] = {}
     keyed = []
