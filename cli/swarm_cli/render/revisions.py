@@ -1,9 +1,11 @@
 """The tables of a service's versions, and of what differs between two of them."""
 
+import shlex
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import Any, NamedTuple
 
+from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.defaults import SERVICE_HISTORY_LIMIT
 from swarm_api.objects_pb2 import Service, SpecRevision
@@ -15,6 +17,8 @@ from swarm_cli.render.text import Cell, Column, Table
 from swarm_cli.render.times import ago
 
 _COLUMNS = (Column("VERSION"), Column("CREATED"), Column("BY", rank=1), Column("CHANGES", may_wrap=True))
+#: Lists whose items mean nothing alone.
+_COMMANDS = ("task.container.command", "task.container.args", "task.container.healthcheck.test")
 
 
 class FieldChange(NamedTuple):
@@ -50,9 +54,11 @@ def _add(table: Table, revision: SpecRevision, since: Timestamp, what: str, now_
 
 def field_changes(old: ServiceSpec, new: ServiceSpec) -> Iterator[FieldChange]:
     """The fields that differ, in the order of the API."""
-    for found in differences(old, new):
+    for found in differences(old, new, whole=(Duration,)):
         before, after = field_data(found.field, found.before), field_data(found.field, found.after)
-        if isinstance(before, dict):
+        if found.path in _COMMANDS:
+            yield FieldChange(found.path, shlex.join(before), shlex.join(after))
+        elif isinstance(before, dict):
             keys = {key for key in (*before, *after) if before.get(key) != after.get(key)}
             yield FieldChange(found.path, *({k: v for k, v in one.items() if k in keys} for one in (before, after)))
         elif isinstance(before, list):
@@ -87,4 +93,6 @@ def value_text(value: Any) -> str:
             f"{key}=({value_text(one)})" if isinstance(one, dict) else f"{key}={value_text(one)}"
             for key, one in given.items()
         )
+    if isinstance(value, bool):
+        return str(value).lower()
     return "" if value is None else str(value)

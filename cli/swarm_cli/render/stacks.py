@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from swarm_api.control_pb2 import StackChange, TaskChange
 from swarm_api.enums import label
 from swarm_api.objects_pb2 import ObjectKind, StackRevision
-from swarm_api.syntax.field_names import in_keys
+from swarm_api.syntax.field_names import key_of
 
 from swarm_cli.render.output import echo, one_line
 from swarm_cli.render.revisions import field_changes, value_text
@@ -44,14 +44,16 @@ def _change_table(changes: Sequence[StackChange], *, is_done: bool) -> Table:
     for change in changes:
         done = label(StackChange.Action, change.action).capitalize()
         action = Cell(done if is_done else _NOT_DONE.get(change.action, done), _COLORS.get(change.action, "dim"))
-        table.add(action, label(ObjectKind, change.kind), change.name, in_keys(change.changed, str)[0])
+        is_service = change.kind == ObjectKind.OBJECT_KIND_SERVICE
+        changed = ", ".join(map(key_of, change.changed.split(", "))) if is_service else change.changed
+        table.add(action, label(ObjectKind, change.kind), change.name, changed)
     return table
 
 
 def _field_lines(change: StackChange) -> Iterator[str]:
     for field, old, new in field_changes(change.before, change.after):
         was = f"{value_text(old) or '(none)'} -> " if change.HasField("before") else ""
-        yield f"{in_keys(field, str)[0]}: {was}{value_text(new) or '(none)'}"
+        yield f"{key_of(field)}: {was}{value_text(new) or '(none)'}"
 
 
 def _task_line(service: str, task: TaskChange) -> str:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 
 
@@ -18,21 +19,28 @@ class Difference(NamedTuple):
 
 def changed_fields(old: Message, new: Message, limit: int = 4) -> str:
     """The paths of the fields that differ, comma separated; an ellipsis stands for those beyond `limit`."""
-    paths = [found.path for found in differences(old, new)]
+    paths = [found.path for found in differences(old, new, whole=(Duration,))]
     return ", ".join(paths[:limit]) + (", ..." if len(paths) > limit else "")
 
 
-def differences(old: Message, new: Message, *, without: Collection[str] = (), prefix: str = "") -> Iterator[Difference]:
+def differences(
+    old: Message,
+    new: Message,
+    *,
+    without: Collection[str] = (),
+    whole: tuple[type[Message], ...] = (),
+    prefix: str = "",
+) -> Iterator[Difference]:
     """The fields that differ, in the order of their numbers, except those named in `without`.
 
-    In place of a message come those of its fields that differ.
+    In place of a message come those of its fields that differ, unless its type is among `whole`.
     """
     present = {field.number: field for message in (old, new) for field, _ in message.ListFields()}
     for _, field in sorted(present.items()):
         before, after = getattr(old, field.name), getattr(new, field.name)
         if field.name in without or before == after:
             continue
-        if isinstance(before, Message) and isinstance(after, Message):
-            yield from differences(before, after, prefix=f"{prefix}{field.name}.")
+        if isinstance(before, Message) and not isinstance(before, whole):
+            yield from differences(before, after, whole=whole, prefix=f"{prefix}{field.name}.")
         else:
             yield Difference(prefix + field.name, field, before, after)

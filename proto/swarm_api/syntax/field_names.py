@@ -65,6 +65,39 @@ NAMES = {
         )
     },
 }
+#: The keys of the other fields, unless they are a container's and have the key's name.
+_KEYS = {
+    "annotations.labels": "deploy.labels",
+    "annotations.name": "name",
+    "endpoint.mode": "deploy.endpoint_mode",
+    "global.stopped": "stopped",
+    "rebalance": "deploy.x-rebalance",
+    "replicated.stopped_replicas": "stopped replicas",
+    "schedule.suspended": "stopped",
+    "task.container.args": "command",
+    "task.container.cgroupns_mode": "cgroup",
+    "task.container.clear_args": "empty command",
+    "task.container.clear_command": "empty entrypoint",
+    "task.container.command": "entrypoint",
+    "task.container.cpuset_cpus": "cpuset",
+    "task.container.device_requests": "gpus",
+    "task.container.dns_config.aliases": "external_links",
+    "task.container.dns_config.nameservers": "dns",
+    "task.container.dns_config.options": "dns_opt",
+    "task.container.dns_config.search": "dns_search",
+    "task.container.groups": "group_add",
+    "task.container.memory_swap_bytes": "memswap_limit",
+    "task.container.memory_swappiness": "mem_swappiness",
+    "task.container.open_stdin": "stdin_open",
+    "task.container.shm_size_bytes": "shm_size",
+    "task.container.uts_mode": "uts",
+    "task.log_driver.name": "logging.driver",
+    "task.log_driver.options": "logging.options",
+    "task.networks": "networks",
+    "task.placement.max_replicas": "deploy.placement.max_replicas_per_node",
+    "task.placement.platforms": "platform",
+    "task.restart.max_attempts": "deploy.restart_policy.max_attempts",
+}
 #: Settings of the cluster, and the flags of `cluster update`.
 _SETTINGS = {
     "spec.certificate_validity": ("--cert-expiry", ""),
@@ -78,6 +111,11 @@ _FIELD = re.compile(rf"(?<![\w.-])(?:{_ANY})(?!\w)", re.IGNORECASE)  # managers 
 def in_flags(sentence: str) -> str:
     """The sentence with flags in place of fields: `--constraint has ...`."""
     return _FIELD.sub(lambda found: {**NAMES, **_SETTINGS}[found[0].lower()][0], sentence)
+
+
+def key_of(field: str) -> str:
+    """The key in a compose file that sets this field of a service; a few words where no key does."""
+    return _KEYS.get(field) or in_keys(field, str)[0].removeprefix("task.container.")
 
 
 def in_keys(sentence: str, shown: Callable[[str], str]) -> tuple[str, str]:
