@@ -959,6 +959,7 @@ class UpdateServiceRequest(_message.Message):
     COMMAND_FIELD_NUMBER: _builtins.int
     CANARY_FIELD_NUMBER: _builtins.int
     TASK_IDS_FIELD_NUMBER: _builtins.int
+    STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     rollback: _builtins.bool
     """ignore `spec` and return to the previous one"""
@@ -980,6 +981,10 @@ class UpdateServiceRequest(_message.Message):
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of a restart: ids or unique prefixes of ids"""
 
+    @_builtins.property
+    def stop_grace_period(self) -> _duration_pb2.Duration:
+        """How long the containers of the present tasks have to stop; unset: as their specs say. Not with `task_ids`."""
+
     def __init__(
         self,
         *,
@@ -992,10 +997,11 @@ class UpdateServiceRequest(_message.Message):
         command: Global___UpdateServiceRequest.Command.ValueType = ...,
         canary: _types_pb2.Share | None = ...,
         task_ids: _abc.Iterable[_builtins.str] | None = ...,
+        stop_grace_period: _duration_pb2.Duration | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "spec", b"spec", "version", b"version"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "command", b"command", "id", b"id", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "command", b"command", "id", b"id", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

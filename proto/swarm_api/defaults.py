@@ -26,6 +26,8 @@ SCHEDULE_HISTORY_LIMIT = 5  # runs of a scheduled job, and skipped ones
 
 RESTART_DELAY_S = 5.0  # SwarmKit's
 STOP_GRACE_PERIOD_S = 10.0  # Docker's
+#: The longest grace period that a request to stop, restart or remove can give.
+MAX_STOP_TIMEOUT_S = 24 * 3600
 UPDATE_MONITOR_S = 5.0  # SwarmKit's
 
 ADDRESS_POOLS = ("10.128.0.0/11",)

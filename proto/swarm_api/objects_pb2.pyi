@@ -720,7 +720,7 @@ class Task(_message.Message):
 
     @_builtins.property
     def stop_grace_period(self) -> _duration_pb2.Duration:
-        """Of a task whose service was removed with a grace period: it replaces that of the spec."""
+        """Of a task whose service was stopped, restarted or removed with a grace period: it replaces that of the spec."""
 
     def __init__(
         self,
@@ -1119,7 +1119,7 @@ class Service(_message.Message):
 
     @_builtins.property
     def stop_grace_period(self) -> _duration_pb2.Duration:
-        """With `pending_delete`: how long its containers have to stop; unset: as their specs say."""
+        """How long its present containers have to stop, until the planner has told their tasks; unset: as their specs say."""
 
     def __init__(
         self,

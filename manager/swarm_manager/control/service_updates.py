@@ -1,7 +1,9 @@
 """How a service changes at a user's request: another spec, a canary, and pausing, resuming or reverting an update."""
 
+from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.control_pb2 import UpdateServiceRequest
+from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.validation_common import share_problems
@@ -14,6 +16,7 @@ from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.orchestrate.spec_changes import is_replacing, spec_before_update, start_over
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import seconds_ns
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller_name
 
@@ -38,6 +41,15 @@ def with_spec(service: Service, spec: ServiceSpec, at: Timestamp, canary: Share 
     changed.spec.CopyFrom(spec)
     changed.spec_changed_by = caller_name()
     start_or_continue(service, changed, canary, at)
+    return changed
+
+
+def with_grace(service: Service, period: Duration) -> Service:
+    """A copy of the service whose present containers have this time to stop; BadRequestError when it is absurd."""
+    if not 0 <= period.ToNanoseconds() <= seconds_ns(MAX_STOP_TIMEOUT_S):
+        raise BadRequestError(f"The time that containers have to stop must be from 0 to {MAX_STOP_TIMEOUT_S} seconds.")
+    changed = copy_of(service)
+    changed.stop_grace_period.FromNanoseconds(period.ToNanoseconds())
     return changed
 
 

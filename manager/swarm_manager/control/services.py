@@ -33,6 +33,7 @@ from swarm_manager.control.service_updates import (
     restarted_task,
     resumed,
     rolled_back,
+    with_grace,
     with_spec,
 )
 from swarm_manager.control.writes import write
@@ -97,6 +98,8 @@ class ServiceRpcs(ResourceServicer):
                 refuse_cycle(snapshot, [changed])
             if changed.spec.task.networks != service.spec.task.networks:
                 refuse_unfit_partners(snapshot, [changed])
+            if request.HasField("stop_grace_period"):
+                changed = with_grace(changed, request.stop_grace_period)
             if changed != service:
                 changes.update(changed)
             return UpdateServiceResponse(service=changed)
@@ -119,6 +122,8 @@ def _restart_tasks(
     """Stop some of the service's tasks, which the planner replaces. It takes the permission for the service."""
     if request.command != UpdateServiceRequest.COMMAND_RESTART:
         raise BadRequestError("task_ids are for a restart only")
+    if request.HasField("stop_grace_period"):
+        raise BadRequestError("stop_grace_period is for all tasks of a service; leave out task_ids.")
     require(snapshot, ["update"], SERVICE.noun, service.spec.annotations.name)
     for task_id in dict.fromkeys(request.task_ids):
         changes.follow(restarted_task(service, find(snapshot, TASK, task_id)))

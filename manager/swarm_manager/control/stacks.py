@@ -24,7 +24,7 @@ from swarm_api.control_pb2 import (
 from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, Kind, O, Stored, kind_of, name_of, redacted
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Service, Stack
+from swarm_api.objects_pb2 import Network, Service, Stack
 from swarm_api.spec.field_diff import changed_fields
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.validation_network import effective
@@ -34,19 +34,21 @@ from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.data_objects import new_data_object
 from swarm_manager.control.networks import new_network
 from swarm_manager.control.permitted import find, sees, select, visible
-from swarm_manager.control.references import members_of, users_of
+from swarm_manager.control.references import members_of, references, refuse_in_use, users_of
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
-from swarm_manager.control.service_updates import restarted, returned_to, with_spec
+from swarm_manager.control.service_updates import restarted, returned_to, with_grace, with_spec
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_plan import add_details
 from swarm_manager.control.versions import plan_update
 from swarm_manager.control.writes import Decide, check_spec, write
+from swarm_manager.core.allocate.subnets import wants_subnet_of
+from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.transaction import Transaction
-from swarm_manager.errors import AlreadyExistsError, BadRequestError, RefusedError
+from swarm_manager.errors import AlreadyExistsError, RefusedError
 from swarm_manager.rpc.auth import caller_name
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -92,8 +94,6 @@ class StackRpcs(ServicerBase):
 
     async def RemoveStack(self, request: RemoveStackRequest) -> RemoveStackResponse:
         """Remove a stack's services, networks, secrets and configs, except what other services use."""
-        if request.stop_grace_period.ToNanoseconds() < 0:
-            raise BadRequestError("The time that containers have to stop must not be negative.")
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> RemoveStackResponse:
             return RemoveStackResponse(changes=_remove_members(snapshot, changes, request))
@@ -130,6 +130,7 @@ class Deployment:
     def run(self) -> DeployStackResponse:
         """Decide all of it; raises ManagerError when any part is not possible."""
         request = self._request
+        replaced = self._release_subnets()
         for network in request.networks:
             self._deploy_network(self._labelled(network))
         for secret in request.secrets:
@@ -141,6 +142,8 @@ class Deployment:
             self._deploy_service(self._labelled(service))
         if request.prune:
             self._prune()
+        for old in replaced:
+            self._remove_network(old)
         members = members_of(self._txn.services.values(), request.name)  # only now all are as they will be
         refuse_cycle(self._txn, members)
         refuse_unfit_partners(self._txn, members)
@@ -199,6 +202,30 @@ class Deployment:
                 f"The {kind.noun} {name} exists already and {whose}; rename it in the file, or declare it external."
             )
         return cast("O", obj)
+
+    def _release_subnets(self) -> list[Network]:
+        """Free the subnets that pass from networks that the request lacks to those that it has; the former."""
+        request, replaced = self._request, []
+        named = {spec.annotations.name for spec in request.networks}
+        for old in members_of(visible(self._txn, NETWORK), request.name):
+            if name_of(old) in named or not any(wants_subnet_of(spec, old) for spec in request.networks):
+                continue
+            if not request.prune:
+                raise RefusedError(
+                    f"The network {name_of(old)} still has a subnet that the file gives to another; deploy with "
+                    "--prune, which removes it and stops all its tasks at once, or choose another subnet."
+                )
+            self._txn.put(NETWORK.number, leaving(old))
+            replaced.append(old)
+        return replaced
+
+    def _remove_network(self, network: Network) -> None:
+        canaries = filter(is_held_back, members_of(self._txn.services.values(), self._request.name))
+        staying = [one for one in canaries if network.id in references(one.canary.stable.task)]
+        remedy = "its subnet passes to another network only when all leave it at once, without a canary"
+        refuse_in_use(self._txn, network, [*users_of(self._txn, network.id), *staying], remedy)
+        self._changes.update(leaving(network))
+        self._note(network, StackChange.ACTION_REMOVED)
 
     def _deploy_network(self, spec: NetworkSpec) -> None:
         name = spec.annotations.name
@@ -340,7 +367,7 @@ def _remove_members(snapshot: Snapshot, changes: ChangeSetBuilder, request: Remo
     for obj in (*services, *networks):
         removed = leaving(obj)
         if isinstance(removed, Service) and request.HasField("stop_grace_period"):
-            removed.stop_grace_period.CopyFrom(request.stop_grace_period)
+            removed = with_grace(removed, request.stop_grace_period)
         changes.update(removed)
     for obj in data_objects:
         changes.delete(obj)

@@ -8,6 +8,7 @@ import contextlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Generic, TypeVar
 
+from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 
 from swarm_api import control_pb2 as api
@@ -107,6 +108,10 @@ class Collection(_Resource, Generic[O, S]):
         return found
 
 
+def _duration(seconds: int | None) -> Duration | None:
+    return None if seconds is None else Duration(seconds=seconds)
+
+
 class Services(_Resource):
     """Requests for services."""
 
@@ -132,19 +137,33 @@ class Services(_Resource):
         request = api.CreateServiceRequest(spec=spec, request_id=new_id())
         return self._connection.call(lambda stub: stub.CreateService, request).service
 
-    def update(self, service: Service, spec: ServiceSpec, *, canary: Share | None = None) -> Service:
+    def update(
+        self, service: Service, spec: ServiceSpec, *, canary: Share | None = None, grace_s: int | None = None
+    ) -> Service:
         """Replace the spec of `service`; ConflictError when it changed since it was read.
 
         `canary`: update only these tasks until `promote`; None: as `spec.update.canary` says.
+        `grace_s` replaces the time that the present containers have to stop.
         """
         version = service.meta.version
         request = api.UpdateServiceRequest(
-            id=service.id, version=version, spec=spec, canary=canary, request_id=new_id()
+            id=service.id,
+            version=version,
+            spec=spec,
+            canary=canary,
+            stop_grace_period=_duration(grace_s),
+            request_id=new_id(),
         )
         return self._connection.call(lambda stub: stub.UpdateService, request).service
 
     def edit(
-        self, name: str, change: Callable[[ServiceSpec], None], *, if_version: int = 0, canary: Share | None = None
+        self,
+        name: str,
+        change: Callable[[ServiceSpec], None],
+        *,
+        if_version: int = 0,
+        canary: Share | None = None,
+        grace_s: int | None = None,
     ) -> Service:
         """Read, change and write a service; retried after a conflict, so `change` may run several times.
 
@@ -157,7 +176,7 @@ class Services(_Resource):
             return service
 
         def write(service: Service, spec: ServiceSpec) -> Service:
-            return self.update(service, spec, canary=canary)
+            return self.update(service, spec, canary=canary, grace_s=grace_s)
 
         return edit(read, change, write, attempts=1 if if_version else _EDIT_ATTEMPTS)
 
@@ -173,14 +192,20 @@ class Services(_Resource):
         """Update all tasks to the version of the service's canary."""
         return self._command(name, api.UpdateServiceRequest.COMMAND_PROMOTE)
 
-    def restart(self, name: str, task_ids: Sequence[str] = ()) -> Service:
+    def restart(self, name: str, task_ids: Sequence[str] = (), *, grace_s: int | None = None) -> Service:
         """Replace the service's tasks as an update would, or only these, without a change of the spec."""
-        return self._command(name, api.UpdateServiceRequest.COMMAND_RESTART, task_ids)
+        return self._command(name, api.UpdateServiceRequest.COMMAND_RESTART, task_ids, grace_s)
 
     def _command(
-        self, name: str, command: api.UpdateServiceRequest.Command.ValueType, task_ids: Sequence[str] = ()
+        self,
+        name: str,
+        command: api.UpdateServiceRequest.Command.ValueType,
+        task_ids: Sequence[str] = (),
+        grace_s: int | None = None,
     ) -> Service:
-        request = api.UpdateServiceRequest(id=name, command=command, task_ids=task_ids, request_id=new_id())
+        request = api.UpdateServiceRequest(
+            id=name, command=command, task_ids=task_ids, stop_grace_period=_duration(grace_s), request_id=new_id()
+        )
         return self._connection.call(lambda stub: stub.UpdateService, request).service
 
     def scale(self, name: str, replicas: int) -> Service:
@@ -194,7 +219,7 @@ class Services(_Resource):
 
         return self.edit(name, change)
 
-    def stop(self, name: str) -> Service:
+    def stop(self, name: str, *, grace_s: int | None = None) -> Service:
         """Stop all tasks until `start`, or suspend a schedule; ValueError for a service that cannot be stopped."""
 
         def change(spec: ServiceSpec) -> None:
@@ -205,7 +230,7 @@ class Services(_Resource):
             else:
                 modes.stop(spec)
 
-        return self.edit(name, change)
+        return self.edit(name, change, grace_s=grace_s)
 
     def start(self, name: str) -> Service:
         """Run as many tasks as before `stop`; ValueError when that is not known."""
@@ -403,7 +428,7 @@ class Stacks(_Resource):
 
         `grace_s` replaces the time that the containers have to stop.
         """
-        request = api.RemoveStackRequest(id=name, keep_services=keep, request_id=new_id())
-        if grace_s is not None:
-            request.stop_grace_period.FromSeconds(grace_s)
+        request = api.RemoveStackRequest(
+            id=name, keep_services=keep, stop_grace_period=_duration(grace_s), request_id=new_id()
+        )
         return list(self._connection.call(lambda stub: stub.RemoveStack, request).changes)

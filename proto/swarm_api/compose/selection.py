@@ -26,11 +26,16 @@ def selected(project: Project, names: Sequence[str], *, with_dependencies: bool)
     return replace(project, data={**project.data, "services": services}, problems=problems)
 
 
+def pulled(project: Project) -> list[str]:
+    """The services that name their image: that of the others is built, and in no registry."""
+    return [name for name, service in project.services.items() if service.get("image")]
+
+
 def with_settings(project: Project, scales: Mapping[str, int], pull_policy: str | None) -> Project:
-    """The project with other numbers of replicas, and another pull policy for all services."""
+    """The project with other numbers of replicas, and another pull policy for the images that are pulled."""
     services = dict(project.services)
     if pull_policy is not None:
-        services = {name: {**service, "pull_policy": pull_policy} for name, service in services.items()}
+        services |= {name: {**services[name], "pull_policy": pull_policy} for name in pulled(project)}
     for name, replicas in scales.items():
         service = services[_known(project, name)]
         deploy: dict[str, Any] = {

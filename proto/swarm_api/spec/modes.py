@@ -26,6 +26,11 @@ def start(spec: ServiceSpec) -> None:
         spec.replicated.replicas, spec.replicated.stopped_replicas = spec.replicated.stopped_replicas, 0
 
 
+def is_stopped(spec: ServiceSpec) -> bool:
+    """Whether `start` would give the service its tasks again."""
+    return bool(getattr(spec, "global").stopped or (spec.replicated.stopped_replicas and not spec.replicated.replicas))
+
+
 def is_scaled_to_zero(spec: ServiceSpec) -> bool:
     """Whether the service has no replicas, and `start` would give it none."""
     return spec.HasField("replicated") and not spec.replicated.replicas and not spec.replicated.stopped_replicas

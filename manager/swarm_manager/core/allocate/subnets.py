@@ -9,7 +9,7 @@ from swarm_api.defaults import ADDRESS_POOLS, SUBNET_PREFIX_LENGTH
 from swarm_api.dual_stack import EXTRA_BITS
 from swarm_api.objects_pb2 import Network, Node
 from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
-from swarm_api.specs_pb2 import ClusterSpec
+from swarm_api.specs_pb2 import ClusterSpec, NetworkSpec
 from swarm_api.tunnel_addresses import ALL_TUNNELS, tunnel_subnet
 from swarm_api.types_pb2 import NodeState
 
@@ -43,6 +43,19 @@ def free_subnet(view: View, network: Network) -> str | None:
         return str(subnet) if all(stop <= first or end <= start for start, stop in taken) else None
     routed = (_span(subnet) for subnet in routed_subnets(view))
     return _from_pools(view, network, sorted([*taken, *routed])) or _from_pools(view, network, taken)
+
+
+def wants_subnet_of(spec: NetworkSpec, other: Network) -> bool:
+    """Whether a valid spec names a subnet that overlaps one that the other network has or waits for."""
+    pairs = (
+        (ipv4_config(spec).subnet, other.subnet or ipv4_config(other.spec).subnet),
+        (ipv6_config(spec).subnet, other.ipv6_subnet or ipv6_config(other.spec).subnet),
+    )
+    return any(
+        ipaddress.ip_network(wanted, strict=False).overlaps(ipaddress.ip_network(taken, strict=False))
+        for wanted, taken in pairs
+        if wanted and taken
+    )
 
 
 def ipv6_subnet_for(network: Network) -> str:

@@ -4,9 +4,16 @@ from collections.abc import Collection
 
 from swarm_api.defaults import ORPHAN_AFTER_S, TASK_HISTORY_LIMIT
 from swarm_api.objects_pb2 import OBJECT_KIND_NETWORK, OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Network, Service, Task
-from swarm_api.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_REMOVE, TASK_STATE_RUNNING, NodeState
+from swarm_api.types_pb2 import (
+    TASK_STATE_ORPHANED,
+    TASK_STATE_REMOVE,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+    NodeState,
+)
 
 from swarm_manager.core.allocate.allocator import allocate_network
+from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.orchestrate.restart import history_needed
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
@@ -56,9 +63,23 @@ def reap_service(txn: PlanningTransaction, service_id: str, service: Service | N
         txn.delete(OBJECT_KIND_SERVICE, service_id)
 
 
+def pass_on_grace(txn: PlanningTransaction, service: Service) -> Service:
+    """Move the grace period of a stop or a restart from the service to its present tasks: later ones have their own."""
+    if not service.HasField("stop_grace_period"):
+        return service
+    for task in list(txn.tasks_of_service(service.id).values()):
+        _with_grace(txn, task, service)
+    changed = copy_of(service)
+    changed.ClearField("stop_grace_period")
+    txn.put(OBJECT_KIND_SERVICE, changed)
+    return changed
+
+
 def _with_grace(txn: PlanningTransaction, task: Task, service: Service | None) -> Task:
-    """The task with the grace period that its service was removed with, if there is one."""
-    if service is None or not service.HasField("stop_grace_period") or task.HasField("stop_grace_period"):
+    """The task with the grace period that its service holds for it, if there is one."""
+    if service is None or not service.HasField("stop_grace_period") or not is_live(task):
+        return task
+    if task.HasField("stop_grace_period") and task.stop_grace_period == service.stop_grace_period:
         return task
     changed = copy_of(task)
     changed.stop_grace_period.CopyFrom(service.stop_grace_period)
@@ -82,6 +103,19 @@ def reap_networks(txn: PlanningTransaction) -> None:
     for network in list(txn.networks.values()) if is_subnet_free else ():
         if not network.subnet:
             allocate_network(txn, network)
+
+
+def vacate_subnets(txn: PlanningTransaction, service: Service) -> None:
+    """Stop the service's tasks in removed networks whose subnets its present networks wait for.
+
+    An update would wait for ever: its first new task needs the subnet, which is free only after the last old one.
+    """
+    for network_id in sorted(txn.leaving_networks):
+        wanted = (txn.networks.get(attachment.target) for attachment in service.spec.task.networks)
+        if any(one and not one.subnet and wants_subnet_of(one.spec, txn.networks[network_id]) for one in wanted):
+            for task in list(txn.tasks_of_service(service.id).values()):
+                if task.id in txn.tasks_in_network(network_id):
+                    txn.set_desired(task, TASK_STATE_SHUTDOWN)
 
 
 def _is_released(txn: PlanningTransaction, network: Network) -> bool:

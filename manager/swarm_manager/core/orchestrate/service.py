@@ -10,7 +10,7 @@ from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import heal, heal_in_place
 from swarm_manager.core.orchestrate.jobs import run_job
 from swarm_manager.core.orchestrate.one_off import is_abandoned_or_over
-from swarm_manager.core.orchestrate.reap import reap_service, reap_slot
+from swarm_manager.core.orchestrate.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler
 from swarm_manager.core.orchestrate.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale
 from swarm_manager.core.orchestrate.task_template import outdated_test
@@ -25,7 +25,8 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     if service is None or service.pending_delete:
         reap_service(txn, service_id, service)
         return
-    service = allocate_service(txn, service)
+    service = allocate_service(txn, pass_on_grace(txn, service))
+    vacate_subnets(txn, service)
     if is_job(service.spec):
         _run_to_completion(txn, service)
     elif service.spec.HasField("global"):
