@@ -6,7 +6,7 @@ It imports little, so that `swarm-cli --help` is fast.
 import gc
 import os
 import sys
-from typing import NoReturn, cast
+from typing import Any, NoReturn, cast
 
 from swarm_api.heap import reuse_large_buffers
 from swarm_api.similar_names import did_you_mean
@@ -38,6 +38,8 @@ ELSEWHERE = {
     "promote": "node promote", "pull": "up --pull always", "rm": "service rm",
     "rollback": "service rollback", "update": "service update",
 }  # fmt: skip
+#: Commands that take the options of a project only before their name.
+_INTO_CONTAINERS = ("exec", "attach", "run", "cp", "port-forward")
 _PROJECT = "Compose project in this folder"
 ENTRIES = {
     "init": Entry(f"{_COMMANDS}.cluster:init", "Initialize a cluster on this machine.", "Cluster"),
@@ -71,7 +73,7 @@ ENTRIES = {
     "pause": Entry(f"{_COMMANDS}.project:pause", "Freeze the project's tasks.", _PROJECT),
     "unpause": Entry(f"{_COMMANDS}.project:unpause", "Let the project's paused tasks continue.", _PROJECT),
     "port": Entry(f"{_COMMANDS}.project:port", "Show where a service's port is published.", _PROJECT),
-    "ls": Entry(f"{_COMMANDS}.stack:list_", "List the projects in the cluster.", _PROJECT),
+    "ls": Entry(f"{_COMMANDS}.project:ls", "List the projects in the cluster.", _PROJECT),
     "down": Entry(f"{_COMMANDS}.project:down", "Remove the project from the cluster.", _PROJECT),
     "exec": Entry(f"{_COMMANDS}.exec:exec_", "Run a command in a task's container.", "Containers"),
     "attach": Entry(f"{_COMMANDS}.exec:attach", "Connect to a task's process.", "Containers"),
@@ -165,7 +167,7 @@ def cli(
     output_format: str,
     state_dir: str | None,
     run_dir: str | None,
-    **project: str | tuple[str, ...] | None,
+    **project: Any,
 ) -> None:
     """Manage a Raftswarm cluster.
 
@@ -176,6 +178,11 @@ def cli(
     ctx.call_on_close(ctx.obj.close)
     if given := {name: value for name, value in project.items() if value}:  # compose has them before the command
         name = str(ctx.invoked_subcommand)
+        if name in _INTO_CONTAINERS:
+            from swarm_cli.flags.project import ProjectChoice
+
+            ctx.obj.stack = ProjectChoice(name=project.pop("project_name"), **project).stack()
+            return
         command = cast("click.Group", ctx.command).get_command(ctx, name)
         if command is None or not project.keys() <= {param.name for param in command.params}:
             raise click.UsageError(f"The options of a compose project have no effect on '{name}'")

@@ -29,6 +29,7 @@ class Session:
     state_dir: str | None = None
     run_dir: str | None = None
     format: str = "table"  #: `table`, `json`, `yaml`, or a template
+    stack: str | None = None  #: of the compose project that options before the command chose
     stale: bool = False
     quiet: bool = False  #: of a list, print only what names the objects
     wide: bool = False  #: print all columns of a table

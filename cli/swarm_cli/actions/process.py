@@ -1,5 +1,6 @@
 """A process in a container, as if it ran here: its streams, its terminal, its exit code."""
 
+import os
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing
@@ -21,7 +22,7 @@ Call = Callable[[Iterator[ProcessInput]], Generator[ProcessOutput]]
 
 def find_task(session: Session, name: str) -> FindTaskResponse:
     """The task that the user means, which may be one of several."""
-    return session.client.containers.find(*full_names(name))
+    return session.client.containers.find(*full_names(session, name))
 
 
 def choose_task(session: Session, name: str) -> Task:
@@ -32,9 +33,12 @@ def choose_task(session: Session, name: str) -> Task:
     return found.task
 
 
-def full_names(name: str) -> list[str]:
-    """In the folder of a compose file, the name of a service first means that project's."""
-    if not any(Path(file).is_file() for file in DEFAULT_FILES):
+def full_names(session: Session, name: str) -> list[str]:
+    """In a compose project, the name of a service first means that project's; only that, if options chose one."""
+    if session.stack is not None:
+        return [name_in_stack(session.stack, name)]
+    files = (folder / file for folder in (Path(), *Path.cwd().parents) for file in DEFAULT_FILES)
+    if not os.environ.get("COMPOSE_FILE") and not any(map(os.path.isfile, files)):
         return [name]
     from swarm_cli.flags.project import ProjectChoice
 
@@ -47,7 +51,7 @@ def full_names(name: str) -> list[str]:
 
 def names_in_project(session: Session, names: Sequence[str]) -> list[str]:
     """The names of services, nodes and tasks, with that of the project's service where there is one (`full_names`)."""
-    choices = [full_names(name) for name in names]
+    choices = [full_names(session, name) for name in names]
     if all(len(choice) == 1 for choice in choices):
         return list(names)
     services = {service.spec.annotations.name for service in session.client.services.list()}

@@ -16,7 +16,9 @@ from swarm_cli.session import current
 @click.command("exec", context_settings={"allow_interspersed_args": False})
 @click.argument("target", metavar="TASK|SERVICE[.SLOT]")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED, metavar="COMMAND...")
-@click.option("--interactive", "-i", is_flag=True, help="Pass standard input to the command.")
+@click.option(
+    "--interactive", "-i", "-T", is_flag=True, help="Pass standard input to the command; -T is compose's flag."
+)
 @click.option("--tty", "-t", "terminal", is_flag=True, help="Give the command a terminal.")
 @click.option("--no-tty", "-T", is_flag=True, help="Pass standard input without a terminal, as docker compose exec -T.")
 @click.option("--detach", "-d", is_flag=True, help="Return when the command has started, and discard its output.")
@@ -127,7 +129,7 @@ def run(
     """
     terminal = not (no_tty or detach) and sys.stdin.isatty() and sys.stdout.isatty()
     start = RunStart(
-        services=full_names(service),
+        services=full_names(current(), service),
         command=command,
         entrypoint=shlex.split(entrypoint or ""),
         env=_with_values(env),

@@ -9,15 +9,17 @@ from swarm_api.client.errors import NotFoundError
 from swarm_api.client.resources import make_filter
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import Project
-from swarm_api.compose.selection import selected, with_settings
+from swarm_api.compose.selection import pulled, selected, with_settings
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import StackChange
+from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.enums import from_label
 from swarm_api.kinds import name_of
 from swarm_api.naming import STACK_LABEL, container_name, name_in_stack, task_name
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Service
 from swarm_api.similar_names import did_you_mean
-from swarm_api.spec.modes import is_job, is_scaled_to_zero
+from swarm_api.spec.modes import is_job, is_scaled_to_zero, is_stopped
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_over, is_wanted
 from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
 
@@ -29,16 +31,31 @@ from swarm_cli.actions.show_tasks import project_task_options, show_tasks
 from swarm_cli.actions.wait import Wait, wait_for, wait_until_stopped
 from swarm_cli.commands.service import parse_targets, scale_one
 from swarm_cli.commands.service_running import change, port_argument, show_ports
-from swarm_cli.commands.stack import stack_services
+from swarm_cli.commands.stack import show_stacks, stack_services
 from swarm_cli.errors import CliError
-from swarm_cli.flags.common import each, format_option, object_filter, removal_options, wait_limits, wait_options
+from swarm_cli.flags.common import (
+    each,
+    format_option,
+    list_options,
+    object_filter,
+    removal_options,
+    wait_limits,
+    wait_options,
+)
 from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import ProjectChoice, project_log_options, project_options
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.stacks import show_changes
 from swarm_cli.session import current
 
-_MAX_GRACE_S = 24 * 3600
+_grace_option = click.option(
+    "--timeout",
+    "-t",
+    "grace_s",
+    type=click.IntRange(0, MAX_STOP_TIMEOUT_S),
+    metavar="SECONDS",
+    help="Time that containers have to stop before they are killed. Default: their stop_grace_period.",
+)
 _some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 
 
@@ -48,7 +65,11 @@ _some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 @click.option("--scale", "scales", multiple=True, metavar="SERVICE=N", help="Number of a service's tasks.")
 @click.option("--no-deps", is_flag=True, help="Leave out the services that those named depend on.")
 @click.option("--force-recreate", is_flag=True, help="Replace the tasks even if nothing has changed.")
-@click.option("--pull", type=click.Choice(["always", "missing", "never"]), help="When nodes pull the images.")
+@click.option(
+    "--pull",
+    type=click.Choice(["always", "missing", "never"]),
+    help="When nodes pull the images; 'always' replaces the tasks.",
+)
 @click.option(
     "--remove-orphans", "--prune", "prune", is_flag=True, help="Remove services that are no longer in the compose file."
 )
@@ -61,7 +82,7 @@ _some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 @format_option
 @click.option("--detach", "-d", is_flag=True, help="Exit immediately instead of waiting for tasks to run.")
 @click.option("--wait", "must_wait", is_flag=True, help="Wait until the tasks run and are healthy, even with --detach.")
-@partial(wait_limits, aliases=["--wait-timeout"])
+@partial(wait_limits, timeout_flags=["--timeout", "--wait-timeout"])
 def up(
     services: tuple[str, ...],
     project: ProjectChoice,
@@ -87,7 +108,9 @@ def up(
     if services:
         loaded = selected(loaded, services, with_dependencies=not no_deps)
     wait = Wait(detach and not must_wait, quiet, timeout_s)
-    replace = (services or loaded.services) if force_recreate else ()  # as in compose, not what those depend on
+    replace = set((services or loaded.services) if force_recreate else ())  # as in compose, not what those depend on
+    if pull == "always":  # nodes pull only for new tasks
+        replace.update(pulled(loaded))
     deploy(current(), loaded, loaded.name, wait, prune=prune, dry_run=dry_run, build=build, replace=replace)
 
 
@@ -103,6 +126,21 @@ def ps(services: tuple[str, ...], project: ProjectChoice, show_all: bool, **opti
     """
     tasks = current().client.tasks.list(service_ids=[one.id for one in _services(project, services)])
     show_tasks(current(), [task for task in tasks if show_all or is_wanted(task) or not is_over(task)], **options)
+
+
+@click.command()
+@click.option("--all", "-a", "show_all", is_flag=True, help="Include projects that were stopped.")
+@list_options("name", "label")
+def ls(show_all: bool, filters: dict[str, list[str]]) -> None:
+    """List the compose projects in the cluster."""
+    stopped, active = set(), set()
+    for service in () if show_all else current().client.services.list(make_filter(labels={STACK_LABEL: ""})):
+        spec = service.spec
+        if is_stopped(spec) or spec.schedule.suspended:
+            stopped.add(spec.annotations.labels[STACK_LABEL])
+        elif _can_stop(spec):
+            active.add(spec.annotations.labels[STACK_LABEL])
+    show_stacks(filters, without=stopped - active)
 
 
 @click.command()
@@ -133,13 +171,17 @@ def scale(targets: tuple[str, ...], project: ProjectChoice, detach: bool, quiet:
 @click.command()
 @_some_services
 @project_options
-@wait_options
-def stop(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
+@_grace_option
+@partial(wait_options, timeout_flag="--wait-timeout")
+def stop(
+    services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
+) -> None:
     """Stop the tasks of this folder's compose project until 'start' or 'up'.
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    wait_until_stopped(current(), _change(project, services, "stop"), Wait(detach, quiet, timeout_s))
+    ids = change(_stoppable(project, services), "stop", grace_s=grace_s)
+    wait_until_stopped(current(), ids, Wait(detach, quiet, timeout_s and timeout_s + (grace_s or 0)))
 
 
 @click.command()
@@ -151,31 +193,40 @@ def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    wait_for(current(), _change(project, services, "start"), Wait(detach, quiet, timeout_s))
+    wait_for(current(), change(_stoppable(project, services), "start"), Wait(detach, quiet, timeout_s))
 
 
 @click.command()
 @_some_services
 @project_options
-@wait_options
-def restart(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Replace all tasks of this folder's compose project, a few at a time.
+@_grace_option
+@partial(wait_options, timeout_flag="--wait-timeout")
+def restart(
+    services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
+) -> None:
+    """Replace all tasks of this folder's compose project, a few at a time, and start what was stopped.
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    wait_for(current(), _change(project, services, "restart"), Wait(detach, quiet, timeout_s))
+    found = _services(project, services)
+    ids = change(tuple(name_of(one) for one in found if is_stopped(one.spec)), "start")
+    ids += change(tuple(name_of(one) for one in found if not is_stopped(one.spec)), "restart", grace_s=grace_s)
+    wait_for(current(), ids, Wait(detach, quiet, timeout_s and timeout_s + (grace_s or 0)))
 
 
-def _change(project: ProjectChoice, services: Sequence[str], verb: str) -> list[str]:
-    """Stop, start or restart services; their ids. Of the whole project, those for which the verb means something."""
+def _stoppable(project: ProjectChoice, services: Sequence[str]) -> tuple[str, ...]:
+    """The full names of these services; of the whole project, those that can be stopped and started."""
     chosen = []
     for service in _services(project, services):
-        runs_once = is_job(service.spec) and not service.spec.HasField("schedule")
-        if services or verb == "restart" or not (runs_once or is_scaled_to_zero(service.spec)):
+        if services or _can_stop(service.spec):
             chosen.append(name_of(service))
-        elif runs_once:
+        elif is_job(service.spec):
             warn(f"{name_of(service)} is a job, which runs to its end; it is left as it is.")
-    return change(tuple(chosen), verb)
+    return tuple(chosen)
+
+
+def _can_stop(spec: ServiceSpec) -> bool:
+    return spec.HasField("schedule") or not (is_job(spec) or is_scaled_to_zero(spec))
 
 
 def _services(project: ProjectChoice, names: Sequence[str]) -> list[Service]:
@@ -279,14 +330,7 @@ def port(
     help="Also remove images: those built without a name of their own, or all.",
 )
 @click.option("--remove-orphans", is_flag=True, help="Also remove services that are no longer in the compose file.")
-@click.option(
-    "--timeout",
-    "-t",
-    "grace_s",
-    type=click.IntRange(0, _MAX_GRACE_S),
-    metavar="SECONDS",
-    help="Time that containers have to stop before they are killed. Default: their stop_grace_period.",
-)
+@_grace_option
 @partial(removal_options, timeout_flag="--wait-timeout")
 def down(
     project: ProjectChoice,

@@ -50,14 +50,14 @@ def restart(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float)
     wait_for(current(), change(names, "restart"), Wait(detach, quiet, timeout_s))
 
 
-def change(names: tuple[str, ...], verb: str) -> list[str]:
+def change(names: tuple[str, ...], verb: str, **options: int | None) -> list[str]:
     """Have the client do it to each service; their ids."""
     session = current()
     changed: list[str] = []
 
     def act(name: str) -> None:
         try:
-            service: Service = getattr(session.client.services, verb)(name)
+            service: Service = getattr(session.client.services, verb)(name, **options)
         except ValueError as error:
             raise InputError(str(error)) from error
         echo(service.spec.annotations.name)

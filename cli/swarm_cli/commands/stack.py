@@ -1,5 +1,6 @@
 """`swarm-cli stack`: the services, networks, secrets and configs of a compose file, as one thing."""
 
+from collections.abc import Container
 from typing import Any
 
 import click
@@ -104,32 +105,33 @@ def plan(
 
 
 @stack.command("history")
-@click.argument("name", type=STACK, metavar="STACK")
+@click.argument("name", type=STACK, metavar="[STACK]", required=False)
 @reading_options
 @wide_option
-def history(name: str) -> None:
+def history(name: str | None) -> None:
     """Show the revisions of a stack.
 
-    Each deploy or rollback that changes something makes one.
+    Each deploy or rollback that changes something makes one. The default STACK is the compose project's name.
     """
-    found = current().client.stacks.history(name)
+    found = current().client.stacks.history(ProjectChoice().stack() if name is None else name)
     current().show(found, lambda: history_table(found.revisions))
 
 
 @stack.command("rollback")
-@click.argument("name", type=STACK, metavar="STACK")
+@click.argument("name", type=STACK, metavar="[STACK]", required=False)
 @click.option(
     "--to", type=Number(min=1), help="Revision to return to, as 'stack history' prints it. Default: the previous one."
 )
 @click.option("--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them.")
 @format_option
 @wait_options
-def rollback(name: str, to: int | None, dry_run: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
+def rollback(name: str | None, to: int | None, dry_run: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Roll a whole stack back to an earlier revision.
 
     Services, secrets and configs return to what they were, and services that came later are removed. The data in
-    volumes stay as they are.
+    volumes stay as they are. The default STACK is the compose project's name.
     """
+    name = ProjectChoice().stack() if name is None else name
     response = current().client.stacks.rollback(name, to or 0, dry_run=dry_run)
     conclude(current(), response, Wait(detach, quiet, timeout_s), dry_run=dry_run)
 
@@ -166,8 +168,14 @@ def print_project(project: Project) -> None:
 @list_options("name", "label")
 def list_(filters: dict[str, list[str]]) -> None:
     """List stacks."""
+    show_stacks(filters)
+
+
+def show_stacks(filters: dict[str, list[str]], without: Container[str] = ()) -> None:
+    """Print the stacks that pass the filters, except those named in `without`."""
     session = current()
-    stacks = session.client.stacks.list(object_filter(filters))
+    listed = session.client.stacks.list(object_filter(filters))
+    stacks = [one for one in listed if one.stack.annotations.name not in without]
 
     def table() -> Table:
         rows = Table([Column("NAME"), Column("SERVICES", right=True), Column("UPDATED")])

@@ -106,18 +106,17 @@ def filter_option(known: Sequence[str], *, has_short: bool = True) -> Callable[[
     )
 
 
-def wait_options(command: _Command) -> _Command:
+def wait_options(command: _Command, timeout_flag: str = "--timeout") -> _Command:
     """`--detach`, `--quiet` and `--timeout` of commands that wait for services."""
     return click.option("--detach", "-d", is_flag=True, help="Exit immediately instead of waiting for tasks to run.")(
-        wait_limits(command)
+        wait_limits(command, [timeout_flag])
     )
 
 
-def wait_limits(command: _Command, aliases: Sequence[str] = ()) -> _Command:
-    """`--quiet` and `--timeout`, also named `aliases`, of commands that may wait."""
+def wait_limits(command: _Command, timeout_flags: Sequence[str] = ("--timeout",)) -> _Command:
+    """`--quiet` and `--timeout` of commands that may wait."""
     command = click.option(
-        "--timeout",
-        *aliases,
+        *timeout_flags,
         "timeout_s",
         type=click.FloatRange(min=0),
         default=DEFAULT_TIMEOUT_S,

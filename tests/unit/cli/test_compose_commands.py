@@ -4,9 +4,11 @@ import json
 from pathlib import Path
 
 import pytest
-from swarm_api.kinds import SECRET
+from swarm_api.kinds import NETWORK, SECRET
 from swarm_api.naming import task_name
 from swarm_api.states import is_wanted
+from swarm_cli.actions.process import full_names
+from swarm_cli.session import Session
 
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_documented_commands import commands
@@ -187,3 +189,122 @@ def test_no_build_builds_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 def test_the_documented_commands_run(swarm: Run) -> None:
     edit("web:1", "web:2")
     assert [swarm(*command).code for command in commands("services/stacks.md")] == [2, 0, 0, 2, 0]
+
+
+def test_a_plan_speaks_of_the_file(swarm: Run) -> None:
+    edit("image: web:1", "image: web:1\n    command: serve --port 1\n    stop_grace_period: 1s")
+    swarm("up", "-d")
+    edit("--port 1", "--port 2 'a b'\n    init: true\n    labels: {image: x}")
+    edit("period: 1s", "period: 1500ms")
+    plan = swarm("stack", "plan").out
+    assert "labels, command, init, stop_grace_period\n" in plan
+    assert [line.strip() for line in plan.splitlines() if " -> " in line] == [
+        "labels: (none) -> image=x",
+        "command: serve --port 1 -> serve --port 2 'a b'",
+        "init: false -> true",
+        "stop_grace_period: 1s -> 1.500s",
+    ]
+
+
+@pytest.mark.parametrize("verb", ["stop", "restart"])
+def test_a_timeout_is_the_grace_period_of_the_present_tasks(verb: str, cluster: ServedCluster, swarm: Run) -> None:
+    for node in ("n1", "n2"):
+        cluster.freeze_node(node)
+    old = {task.id for task in cluster.running("shop_web")}
+    assert swarm(verb, "-d", "-t", "7", "web").code == 0
+    assert {task.id for task in cluster.tasks("shop_web") if task.stop_grace_period.seconds == 7} == old
+    for node in ("n1", "n2"):
+        cluster.freeze_node(node, frozen=False)
+    assert swarm("up", "-d").code == 0
+    cluster.run(60)
+    assert [task.HasField("stop_grace_period") for task in cluster.running("shop_web")] == [False, False]
+
+
+def test_a_service_that_is_started_while_it_stops_returns_to_its_data(cluster: ServedCluster, swarm: Run) -> None:
+    edit("services:", "services:\n  store: {image: a, volumes: ['data:/data']}")
+    swarm("up", "-d")
+    (old,) = cluster.running("shop_store")
+    cluster.freeze_node(old.node_id)
+    assert swarm("stop", "-d", "store").code == swarm("start", "-d", "store").code == 0
+    cluster.freeze_node(old.node_id, frozen=False)
+    cluster.run(30)
+    assert [(task.slot, task.node_id) for task in cluster.running("shop_store")] == [(1, old.node_id)]
+
+
+def test_a_service_that_is_scaled_up_and_down_keeps_its_first_data(cluster: ServedCluster, swarm: Run) -> None:
+    edit("services:", "services:\n  store: {image: a, volumes: ['data:/data']}")
+    swarm("up", "-d")
+    (first,) = cluster.running("shop_store")
+    swarm("scale", "store=2")
+    swarm("service", "create", "--name", "load", "--replicas", "5", "--constraint", f"node.id=={first.node_id}", "a")
+    swarm("scale", "store=1")
+    assert [task.id for task in cluster.running("shop_store")] == [first.id]
+
+
+def test_restart_starts_what_was_stopped(cluster: ServedCluster, swarm: Run) -> None:
+    before = slots(cluster).keys()
+    assert (swarm("stop").code, swarm("restart").code, slots(cluster).keys()) == (0, 0, before)
+
+
+def test_ls_shows_stopped_projects_on_request(swarm: Run) -> None:
+    swarm("stop", "web")
+    assert "shop" in swarm("ls").out
+    swarm("stop")
+    assert ["shop" in swarm(*words.split()).out for words in ("ls", "ls -a", "stack ls")] == [False, True, True]
+
+
+def test_history_and_rollback_mean_this_folders_project(swarm: Run) -> None:
+    edit("web:1", "web:2")
+    swarm("up", "-d")
+    assert swarm("stack", "rollback").code == 0
+    assert "rollback to 1" in swarm("stack", "history").out
+
+
+def test_pull_always_pulls_each_time_but_not_what_is_only_built(cluster: ServedCluster, swarm: Run) -> None:
+    edit('image: "agent:1"', "build: .")
+    swarm("up", "--no-build")
+    for _ in range(2):
+        before = slots(cluster)
+        assert swarm("up", "--no-build", "--pull", "always").code == 0
+        assert {name for name, _ in before.items() & slots(cluster).items()} == {"shop_agent.n1", "shop_agent.n2"}
+
+
+@pytest.mark.parametrize("command", ["exec -T web true", "run web true", "cp web:/a ."])
+def test_commands_in_containers_follow_the_chosen_project(command: str, swarm: Run) -> None:
+    swarm("service", "create", "-d", "--name", "web", "other:1")
+    Path("blog.yaml").write_text(FILE.replace("shop", "blog"))
+    for choice in ("-p blog", "-f blog.yaml"):
+        done = swarm(*choice.split(), *command.split())
+        assert done.code == 1 and "'blog_web'" in done.err, done.err
+
+
+@pytest.mark.parametrize("folder", ["below", "/"])
+def test_exec_finds_the_project_as_up_does(folder: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("below").mkdir()
+    if folder == "/":
+        monkeypatch.setenv("COMPOSE_FILE", str(Path("compose.yaml").absolute()))
+    monkeypatch.chdir(folder)
+    assert full_names(Session(), "web") == ["shop_web", "web"]
+
+
+@pytest.mark.parametrize("order", ["stop-first", "start-first"])
+def test_a_renamed_network_keeps_its_subnet(order: str, cluster: ServedCluster, swarm: Run) -> None:
+    def members(name: str) -> int:
+        cluster.run(120)
+        network = cluster.get(NETWORK, name)
+        assert network.subnet == "10.77.0.0/24"
+        running = [*cluster.running("shop_web"), *cluster.running("shop_agent"), *cluster.running("shop_db")]
+        return sum(one.network_id == network.id for task in running for one in task.networks)
+
+    edit("replicas: 2", f"replicas: 2, update_config: {{order: {order}}}")
+    edit("services:", "networks: {default: {name: old, ipam: {config: [{subnet: 10.77.0.0/24}]}}}\nservices:")
+    assert (swarm("up", "-d").code, members("old")) == (0, 5)
+    edit("name: old", "name: new")
+    assert "--prune" in swarm("up", "-d").err
+    assert "in use by shop_db, shop_web" in swarm("up", "-d", "--prune", "agent").err
+    edit("order:", "x-canary: 1, order:")
+    assert "in use by shop_web" in swarm("up", "-d", "--prune").err
+    edit("x-canary: 1, ", "")
+    assert swarm("stack", "plan", "--prune").out.count("    restart shop_") == 6
+    assert (swarm("up", "-d", "--prune").code, members("new")) == (0, 5)
+    assert (swarm("stack", "rollback", "-d", "shop").code, members("old")) == (0, 5)
