@@ -16,9 +16,7 @@ from swarm_cli.session import current
 @click.command("exec", context_settings={"allow_interspersed_args": False})
 @click.argument("target", metavar="TASK|SERVICE[.SLOT]")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED, metavar="COMMAND...")
-@click.option(
-    "--interactive", "-i", "-T", is_flag=True, help="Pass standard input to the command; -T is compose's flag."
-)
+@click.option("--interactive", "-i", is_flag=True, help="Pass standard input to the command.")
 @click.option("--tty", "-t", "terminal", is_flag=True, help="Give the command a terminal.")
 @click.option("--no-tty", "-T", is_flag=True, help="Pass standard input without a terminal, as docker compose exec -T.")
 @click.option("--detach", "-d", is_flag=True, help="Return when the command has started, and discard its output.")

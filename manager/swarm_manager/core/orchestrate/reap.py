@@ -108,7 +108,7 @@ def reap_networks(txn: PlanningTransaction) -> None:
 def vacate_subnets(txn: PlanningTransaction, service: Service) -> None:
     """Stop the service's tasks in removed networks whose subnets its present networks wait for.
 
-    An update would wait for ever: its first new task needs the subnet, which is free only after the last old one.
+    An update would wait forever: its first new task needs the subnet, which is free only after the last old one.
     """
     for network_id in sorted(txn.leaving_networks):
         wanted = (txn.networks.get(attachment.target) for attachment in service.spec.task.networks)
