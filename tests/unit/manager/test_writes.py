@@ -351,6 +351,6 @@ async def test_a_write_keeps_its_turn_when_its_client_has_gone(
     removal.cancel()
     service = ServiceSpec()
     service.annotations.name, service.task.container.image, service.replicated.replicas = "web", "app:1", 1
-    service.task.container.configs.add(config_name="a").file.name = "/a"
+    service.task.container.configs.add(config_name="a")
     with pytest.raises(NotFoundError):
         await control.CreateService(CreateServiceRequest(spec=service))
