@@ -1,9 +1,8 @@
 """A project as the request that deploys it.  Specs refer to other objects by their full names (names.py)."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
-from itertools import chain
 from typing import Any, TypeVar
 
 from google.protobuf.message import Message
@@ -20,6 +19,7 @@ from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, names_of
 from swarm_api.compose.section import Section, Warnings
+from swarm_api.compose.validate import says_what_to_run
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.naming import name_error
 from swarm_api.spec.validation import problems
@@ -43,7 +43,8 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
     reason = name_error(stack, "stack")
     if reason:
         raise ComposeError(reason)
-    warnings = Warnings(project.document, list(project.warnings), list(chain.from_iterable(project.problems.values())))
+    warnings = Warnings(project.document, list(project.warnings), [one.sentence for one in project.problems])
+    project = _without_wrong_keys(project)
     names = names_of(project, stack)
     carried = CarriedFiles(names)
     request = DeployStackRequest(name=stack, source=project.source, prune=prune, dry_run=dry_run)
@@ -68,7 +69,7 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
     deployable = {
         short: ({"image": f"{stack.lower()}-{short.lower()}"} if service.get("build") else {}) | _without_none(service)
         for short, service in project.services.items()
-        if short not in project.problems
+        if says_what_to_run(service)
     }
     add("services", deployable, service)
     add("networks", _used_networks(project), lambda short, section: network_spec(names.networks[short], section))
@@ -84,6 +85,20 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
         top.take(key)
     top.finish()
     return Conversion(request, warnings.sentences, builds)
+
+
+def _without_wrong_keys(project: Project) -> Project:
+    """The project without the keys that its problems name, so that the other keys can be checked."""
+    wrong = {(one.service, one.key) for one in project.problems}
+    services = {
+        short: {key: value for key, value in service.items() if (short, key) not in wrong}
+        for short, service in project.services.items()
+    }
+    return (
+        replace(project, data={**project.data, "services": services}, defined=project.defined | services)
+        if wrong
+        else project
+    )
 
 
 def _valid(section: Section, make: Callable[[Section], _Spec]) -> _Spec | None:

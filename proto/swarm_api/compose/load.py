@@ -4,7 +4,6 @@ import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +13,7 @@ from swarm_api.compose.include import Inclusion, with_included
 from swarm_api.compose.interpolate import Template, interpolate
 from swarm_api.compose.merge import in_mergeable_form, merge
 from swarm_api.compose.reader import Document, Override, Reset, parse, read_file
-from swarm_api.compose.validate import check_shape, declare_volumes, file_sources, reference_problems
+from swarm_api.compose.validate import Problem, declare_volumes, file_sources, reference_problems, remove_malformed
 from swarm_api.compose.variables import Lookup, layered, project_lookup
 
 _OVERRIDES = (
@@ -28,7 +27,7 @@ _PROJECT_NAME = re.compile(r"[a-z0-9][a-z0-9_-]*")
 
 @dataclass(slots=True)
 class Project:
-    """A compose file that is valid, with all variables substituted."""
+    """A compose file that is valid but for its `problems`, with all variables substituted."""
 
     name: str
     folder: Path  #: what relative paths in the file are relative to
@@ -37,7 +36,7 @@ class Project:
     source: str  #: the files' text
     lookup: Lookup
     warnings: list[str] = field(default_factory=list)
-    problems: dict[str, list[str]] = field(default_factory=dict)  #: by service; see `reference_problems`
+    problems: list[Problem] = field(default_factory=list)  #: left for `convert` to report
     defined: dict[str, dict[str, Any]] = field(default_factory=dict)  #: all services, whatever their profiles
 
     @property
@@ -93,8 +92,7 @@ def load(
 
     `name` overrides COMPOSE_PROJECT_NAME, which overrides the files' `name:`, which overrides the folder's name.
     `enabled`: services that count whatever their profiles are.
-    `is_for_convert`: leave references to what is not defined to `convert`, which reports them along with all other
-    problems.
+    `is_for_convert`: leave what is wrong with services to `convert`, which reports it along with all other problems.
     """
     folder = Path.cwd() if paths[0] == "-" else Path(paths[0]).absolute().parent
     variables = project_lookup(folder, tuple(env_files), environ)
@@ -106,35 +104,46 @@ def load(
         return project_name if variable == "COMPOSE_PROJECT_NAME" else variables(variable)
 
     unset: dict[str, None] = {}
-    merged = _merged(documents, folder, lookup, unset)
+    malformed: list[Problem] = []
+    try:
+        merged = _merged(documents, folder, lookup, unset, malformed)
+    except ComposeError as error:
+        raise ComposeError(*(one.sentence for one in malformed), *error.problems) from error
     data = merged.data = _without_tags(merged.data)
     defined, warnings = data.get("services") or {}, declare_volumes(merged, data)
     _apply_profiles(data, profiles or re.findall(r"[^,\s]+", lookup("COMPOSE_PROFILES") or ""), enabled)
     source = "\n---\n".join(text for text, _ in read)
     project = Project(project_name, folder, data, merged, source, lookup, warnings, defined=defined)
-    project.problems = reference_problems(merged, data)
+    # An image may be missing only because its key was malformed.
+    undefined = [one for one in reference_problems(merged, data) if not (malformed and one.key == "image")]
+    project.problems = malformed + undefined
     if project.problems and not is_for_convert:
-        raise ComposeError(*chain.from_iterable(project.problems.values()))
+        raise ComposeError(*(one.sentence for one in project.problems))
     project.warnings += [f"The variable {variable} is not set; an empty string is used." for variable in unset]
     return project
 
 
 def _merged(
-    documents: Sequence[Document], folder: Path, lookup: Lookup, unset: dict[str, None], depth: int = 1
+    documents: Sequence[Document],
+    folder: Path,
+    lookup: Lookup,
+    unset: dict[str, None],
+    malformed: list[Problem],
+    depth: int = 1,
 ) -> Document:
     """The documents as one, with their variables, and with what they extend and include."""
 
     def read_project(wanted: Inclusion) -> Document:
         parts = [document for path in wanted.paths for document in parse(*read_file(path))]
         own = layered(lookup, wanted.folder, wanted.env_files)
-        included = _merged(parts, wanted.folder, own, unset, depth + 1)
+        included = _merged(parts, wanted.folder, own, unset, malformed, depth + 1)
         included.data = _without_tags(included.data)
         return included
 
     for document in documents:
         document.data = in_mergeable_form(interpolate(document, lookup, unset.setdefault))
-        check_shape(document, _without_tags(document.data))
-        document.data = resolve_extends(document, document.data, folder, _reader_of_others(lookup, unset))
+        malformed.extend(remove_malformed(document, _without_tags(document.data)))
+        document.data = resolve_extends(document, document.data, folder, _reader_of_others(lookup, unset, malformed))
         document.data = with_included(document, folder, read_project, depth)
     merged, *others = documents
     for document in others:
@@ -143,7 +152,7 @@ def _merged(
     return merged
 
 
-def _reader_of_others(lookup: Lookup, unset: dict[str, None]) -> Callable[[Path], Document]:
+def _reader_of_others(lookup: Lookup, unset: dict[str, None], malformed: list[Problem]) -> Callable[[Path], Document]:
     """Reads the other files of `extends` in the same way."""
 
     def read(path: Path) -> Document:
@@ -152,7 +161,7 @@ def _reader_of_others(lookup: Lookup, unset: dict[str, None]) -> Callable[[Path]
         document.data = in_mergeable_form(interpolate(document, lookup, unset.setdefault))
         if isinstance(document.data, dict) and isinstance(services := document.data.get("services"), dict):
             services.update({name: {} for name, service in services.items() if service is None})  # a base may be empty
-        check_shape(document, _without_tags(document.data))
+        malformed.extend(remove_malformed(document, _without_tags(document.data)))
         return document
 
     return read

@@ -22,7 +22,7 @@ def selected(project: Project, names: Sequence[str], *, with_dependencies: bool)
         if with_dependencies:
             left += [other for other in dependencies(project.services[name]) if other in project.services]
     services = {name: service for name, service in project.services.items() if name in wanted}
-    problems = {name: found for name, found in project.problems.items() if name in wanted}
+    problems = [one for one in project.problems if not one.service or one.service in wanted]
     return replace(project, data={**project.data, "services": services}, problems=problems)
 
 

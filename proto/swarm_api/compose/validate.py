@@ -9,8 +9,7 @@ import re
 from collections.abc import Iterator, Mapping
 from functools import cache
 from importlib.resources import files
-from itertools import chain
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from swarm_api.compose import ComposeError
 from swarm_api.compose.interpolate import path_text
@@ -33,6 +32,14 @@ _TYPES = {
 }
 
 
+class Problem(NamedTuple):
+    """What is wrong with a key of a service; without these two, with the whole file."""
+
+    sentence: str
+    service: str = ""
+    key: str = ""
+
+
 @cache
 def _validator() -> "Draft7Validator":
     from jsonschema import Draft7Validator
@@ -40,8 +47,11 @@ def _validator() -> "Draft7Validator":
     return Draft7Validator(json.loads(files("swarm_api.compose").joinpath("schema.json").read_text()))
 
 
-def check_shape(document: Document, data: Any) -> None:
-    """ComposeError with all that keeps the data from having a compose file's shape."""
+def remove_malformed(document: Document, data: Any) -> list[Problem]:
+    """Remove the keys of services that break the schema from the document, so that the rest can be checked.
+
+    `data` is the document's, without tags.  Returns what was wrong; ComposeError when other parts break the schema.
+    """
     if not isinstance(data, dict):
         what = "empty" if data is None else f"{_TYPES[_type_name(data)]}, not a mapping"
         raise ComposeError(f"{document.path} is not a compose file: it is {what}; it must have 'services:' at its top.")
@@ -50,8 +60,15 @@ def check_shape(document: Document, data: Any) -> None:
         hint = "; a file of version 1 must put its services below 'services:'" if is_v1 else ""
         raise ComposeError(f"{document.path} is not a compose file: it has no 'services:'{hint}.")
     errors = sorted(_validator().iter_errors(data), key=lambda error: document.line(tuple(error.absolute_path)))
-    if errors:
-        raise ComposeError(*dict.fromkeys(chain.from_iterable(_sentences(document, _innermost(e)) for e in errors)))
+    found = {sentence: place for error in errors for place, sentence in _sentences(document, _innermost(error))}
+    services = document.data.get("services")
+    for position in found.values():
+        match position:
+            case ("services", name, key, *_) if isinstance(services, dict) and isinstance(services[name], dict):
+                services[name].pop(key, None)
+            case _:
+                raise ComposeError(*found)
+    return [Problem(sentence) for sentence in found]
 
 
 def _innermost(error: "ValidationError") -> "ValidationError":
@@ -64,26 +81,26 @@ def _innermost(error: "ValidationError") -> "ValidationError":
     return error
 
 
-def _sentences(document: Document, error: "ValidationError") -> Iterator[str]:
+def _sentences(document: Document, error: "ValidationError") -> Iterator[tuple[Position, str]]:
     position: Position = tuple(error.absolute_path)
     if error.validator == "additionalProperties":
         yield from _unknown_keys(document, error, position)
     else:
-        yield f"{document.where(position)}: {path_text(position)} {_complaint(error)}."
+        yield position, f"{document.where(position)}: {path_text(position)} {_complaint(error)}."
 
 
-def _unknown_keys(document: Document, error: "ValidationError", position: Position) -> Iterator[str]:
+def _unknown_keys(document: Document, error: "ValidationError", position: Position) -> Iterator[tuple[Position, str]]:
     schema: Any = error.schema
     known = list(schema.get("properties", ()))
     patterns = [re.compile(pattern) for pattern in schema.get("patternProperties", ())]
     for key in _any(error.instance):
         if key in known or any(pattern.search(key) for pattern in patterns):
             continue
-        place = path_text((*position, key))
+        place = (*position, key)
         hint = did_you_mean(key, known) or "; own keys begin with 'x-'."
         if not known:
             hint = "; names are of letters, digits, '.', '_' and '-'."
-        yield f"{document.where((*position, key))}: {place} is not a key of the compose format{hint}"
+        yield place, f"{document.where(place)}: {path_text(place)} is not a key of the compose format{hint}"
 
 
 def _complaint(error: "ValidationError") -> str:
@@ -137,35 +154,35 @@ def declare_volumes(document: Document, data: dict[str, Any]) -> list[str]:
     ]
 
 
-def reference_problems(document: Document, data: Mapping[str, Any]) -> dict[str, list[str]]:
-    """By service, what it refers to and the file does not define; services that depend on themselves are below ''."""
+def reference_problems(document: Document, data: Mapping[str, Any]) -> Iterator[Problem]:
+    """What services need and the file does not define, and services that depend on themselves."""
     services = data.get("services") or {}
-    found = {name: list(_service_problems(document, data, name, service)) for name, service in services.items()}
-    cycle = find_cycle(services, lambda name: dependencies(services.get(name) or {}))
-    if cycle:
-        found[""] = [f"{document.path}: services depend on each other in a cycle: {' -> '.join(cycle)}."]
-    return {name: problems for name, problems in found.items() if problems}
+    for name, service in services.items():
+        for key, text in _service_problems(data, service):
+            yield Problem(f"{document.where(('services', name, key))}: services.{name}{text}", name, key)
+    if cycle := find_cycle(services, lambda name: dependencies(services.get(name) or {})):
+        yield Problem(f"{document.path}: services depend on each other in a cycle: {' -> '.join(cycle)}.")
 
 
-def _service_problems(
-    document: Document, data: Mapping[str, Any], name: str, service: Mapping[str, Any]
-) -> Iterator[str]:
-    if not service.get("image") and not service.get("build") and not service.get("provider"):
-        yield f"{document.where(('services', name))}: services.{name} has neither an image nor a build."
+def says_what_to_run(service: Mapping[str, Any]) -> bool:
+    """Whether the service has an image, or something in its place."""
+    return any(service.get(key) for key in ("image", "build", "provider"))
+
+
+def _service_problems(data: Mapping[str, Any], service: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Each wrong key, with the words that follow the service's name."""
+    if not says_what_to_run(service):
+        yield "image", " has neither an image nor a build."
     try:
         references = list(_references(service))
     except ValueError as error:
-        yield f"{document.where(('services', name, 'volumes'))}: services.{name}.volumes: {error}"
-        return
+        yield "volumes", f".volumes: {error}"
+        references = list(_references({**service, "volumes": []}))
     for key, section, target in references:
         known = data.get(section) or {}
         if target not in known and (section, target) != ("networks", "default"):
-            where = document.where(("services", name, key))
             hint = did_you_mean(target, known) or "."
-            yield (
-                f"{where}: services.{name}.{key} names the {section[:-1]} {target!r}, which the file does not "
-                f"define{hint}"
-            )
+            yield key, f".{key} names the {section[:-1]} {target!r}, which the file does not define{hint}"
 
 
 def _references(service: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
