@@ -5,10 +5,12 @@ from typing import Any, TypeVar
 
 import click
 from swarm_api.control_pb2 import ListTasksResponse
+from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import state_name
 
 from swarm_cli.flags.common import list_options
+from swarm_cli.render.output import echo
 from swarm_cli.render.tasks import node_name, task_table
 from swarm_cli.session import Session
 
@@ -38,8 +40,9 @@ def show_tasks(
     no_trunc: bool,
     running: bool,
     filters: dict[str, list[str]],
+    services_of: str = "",
 ) -> None:
-    """Print the tasks that match the filters."""
+    """Print the tasks that match the filters; with `services_of`, only the names of their services in that stack."""
     nodes = {node.id: node for node in session.client.nodes.list()}
 
     def matches(task: Task) -> bool:
@@ -58,6 +61,10 @@ def show_tasks(
         return (task.service_annotations.name, task.slot, "" if task.slot else node_name(task.node_id, nodes))
 
     shown = sorted(filter(matches, tasks), key=place)  # of each place, the newest task stays the first
+    if services_of:
+        for name in dict.fromkeys(task.service_annotations.name for task in shown if not task.spec.one_off):
+            echo(name.removeprefix(name_in_stack(services_of, "")))
+        return
     session.show(ListTasksResponse(tasks=shown), lambda: task_table(shown, nodes, whole=no_trunc))
 
 

@@ -25,7 +25,7 @@ def config(project: ProjectChoice, only: str | None, quiet: bool) -> None:
         if only or quiet or project != ProjectChoice():
             raise click.UsageError(f"The options of a compose file have no effect on 'config {command}'")
         return
-    loaded = project.load()
+    loaded = project.load(is_for_convert=True)
     if not only and not quiet:
         print_project(loaded)
         return

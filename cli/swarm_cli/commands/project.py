@@ -104,7 +104,7 @@ def up(
     """
     if no_deps and not services:
         raise click.UsageError("--no-deps needs the names of services")
-    loaded = with_settings(project.load(services, is_for_deploy=True), dict(parse_targets(scales)), pull)
+    loaded = with_settings(project.load(services, is_for_convert=True), dict(parse_targets(scales)), pull)
     if services:
         loaded = selected(loaded, services, with_dependencies=not no_deps)
     wait = Wait(detach and not must_wait, quiet, timeout_s)
@@ -118,14 +118,18 @@ def up(
 @_some_services
 @project_options
 @click.option("--all", "-a", "show_all", is_flag=True, help="Include tasks that have ended and were replaced.")
+@click.option("--services", "only_services", is_flag=True, help="Print only the names of the tasks' services.")
 @project_task_options
-def ps(services: tuple[str, ...], project: ProjectChoice, show_all: bool, **options: Any) -> None:
+def ps(services: tuple[str, ...], project: ProjectChoice, show_all: bool, only_services: bool, **options: Any) -> None:
     """List the tasks of this folder's compose project.
 
     SERVICE is a name in the compose file. Default: all services.
     """
+    if only_services and current().format != "table":
+        raise click.UsageError("--services prints only names; leave out --format")
     tasks = current().client.tasks.list(service_ids=[one.id for one in _services(project, services)])
-    show_tasks(current(), [task for task in tasks if show_all or is_wanted(task) or not is_over(task)], **options)
+    shown = [task for task in tasks if show_all or is_wanted(task) or not is_over(task)]
+    show_tasks(current(), shown, services_of=project.stack() if only_services else "", **options)
 
 
 @click.command()
@@ -191,9 +195,24 @@ def stop(
 def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Start the services of this folder's compose project that were stopped, with as many tasks as before.
 
-    SERVICE is a name in the compose file. Default: all services.
+    SERVICE is a name in the compose file; those that it depends on are started too. Default: all services.
     """
-    wait_for(current(), change(_stoppable(project, services), "start"), Wait(detach, quiet, timeout_s))
+    named = _stoppable(project, services)
+    needed = _stopped_dependencies(project, named) if services else []
+    wait_for(current(), change((*needed, *named), "start"), Wait(detach, quiet, timeout_s))
+
+
+def _stopped_dependencies(project: ProjectChoice, names: Sequence[str]) -> list[str]:
+    """The project's other services that these depend on, directly or not, and that were stopped; all by full name."""
+    others = {name_of(one): one.spec for one in _services(project, ())}
+    left, stopped = [others.pop(name) for name in names if name in others], []
+    while left:
+        for dependency in left.pop().depends_on:
+            if (spec := others.pop(dependency.service, None)) is not None:
+                left.append(spec)
+                if is_stopped(spec) or spec.schedule.suspended:
+                    stopped.append(dependency.service)
+    return stopped
 
 
 @click.command()

@@ -77,7 +77,7 @@ def deploy(
     Services that have not changed keep their tasks.
     """
     # A stack's name may have capitals, a project's (COMPOSE_PROJECT_NAME) may not.
-    project = ProjectChoice(files, sanitized(name), profiles, env_files).load(is_for_deploy=True)
+    project = ProjectChoice(files, sanitized(name), profiles, env_files).load(is_for_convert=True)
     deploy_project(current(), project, name, Wait(detach, quiet, timeout_s), prune=prune, dry_run=dry_run)
 
 
@@ -100,7 +100,7 @@ def plan(
     It prints each field that differs, and the tasks that would start, restart, move and stop. The exit code is 0 when
     nothing would change, and 2 otherwise. The default STACK is the compose project's name.
     """
-    project = ProjectChoice(files, name and sanitized(name), profiles, env_files).load(is_for_deploy=True)
+    project = ProjectChoice(files, name and sanitized(name), profiles, env_files).load(is_for_convert=True)
     deploy_project(current(), project, name or project.name, Wait(), prune=prune, dry_run=True)
 
 
@@ -151,7 +151,7 @@ def config(files: tuple[str, ...], profiles: tuple[str, ...], env_files: tuple[s
     Variables, merged files, env files and short forms are written out. The result deploys to the same stack, from any
     folder of this machine.
     """
-    print_project(ProjectChoice(files, None, profiles, env_files).load())
+    print_project(ProjectChoice(files, None, profiles, env_files).load(is_for_convert=True))
 
 
 def print_project(project: Project) -> None:

@@ -21,10 +21,10 @@ class ProjectChoice:
     profiles: Sequence[str] = ()
     env_files: Sequence[str] = ()
 
-    def load(self, services: Sequence[str] = (), *, is_for_deploy: bool = False) -> Project:
+    def load(self, services: Sequence[str] = (), *, is_for_convert: bool = False) -> Project:
         """The project, with these services also when their profile is not active; ComposeError when it is invalid.
 
-        A deployment reports some of the problems itself.
+        With `is_for_convert`, some of the problems are left for `convert` to report.
         """
         return load(
             list(self.files) or find_files(Path()),
@@ -32,7 +32,7 @@ class ProjectChoice:
             profiles=self.profiles,
             env_files=self.env_files,
             enabled=services,
-            is_for_convert=is_for_deploy,
+            is_for_convert=is_for_convert,
         )
 
     def stack(self) -> str:

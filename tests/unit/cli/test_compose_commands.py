@@ -308,3 +308,38 @@ def test_a_renamed_network_keeps_its_subnet(order: str, cluster: ServedCluster, 
     assert swarm("stack", "plan", "--prune").out.count("    restart shop_") == 6
     assert (swarm("up", "-d", "--prune").code, members("new")) == (0, 5)
     assert (swarm("stack", "rollback", "-d", "shop").code, members("old")) == (0, 5)
+
+
+@pytest.mark.parametrize("command", ["up", "up web side", "config", "config -q", "stack config", "stack plan"])
+def test_all_errors_of_a_file_come_in_one_run(command: str, swarm: Run) -> None:
+    edit("environment:", "enviroment:")
+    edit("8080:80", "8080:eighty")
+    edit("secrets: [key]", "secrets: [lock]\n    cap_add: 7\n    stop_grace_period: soon")
+    edit('"side:1"', '"side:1", depends_on: [cache]')
+    done = swarm(*command.split())
+    missing = [word for word in ("enviroment", "eighty", "lock", "cap_add", "soon", "cache") if word not in done.err]
+    assert (done.code, missing, done.err.count("compose.yaml:")) == (1, [], 6), done.err
+
+
+@pytest.mark.parametrize("command", ["up", "up agent", "down"])
+@pytest.mark.parametrize("wrong", ["imgae: web:1", "image: [web]", "build: {contxt: .}"])
+def test_a_malformed_key_is_one_error_of_the_whole_file(command: str, wrong: str, swarm: Run) -> None:
+    edit("image: web:1", wrong)
+    done = swarm(*command.split())
+    assert (done.code, done.err.count("compose.yaml:")) == (1, 1), done.err
+
+
+def test_start_also_starts_dependencies(cluster: ServedCluster, swarm: Run) -> None:
+    edit("services:", "services:\n  job: {image: a, deploy: {mode: replicated-job}}")
+    edit("image: db:1", "image: db:1\n    depends_on: [agent, job]")
+    swarm("up", "-d")
+    before = slots(cluster).keys()
+    swarm("stop")
+    assert (swarm("-p", "shop", "start", "-d", "web").code, slots(cluster).keys()) == (0, before - {"shop_side.1"})
+
+
+def test_ps_names_the_services_of_its_tasks(swarm: Run) -> None:
+    swarm("stop", "side")
+    assert swarm("ps", "--services").out.split() == ["agent", "db", "web"]
+    assert swarm("ps", "--services", "--filter", "node=n2", "agent", "db").out.split() == ["agent"]
+    assert swarm("ps", "--services", "--format", "json").code == 2
