@@ -140,7 +140,7 @@ def ls(show_all: bool, filters: dict[str, list[str]]) -> None:
     stopped, active = set(), set()
     for service in () if show_all else current().client.services.list(make_filter(labels={STACK_LABEL: ""})):
         spec = service.spec
-        if is_stopped(spec) or spec.schedule.suspended:
+        if is_stopped(spec):
             stopped.add(spec.annotations.labels[STACK_LABEL])
         elif _can_stop(spec):
             active.add(spec.annotations.labels[STACK_LABEL])
@@ -210,7 +210,7 @@ def _stopped_dependencies(project: ProjectChoice, names: Sequence[str]) -> list[
         for dependency in left.pop().depends_on:
             if (spec := others.pop(dependency.service, None)) is not None:
                 left.append(spec)
-                if is_stopped(spec) or spec.schedule.suspended:
+                if is_stopped(spec):
                     stopped.append(dependency.service)
     return stopped
 

@@ -27,7 +27,9 @@ def start(spec: ServiceSpec) -> None:
 
 
 def is_stopped(spec: ServiceSpec) -> bool:
-    """Whether `start` would give the service its tasks again."""
+    """Whether `start` would give the service its tasks again, or its schedule is suspended."""
+    if spec.HasField("schedule"):
+        return spec.schedule.suspended
     return bool(getattr(spec, "global").stopped or (spec.replicated.stopped_replicas and not spec.replicated.replicas))
 
 

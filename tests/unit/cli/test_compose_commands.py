@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from swarm_api.kinds import NETWORK, SECRET
+from swarm_api.kinds import NETWORK, SECRET, SERVICE
 from swarm_api.naming import task_name
 from swarm_api.states import is_wanted
 from swarm_cli.actions.process import full_names
@@ -343,3 +343,10 @@ def test_ps_names_the_services_of_its_tasks(swarm: Run) -> None:
     assert swarm("ps", "--services").out.split() == ["agent", "db", "web"]
     assert swarm("ps", "--services", "--filter", "node=n2", "agent", "db").out.split() == ["agent"]
     assert swarm("ps", "--services", "--format", "json").code == 2
+
+
+def test_restart_resumes_a_schedule_that_was_stopped(cluster: ServedCluster, swarm: Run) -> None:
+    job = "{image: a, deploy: {mode: replicated-job, x-schedule: {expression: '0 0 1 1 *'}}}"
+    edit("services:", f"services:\n  report: {job}")
+    assert [swarm(verb, "-d").code for verb in ("up", "stop", "restart")] == [0, 0, 0]
+    assert not cluster.get(SERVICE, "shop_report").spec.schedule.suspended
