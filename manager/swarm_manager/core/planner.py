@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.spec.modes import is_on_every_node
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeState
 
@@ -34,8 +35,6 @@ from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import Zones, ns, only_utc, timestamp
-
-_ON_EVERY_NODE = frozenset({"global", "global_job"})
 
 
 class All:
@@ -151,7 +150,7 @@ def _scope_of(view: View, dirty: Collection[str]) -> _Scope:
         else:
             scope.nodes.add(object_id)  # unknown ids too: it may be a node that was removed
     if any(node_id in view.nodes for node_id in scope.nodes):
-        scope.services |= {s.id for s in view.services.values() if s.spec.WhichOneof("mode") in _ON_EVERY_NODE}
+        scope.services |= {s.id for s in view.services.values() if is_on_every_node(s.spec)}
     for node_id in scope.nodes:
         scope.services |= {task.service_id for task in view.tasks_on_node(node_id).values()}
     scope.retry_waiting |= bool(scope.nodes)

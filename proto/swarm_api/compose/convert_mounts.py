@@ -11,6 +11,7 @@ from swarm_api.compose.section import Section, Warnings, texts_by_key
 from swarm_api.compose.volumes import volumes_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.constraints import parse_constraints
+from swarm_api.spec.modes import is_on_every_node
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.mounts import check_mount, parse_type
 from swarm_api.syntax.quantities import parse_mode, parse_size
@@ -52,7 +53,7 @@ def _is_pinned(spec: ServiceSpec) -> bool:
     """Whether the file says on which nodes the tasks run: on all, or on one by its name."""
     constraints = parse_constraints(spec.task.placement.constraints, skip_unreadable=True)
     is_named = any(one.equal and not one.soft and one.key in ("node.hostname", "node.id") for one in constraints)
-    return is_named or spec.WhichOneof("mode") in ("global", "global_job")
+    return is_named or is_on_every_node(spec)
 
 
 def folder_of(project: Project, volume: Section) -> Path | None:

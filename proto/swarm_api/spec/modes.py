@@ -8,6 +8,11 @@ def is_job(spec: ServiceSpec) -> bool:
     return spec.WhichOneof("mode") in ("replicated_job", "global_job")
 
 
+def is_on_every_node(spec: ServiceSpec) -> bool:
+    """Whether it is a global service or a global job."""
+    return spec.WhichOneof("mode") in ("global", "global_job")
+
+
 def stop(spec: ServiceSpec) -> None:
     """Change the spec of a replicated or global service to have no tasks until `start`."""
     if spec.HasField("global"):

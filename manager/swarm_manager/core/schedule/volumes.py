@@ -17,6 +17,7 @@ from typing import Any
 
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume
+from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.templates import expand, expand_mount, values_of
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
@@ -95,7 +96,7 @@ def _mounted_with(view: View, names: set[str]) -> set[str]:
     groups = [
         {mount.source for mount in spec.task.container.mounts if _is_local(mount)}
         for spec in specs
-        if spec.WhichOneof("mode") not in ("global", "global_job")
+        if not is_on_every_node(spec)
     ]
     while joined := [group for group in groups if group & names and not group <= names]:
         names = names.union(*joined)
