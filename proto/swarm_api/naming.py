@@ -57,6 +57,11 @@ def name_in_stack(stack: str, short: str) -> str:
     return f"{stack}_{short}"
 
 
+def name_in_file(stack: str, name: str) -> str:
+    """The reverse of `name_in_stack`; a name without the stack's prefix stays as it is."""
+    return name.removeprefix(f"{stack}_")
+
+
 def node_name(node: "Node") -> str:
     """What people call a node: the name it was given, else its host name, else its id."""
     from swarm_api.node_claims import hostname_of

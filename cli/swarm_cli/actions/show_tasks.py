@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 
 import click
 from swarm_api.control_pb2 import ListTasksResponse
-from swarm_api.naming import name_in_stack
+from swarm_api.naming import name_in_file
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import state_name
 
@@ -63,7 +63,7 @@ def show_tasks(
     shown = sorted(filter(matches, tasks), key=place)  # of each place, the newest task stays the first
     if services_of:
         for name in dict.fromkeys(task.service_annotations.name for task in shown if not task.spec.one_off):
-            echo(name.removeprefix(name_in_stack(services_of, "")))
+            echo(name_in_file(services_of, name))
         return
     session.show(ListTasksResponse(tasks=shown), lambda: task_table(shown, nodes, whole=no_trunc))
 

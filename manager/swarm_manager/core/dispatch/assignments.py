@@ -22,7 +22,7 @@ from swarm_api.dispatcher_pb2 import (
     SecretAssignment,
     ServiceAssignment,
 )
-from swarm_api.naming import STACK_LABEL
+from swarm_api.naming import STACK_LABEL, name_in_file
 from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task, TaskStatus
 from swarm_api.spec.networks import ipv4_config, is_macvlan
 from swarm_api.spec.templates import TemplateError, Values, expand, values_of
@@ -298,5 +298,5 @@ def aliases_of(service: Service, network_id: str) -> list[str]:
     name, stack = service.spec.annotations.name, stack_of(service)
     names = {alias for a in service.spec.task.networks if a.target == network_id for alias in a.aliases}
     if stack:
-        names.add(name.removeprefix(f"{stack}_"))
+        names.add(name_in_file(stack, name))
     return sorted(names - {name, ""})

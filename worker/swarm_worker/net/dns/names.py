@@ -4,6 +4,8 @@ from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Network
 from weakref import WeakKeyDictionary
 
+from swarm_api.naming import name_in_file
+
 from swarm_worker.net.dns.service_names import Service
 from swarm_worker.net.dns.zones import Client, NetworkZone, Zones, is_in
 from swarm_worker.net.plan import NetworkPlan, NetworkView, ServiceView, TaskView
@@ -67,7 +69,7 @@ def _service(network: NetworkView, service: ServiceView) -> Service:
     return Service(
         name=name,
         stack=stack,
-        local_name=name.removeprefix(f"{stack}_") if service.stack else name,
+        local_name=name_in_file(stack, name) if service.stack else name,
         aliases=sorted({alias.lower() for alias in service.aliases}),
         virtual_ip=service.virtual_ip,
         tasks={e.address: str(e.slot or e.node_id) for e in endpoints},
