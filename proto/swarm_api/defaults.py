@@ -7,6 +7,7 @@ WIREGUARD_PORT = 4792  # encrypted overlay traffic; network cards with RDMA keep
 
 STATE_DIR = "/var/lib/raftswarm"
 RUN_DIR = "/run/raftswarm"
+SYSTEMD_UNIT = "raftswarm.service"
 CONFIG_FILE = "/etc/raftswarm/raftswarm.toml"
 
 HEARTBEAT_PERIOD_S = 1.0

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from swarm_api import defaults
 from swarm_api.atomic_file import open_log
+from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.node_file import NodeFile, NodeFileError
 from swarm_api.node_paths import NodePaths
 
@@ -29,8 +30,7 @@ if TYPE_CHECKING:
     import grpc
     from swarm_api.node_pb2_grpc import NodeControlStub
 
-UNIT = "raftswarm.service"
-_UNIT_FILE = Path("/etc/systemd/system") / UNIT
+_UNIT_FILE = Path("/etc/systemd/system") / SYSTEMD_UNIT
 _SYSTEMD = Path("/run/systemd/system")
 _START_S = 20.0
 _STOP_S = 20.0
@@ -112,7 +112,7 @@ class Daemon:
         if _SYSTEMD.is_dir():
             self._start_unit()
             _import_grpc()
-            is_active = ["systemctl", "is-active", UNIT]
+            is_active = ["systemctl", "is-active", SYSTEMD_UNIT]
             self._await(lambda: _output_of(is_active) in ("failed", "inactive"), _journal_line)
         else:
             process = self._start_process()
@@ -170,7 +170,7 @@ class Daemon:
         return error.details() or f"The daemon failed ({error.code().name}); see its log ({self._where_log()})."
 
     def _where_log(self) -> str:
-        return f"journalctl -u {UNIT}" if _SYSTEMD.is_dir() else str(self.log_file)
+        return f"journalctl -u {SYSTEMD_UNIT}" if _SYSTEMD.is_dir() else str(self.log_file)
 
     def command(self) -> list[str]:
         """The command line that starts the daemon."""
@@ -182,8 +182,8 @@ class Daemon:
     def _start_unit(self) -> None:
         _UNIT_FILE.write_text(_UNIT_TEXT.format(command=" ".join(_quoted(word) for word in self.command())))
         _systemctl("daemon-reload")
-        _systemctl("enable", "--quiet", UNIT)
-        _systemctl("restart", UNIT)
+        _systemctl("enable", "--quiet", SYSTEMD_UNIT)
+        _systemctl("restart", SYSTEMD_UNIT)
 
     def _start_process(self) -> "subprocess.Popen[bytes]":
         try:
@@ -216,7 +216,7 @@ class Daemon:
     def stop(self) -> None:
         """Stop the daemon if `init` or `join` started it; leave any other alone."""
         if _SYSTEMD.is_dir() and _UNIT_FILE.exists():
-            _systemctl("disable", "--quiet", "--now", UNIT)
+            _systemctl("disable", "--quiet", "--now", SYSTEMD_UNIT)
             _UNIT_FILE.unlink(missing_ok=True)
             _systemctl("daemon-reload")
             return
@@ -285,7 +285,7 @@ def _systemctl(*arguments: str) -> None:
 
 
 def _journal_line() -> str:
-    return readable(_output_of(["journalctl", "-u", UNIT, "-n", "1", "-o", "cat", "--no-pager"]))
+    return readable(_output_of(["journalctl", "-u", SYSTEMD_UNIT, "-n", "1", "-o", "cat", "--no-pager"]))
 
 
 def _output_of(command: list[str]) -> str:

@@ -6,11 +6,11 @@ from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
 
-from swarm_api.defaults import CONFIG_FILE
+from swarm_api.defaults import CONFIG_FILE, SYSTEMD_UNIT
 from swarm_api.node_pb2 import StatusRequest
 
 from swarm_cli.errors import DaemonError
-from swarm_cli.local.daemon import UNIT, Daemon, local_node_id, node_paths
+from swarm_cli.local.daemon import Daemon, local_node_id, node_paths
 from swarm_cli.render.document import format_document
 from swarm_cli.render.plain_data import to_data
 from swarm_cli.session import Session
@@ -47,7 +47,7 @@ def _status(daemon: Daemon) -> str:
 
 def _journal(log_lines: int) -> str:
     """What systemd keeps of the daemon's log; empty where it does not run."""
-    command = ["journalctl", f"--unit={UNIT}", f"--lines={log_lines}", "--output=cat", "--no-pager", "--quiet"]
+    command = ["journalctl", f"--unit={SYSTEMD_UNIT}", f"--lines={log_lines}", "--output=cat", "--no-pager", "--quiet"]
     try:
         return subprocess.run(command, capture_output=True, text=True, errors="replace", check=False).stdout
     except OSError:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import LogChunk, LogRead, ReadLogsRequest, ReadLogsResponse
+from swarm_api.defaults import SYSTEMD_UNIT
 
 from swarm_worker.containers.logs import frame
 from swarm_worker.tasks.runtime import RefusedError
@@ -22,7 +23,7 @@ _BLOCK_BYTES = 64 * 1024
 _LINES_PER_CHUNK = 200
 _JOURNAL = (
     *("journalctl", "--output=cat", "--all", "--no-pager", "--quiet", "--lines=all"),
-    *("_SYSTEMD_UNIT=raftswarm.service", "+", "UNIT=raftswarm.service", "_PID=1"),  # the unit, and systemd about it
+    *(f"_SYSTEMD_UNIT={SYSTEMD_UNIT}", "+", f"UNIT={SYSTEMD_UNIT}", "_PID=1"),  # the unit, and systemd about it
     *("+", "SYSLOG_IDENTIFIER=swarm-worker", f"_UID={os.getuid()}"),  # in a unit that an administrator wrote
 )
 _NETWORK = ("ip -details address", "ip route show table all", "ip neighbour", "bridge fdb", "nft list ruleset")
