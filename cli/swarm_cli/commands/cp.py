@@ -8,7 +8,7 @@ from swarm_api.containers_pb2 import PathStat
 
 from swarm_cli.actions.process import choose_task
 from swarm_cli.errors import CliError, InputError
-from swarm_cli.local.archives import Place, local_place, packed, placed, read_stdin, unpack
+from swarm_cli.local.archives import Place, local_place, packed, placed, read_stdin, top_entry, unpack
 from swarm_cli.session import current
 
 _MAX_LINKS = 20
@@ -53,6 +53,9 @@ def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bo
     containers, task_id = current().client.containers, choose_task(current(), name).id
     if follow:
         path = _resolved(task_id, path)[0]
+    own_name = top_entry(path)
+    if path and own_name == "." and Place(path).parts[1] != ".":
+        path = "/."  # the engine's archive of "/" has absolute names
     found, chunks = containers.get_archive(task_id, path)
     if target == "-":
         for chunk in chunks:
@@ -60,7 +63,6 @@ def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bo
         return
     source = Place(path, is_folder=found.is_folder)
     folder, new_name = placed(source, local_place(target))
-    own_name = "." if path.endswith("/.") or path == "." else found.name
     unpack(chunks, folder, own_name, new_name, keep_owner=keep_owner)
 
 

@@ -146,9 +146,19 @@ class _Chunks(io.RawIOBase):
         return self._position
 
 
+def top_entry(path: str) -> str:
+    """The name at the top of the archive of a container's path; "." for a folder's content.
+
+    The node is not asked: it could name any file of the target folder.
+    """
+    if Place(path).parts[1] == ".":
+        return "."
+    return posixpath.basename(posixpath.normpath(f"/{path}")) or "."
+
+
 def unpack(chunks: Iterable[bytes], folder: str, own_name: str, name: str, *, keep_owner: bool) -> None:
     """Extract a container's archive; its top entry `own_name` gets the name `name`, unless that is empty."""
-    root = Path(folder)
+    root = Path(folder).resolve()
     folders: list[tarfile.TarInfo] = []
     with tarfile.open(fileobj=_Chunks(chunks), mode="r:") as tar:
         tar.extraction_filter = _unchanged
@@ -166,10 +176,27 @@ def unpack(chunks: Iterable[bytes], folder: str, own_name: str, name: str, *, ke
             if entry.isdir():
                 folders.append(entry)
             _make_room(root / entry.name, entry)
-            tar.extract(entry, folder, set_attrs=not entry.isdir(), numeric_owner=True)
+            _extract(tar, entry, root)
         for entry in reversed(folders):  # now that nothing more is written to them
             (root / entry.name).chmod(entry.mode)
             os.utime(root / entry.name, (entry.mtime, entry.mtime))
+
+
+def _extract(tar: tarfile.TarFile, entry: tarfile.TarInfo, root: Path) -> None:
+    """Make one entry.
+
+    Links are not left to tarfile: it sets the mode and owner of a hard link through a symbolic one, and in place of a
+    link that it cannot make, it extracts another entry.
+    """
+    target = root / entry.name
+    target.parent.mkdir(parents=True, exist_ok=True)
+    if entry.islnk():
+        os.link(root / entry.linkname, target, follow_symlinks=False)
+    elif entry.issym():
+        target.symlink_to(entry.linkname)
+        tar.chown(entry, str(target), numeric_owner=True)
+    else:
+        tar.extract(entry, root, set_attrs=not entry.isdir(), numeric_owner=True)
 
 
 def _unchanged(member: tarfile.TarInfo, _: str) -> tarfile.TarInfo:
@@ -188,10 +215,12 @@ def _make_room(target: Path, entry: tarfile.TarInfo) -> None:
 def _inside(root: Path, path: str, own_name: str, name: str) -> str:
     """An entry's path below the target; CliError when it leads out of it, by its name or by a link."""
     found = posixpath.normpath(path)
-    if name and (found == own_name or found.startswith(f"{own_name}/") or own_name == "."):
+    top = found.partition("/")[0]
+    is_asked_for = top not in ("", "..") and own_name in (".", top)
+    if name:
         found = posixpath.normpath(posixpath.join(name, posixpath.relpath(found, own_name)))
     parents = [root / found[:at] for at, character in enumerate(found) if character == "/"]
-    if found.startswith(("/", "../")) or found == ".." or any(parent.is_symlink() for parent in parents):
+    if not is_asked_for or any(parent.is_symlink() for parent in parents):
         raise CliError(f"The container's archive leads out of the target with {path}; nothing more was copied.")
     return found
 

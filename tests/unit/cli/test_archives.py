@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from swarm_cli.errors import CliError
-from swarm_cli.local.archives import Place, local_place, packed, placed, unpack
+from swarm_cli.local.archives import Place, local_place, packed, placed, top_entry, unpack
 
 FILE, FOLDER, NOTHING = {}, {"is_folder": True}, {"exists": False}
 
@@ -74,14 +74,17 @@ def test_a_single_file_takes_its_new_name(tree: Path) -> None:
     assert (tree / "deep" / "copy").read_bytes() == (tree / "index.html").read_bytes()
 
 
-def archive(*entries: tuple[str, bytes | str]) -> Iterator[bytes]:
-    """Files with their content, and links (text) with their target."""
+def archive(*entries: tuple[str, bytes | str | Path]) -> Iterator[bytes]:
+    """Files with their content, symbolic links (text) and hard links (paths) with their target."""
     made = io.BytesIO()
     with tarfile.open(fileobj=made, mode="w") as tar:
         for name, content in entries:
             info = tarfile.TarInfo(name)
             if isinstance(content, str):
                 info.type, info.linkname = tarfile.SYMTYPE, content
+                tar.addfile(info)
+            elif isinstance(content, Path):
+                info.type, info.linkname, info.mode = tarfile.LNKTYPE, str(content), 0o777
                 tar.addfile(info)
             else:
                 info.size, info.mode = len(content), 0o4755
@@ -105,6 +108,31 @@ def test_no_archive_writes_outside_of_its_target(tmp_path: Path, entries: list[t
     assert not list((tmp_path / "secret").iterdir())
 
 
+def test_a_hard_link_to_a_symbolic_link_does_not_change_the_file_behind_it(tmp_path: Path) -> None:
+    key = tmp_path / "key"
+    key.touch(0o600)
+    before = key.stat()
+    unpack(archive(("logs/a", str(key)), ("logs/b", Path("logs/a"))), str(tmp_path), "logs", "", keep_owner=False)
+    assert key.stat() == before
+    assert (tmp_path / "logs" / "b").readlink() == key
+
+
+@pytest.mark.parametrize("name", ["", "copy"])
+@pytest.mark.parametrize("entry", [(".profile", b"theirs"), ("log", Path(".profile"))])
+def test_no_archive_reaches_what_is_next_to_it(tmp_path: Path, name: str, entry: tuple[str, bytes | Path]) -> None:
+    (tmp_path / ".profile").write_text("mine")
+    with pytest.raises(CliError, match="leads out of the target"):
+        unpack(archive(entry), str(tmp_path), "log", name, keep_owner=False)
+    assert (tmp_path / ".profile").read_text() == "mine"
+
+
+def test_a_target_that_is_a_link_to_a_folder_stays_one(tree: Path) -> None:
+    (real := tree.parent / "real").mkdir()
+    (link := tree.parent / "link").symlink_to(real)
+    unpack(packed(str(tree), ".", follow=False, keep_owner=False), str(link), ".", "", keep_owner=False)
+    assert (real / "index.html").exists()
+
+
 def test_a_link_from_an_earlier_copy_is_replaced_and_not_followed(tmp_path: Path) -> None:
     (tmp_path / "secret").write_text("mine")
     (tmp_path / "here").mkdir()
@@ -113,6 +141,11 @@ def test_a_link_from_an_earlier_copy_is_replaced_and_not_followed(tmp_path: Path
     assert (tmp_path / "secret").read_text() == "mine"
     assert (tmp_path / "here" / "log").read_bytes() == b"theirs"
     assert (tmp_path / "here" / "log").stat().st_mode & 0o7777 == 0o755, "no one's rights come with it"
+
+
+@pytest.mark.parametrize(("path", "top"), [("e", "e"), ("/a/e/", "e"), ("/e/sub/..", "e"), ("/e/./", "."), ("/", ".")])
+def test_the_top_entry_follows_from_the_path(path: str, top: str) -> None:
+    assert top_entry(path) == top
 
 
 def test_a_local_place_says_what_is_there(tmp_path: Path) -> None:
