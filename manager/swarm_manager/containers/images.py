@@ -48,7 +48,7 @@ class ImageRpcs:
         if not first.image.name:
             raise BadRequestError("which image? the first request names it")
         async with (
-            self._recorded_node(first.image) as node,
+            self._recorded_node(first.image, "load image into") as node,
             aclosing(self._nodes.call(node.id, "LoadImage", serialized(first, requests))) as answers,
         ):
             async for answer in answers:
@@ -57,7 +57,7 @@ class ImageRpcs:
     async def SaveImage(self, request: SaveImageRequest) -> AsyncIterator[bytes]:
         """What the node's engine writes for the image."""
         async with (
-            self._recorded_node(request.image) as node,
+            self._recorded_node(request.image, "save image from") as node,
             aclosing(self._nodes.call(node.id, "SaveImage", serialized(request))) as answers,
         ):
             async for answer in answers:
@@ -65,7 +65,7 @@ class ImageRpcs:
 
     async def CopyImage(self, request: CopyImageRequest) -> AsyncIterator[CopyImageResponse]:
         """Copy an image from one node to others."""
-        async with self._recorded_node(request.image) as source:
+        async with self._recorded_node(request.image, "copy image from") as source:
             view = self._store.snapshot
             if request.node_ids:
                 targets = [_ready_node(view, node_id).id for node_id in request.node_ids]
@@ -82,7 +82,7 @@ class ImageRpcs:
         name = request.image.name.removesuffix(":latest")
         if not name:
             raise BadRequestError("which image? the request names it")
-        async with self._recorded_node(request.image) as node:
+        async with self._recorded_node(request.image, "remove image from") as node:
             view = self._store.snapshot
             for service in view.services.values():
                 if not service.pending_delete and service.spec.task.container.image.removesuffix(":latest") == name:
@@ -104,10 +104,10 @@ class ImageRpcs:
         return parts.answers()
 
     @asynccontextmanager
-    async def _recorded_node(self, image: ImageOnNode) -> AsyncIterator[Node]:
+    async def _recorded_node(self, image: ImageOnNode, verb: str) -> AsyncIterator[Node]:
         """The node that the image is about; the audit log has who uses it."""
         node = _ready_node(await self._store.catch_up(), image.node_id)
-        async with self._audit.recorded(node, verb="update"):
+        async with self._audit.recorded(node, verb=verb, program=image.name):
             yield node
 
 

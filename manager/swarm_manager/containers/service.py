@@ -59,6 +59,7 @@ M = TypeVar("M", bound=Message)
 #: Makes another call for the caller of the RPC that runs: its method and request; the serialized answer.
 Ask = Callable[[str, Message], Awaitable[bytes]]
 CREATE_SERVICE, REMOVE_SERVICE = "/swarm.v1.Control/CreateService", "/swarm.v1.Control/RemoveService"
+_AUDIT_VERBS = {"Attach": "attach to", "GetArchive": "copy from", "PutArchive": "copy to", "Forward": "forward to"}
 _RECORD_AGAIN_S = 600.0
 _LONGEST_END = 64  # bytes; longer messages have output
 
@@ -81,7 +82,8 @@ class ContainerRpcs:
         """The processes in a task's container."""
         verb = "exec" if request.ps_options else "get"  # ps can also print the processes' variables, and so passwords
         task = await self._task(request.task_id, verb, "task")
-        return await self._answer_of(task.node_id, request)
+        async with self._audit.recorded(task, verb="list processes of"):
+            return await self._answer_of(task.node_id, request)
 
     async def FindTask(self, request: FindTaskRequest) -> FindTaskResponse:
         """The task that one of the names stands for."""
@@ -262,7 +264,8 @@ class ContainerRpcs:
         stream = open_stream()
         stream.checks.append(check)
         relayed = self._nodes.call(task.node_id, rpc or method(), serialized(first, others), stream.over)
-        record = contextlib.nullcontext() if is_recorded else self._audit.recorded(task, verb="exec", program=program)
+        verb = _AUDIT_VERBS.get(method(), "exec")
+        record = contextlib.nullcontext() if is_recorded else self._audit.recorded(task, verb=verb, program=program)
         async with record, aclosing(relayed) as answers:
             async for answer in answers:
                 yield answer

@@ -33,7 +33,7 @@ class UseAudit:
     async def recorded(self, *things: Stored, verb: str, program: str = "") -> AsyncIterator[None]:
         """Record what the caller of the current RPC does with these objects before it begins, and later how it ended.
 
-        `program` is what it runs or connects to.
+        `program` is what it runs or connects to, or the image.
         """
         began = time.monotonic()
         text = partial(self._text, caller(), method(), things, verb, program)

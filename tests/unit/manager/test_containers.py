@@ -9,16 +9,20 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 from swarm_api.containers_pb2 import (
+    AttachRequest,
     DeleteVolumeDataRequest,
     ExecRequest,
     ExecStart,
     FindTaskRequest,
     ForwardRequest,
     ForwardStart,
+    GetArchiveRequest,
     ListProcessesRequest,
     PauseTaskRequest,
     ProcessInput,
     ProcessOutput,
+    PutArchiveRequest,
+    ReadLogsRequest,
     RunRequest,
     RunStart,
 )
@@ -29,6 +33,7 @@ from swarm_api.types_pb2 import NodeState, TaskState
 from swarm_manager.containers.service import ContainerRpcs
 from swarm_manager.containers.use_audit import program_name
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.dispatcher.tunnels import serialized
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, USER, Caller, set_caller
 from swarm_manager.rpc.door import Door
@@ -339,3 +344,33 @@ async def test_a_refused_connection_does_not_keep_the_next_one_out_of_the_audit_
     first = len(recorded)
     await connect()
     assert len(recorded) <= first + 1  # the end of the first connection
+
+
+@pytest.mark.parametrize(
+    ("rpc", "first", "verb"),
+    [
+        ("Attach", AttachRequest(start={"task_id": "shop"}), "attach to"),
+        ("GetArchive", GetArchiveRequest(task_id="shop"), "copy from"),
+        ("PutArchive", PutArchiveRequest(start={"task_id": "shop"}), "copy to"),
+        ("Forward", ForwardRequest(start={"task_id": "shop"}), "forward to"),
+        ("ListProcesses", ListProcessesRequest(task_id="shop", ps_options="eww"), "list processes of"),
+        ("ReadLogs", ReadLogsRequest(selection={"tasks": ["shop_web1w1"]}), "read logs of"),
+    ],
+)
+async def test_the_audit_log_has_each_use_of_a_container_and_its_end(rpc: str, first: Message, verb: str) -> None:
+    recorded: list[dict[str, Any]] = []
+
+    async def record(records: list[bytes]) -> None:
+        recorded.extend(json.loads(b"{%s}" % one) for one in records)
+
+    store = furnished(cluster(), node("w1"), task("shop_web"))
+    rpcs = ContainerRpcs(store, Asked(), record, None)  # type: ignore[arg-type]  # only Run asks
+    path = f"/swarm.v1.Containers/{rpc}"
+    door, request = door_to({path: getattr(rpcs, rpc)}), first.SerializeToString()
+    if rpc == "ListProcesses":
+        await door.handle(LOCAL_ADMIN, path, request)
+    else:
+        [one async for one in door.stream(LOCAL_ADMIN, path, request if rpc == "GetArchive" else serialized(first))]
+    await until(lambda: bool(recorded) and "ended" in recorded[-1])
+    uses = [(one["method"], one["objects"][0]["verb"], one["objects"][0]["name"]) for one in recorded]
+    assert uses == [(rpc, verb, "shop_web.1")] * 2

@@ -1,5 +1,6 @@
 """Images on their way to nodes, and from one node to others, through a manager."""
 
+import json
 from collections.abc import AsyncGenerator, AsyncIterator
 
 import pytest
@@ -28,6 +29,7 @@ class Engines:
         self.images = images
         self.broken: set[str] = set()
         self.saved = 0
+        self.audited: list[bytes] = []
 
     async def call(
         self, node_id: str, method: str, requests: AsyncIterator[bytes], over: object = None
@@ -53,8 +55,8 @@ def rpcs(engines: Engines) -> ImageRpcs:
     store: MemoryStore = furnished(cluster(), node("w1"), node("w2"), node("w3"), down)
     set_caller(LOCAL_ADMIN, "CopyImage")
 
-    async def record(_: list[bytes]) -> None:
-        """The audit log is not asked for."""
+    async def record(records: list[bytes]) -> None:
+        engines.audited += records
 
     return ImageRpcs(store, engines, record)
 
@@ -95,3 +97,10 @@ async def test_a_node_that_is_down_takes_no_image() -> None:
     with pytest.raises(RefusedError, match="host-w4 is not ready"):
         requests = _all(LoadImageRequest(image=ImageOnNode(node_id="w4", name="web:1")))
         [one async for one in rpcs(Engines()).LoadImage(requests)]
+
+
+async def test_the_audit_log_says_which_image_was_read() -> None:
+    engines = Engines(w1=b"here")
+    [one async for one in rpcs(engines).SaveImage(SaveImageRequest(image=ImageOnNode(node_id="w1", name="web:1")))]
+    record = json.loads(b"{%s}" % engines.audited[0])
+    assert (record["objects"][0]["verb"], record["program"]) == ("save image from", "web:1")
