@@ -12,6 +12,11 @@ OCI = b'OCI runtime exec failed: exec failed: unable to start container process:
         (OCI + b"executable file not found in $PATH: unknown\r\n", 127, "The container has no program 'x'."),
         (OCI + b"stat x: no such file or directory: unknown", 127, "The container has no program 'x'."),
         (OCI + b"permission denied: unknown", 126, "The container's user may not execute 'x'."),
+        (
+            b'chdir to cwd ("/nope") set in config.json failed: no such file or directory: unknown',
+            126,
+            "The working directory cannot be entered: no such file or directory.",
+        ),
         (b"unable to find user eve: no matching entries", 126, "unable to find user eve: no matching entries"),
     ],
 )

@@ -226,6 +226,9 @@ def _is_in(pid: int, container_id: str) -> bool:
 def _refused(refusal: bytes, program: str) -> ProcessEnd:
     """Why the command did not start, in the user's words where they are known."""
     text = refusal.decode(errors="replace").strip()
+    if "chdir to cwd" in text:
+        why = text.removesuffix(": unknown").rpartition(": ")[2]
+        return ProcessEnd(exit_code=_NOT_EXECUTABLE, error=f"The working directory cannot be entered: {why}.")
     if "executable file not found" in text or "no such file or directory" in text:
         return ProcessEnd(exit_code=_NOT_FOUND, error=f"The container has no program {program!r}.")
     if "permission denied" in text:
