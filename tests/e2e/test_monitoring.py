@@ -18,13 +18,9 @@ from testbed.swarm import Swarm
 
 EXAMPLE = CHECKOUT / "examples" / "monitoring"
 CONFIG = "/etc/prometheus/prometheus.yml"
-SETTINGS = """\
-metrics_token_file = "/etc/raftswarm/metrics-token"
-[manager]
-metrics_address = "0.0.0.0:9378"
-[worker]
-metrics_address = "0.0.0.0:9377"
-"""
+PAGE = CHECKOUT / "docs" / "operating" / "metrics.md"
+SETTINGS, MAKE_TOKEN, READ_METRICS = PAGE.read_text().split("```\n")[1::2]
+TOKEN = "0123456789abcdef"
 PREPARE = "mkdir -p /etc/raftswarm && cat > /etc/raftswarm/raftswarm.toml && echo $0 > /etc/raftswarm/metrics-token"
 #: Only after failures, or without the traffic that a test would have to wait for.
 MAY_BE_EMPTY = re.compile(r"replacements|container_fs_")
@@ -41,7 +37,7 @@ def hosts(testbed: Testbed) -> list[Host]:
 def swarm(hosts: list[Host]) -> Swarm:
     """n1 is the manager, n2 a worker; both serve metrics."""
     for host in hosts:
-        host.run(["sh", "-c", PREPARE, "0123456789abcdef"], stdin=SETTINGS)
+        host.run(["sh", "-c", PREPARE, TOKEN], stdin=SETTINGS)
     cluster = Swarm(hosts, managers=1)
     cluster.form()
     return cluster
@@ -98,3 +94,13 @@ def test_the_example_shows_the_cluster_it_runs_on(swarm: Swarm, hosts: list[Host
             expression = target["expr"].replace("$__rate_interval", "5m")
             if not MAY_BE_EMPTY.search(expression):
                 swarm.wait(lambda asked=expression: bool(prometheus.query(asked)), f"{panel['title']} to show", 60)
+
+
+def test_the_documented_commands_make_a_token_and_read_with_it(swarm: Swarm, hosts: list[Host]) -> None:
+    hosts[0].run(["sh", "-c", MAKE_TOKEN])
+    read = ["sh", "-c", READ_METRICS.replace("10.0.0.1", hosts[0].address)]
+    try:
+        swarm.wait(lambda: "raftswarm_raft_leads 1" in hosts[0].run(read, check=False).stdout, "the metrics", 60)
+        assert "raftswarm_raft_leads" not in hosts[1].run(read).stdout, "n2 still has the old token"
+    finally:
+        hosts[0].run(["sh", "-c", PREPARE, TOKEN], stdin=SETTINGS)
