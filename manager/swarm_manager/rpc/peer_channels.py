@@ -6,13 +6,10 @@ from collections.abc import Callable
 
 import grpc
 from swarm_api.background_tasks import BackgroundTasks
-from swarm_api.client.manager_channel import channel_options, tls_credentials
+from swarm_api.client.manager_channel import channel_options, keepalive, tls_credentials
 from swarm_api.security.identity import NodeCredentials
 
-_OPTIONS = channel_options(
-    ("grpc.keepalive_time_ms", 3_000),  # a connection across a broken link is not reset, it only goes silent
-    ("grpc.keepalive_timeout_ms", 2_000),
-)
+_OPTIONS = channel_options(*keepalive(3, 2))  # a connection across a broken link is not reset, it only goes silent
 _CONNECT_S = 1.0  # for a new certificate's connection to take over from the old one's
 _GRACE_S = 5.0  # for calls on a channel that was replaced
 

@@ -55,7 +55,10 @@ def channel_options(*own: Option, connect_timeout_s: float = 2.0) -> tuple[Optio
 
 
 def keepalive(period_s: float, timeout_s: float) -> tuple[Option, ...]:
-    """Options that end the calls of a channel at most `period_s + timeout_s` after its manager went silent."""
+    """Options that end the calls of a channel at most `period_s + timeout_s` after its manager's machine went silent.
+
+    A frozen manager, whose kernel still acknowledges the pings, has gRPC's own minute to answer them.
+    """
     return (
         ("grpc.keepalive_time_ms", int(period_s * 1000)),
         ("grpc.keepalive_timeout_ms", int(timeout_s * 1000)),
