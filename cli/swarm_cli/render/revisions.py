@@ -1,7 +1,7 @@
 """The tables of a service's versions, and of what differs between two of them."""
 
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import pairwise
 from typing import Any, NamedTuple
 
@@ -14,11 +14,12 @@ from swarm_api.specs_pb2 import ServiceSpec
 
 from swarm_cli.render.plain_data import field_data
 from swarm_cli.render.text import Cell, Column, Table
-from swarm_cli.render.times import ago
+from swarm_cli.render.times import ago, cpus, size
 
 _COLUMNS = (Column("VERSION"), Column("CREATED"), Column("BY", rank=1), Column("CHANGES", may_wrap=True))
 #: Lists whose items mean nothing alone.
 _COMMANDS = ("task.container.command", "task.container.args", "task.container.healthcheck.test")
+_UNITS: dict[str, Callable[[int], str]] = {"nano_cpus": cpus, "_bytes": size, "mode": "{:04o}".format}
 
 
 class FieldChange(NamedTuple):
@@ -76,23 +77,25 @@ def diff_table(before: SpecRevision, after: SpecRevision, changes: Iterable[Fiel
     for change in changes:
         table.add(
             change.field,
-            Cell(value_text(change.old), "red"),
-            Cell(value_text(change.new), "green"),
+            Cell(value_text(change.old, change.field), "red"),
+            Cell(value_text(change.new, change.field), "green"),
             of=change._asdict(),
         )
     return table
 
 
-def value_text(value: Any) -> str:
-    """A field's value on one line."""
+def value_text(value: Any, field: str) -> str:
+    """A field's value on one line, in the units that people write."""
     if isinstance(value, list):
-        return ", ".join(map(value_text, value))
+        return ", ".join(value_text(one, field) for one in value)
     if isinstance(value, dict):
-        given = {key: one for key, one in value.items() if one not in ("", [], {}, 0, False)}
+        given = {key: one for key, one in value.items() if one} or value  # an empty label is a change, too
         return ", ".join(
-            f"{key}=({value_text(one)})" if isinstance(one, dict) else f"{key}={value_text(one)}"
+            f"{key}=({value_text(one, key)})" if isinstance(one, dict) else f"{key}={value_text(one, key)}"
             for key, one in given.items()
         )
     if isinstance(value, bool):
         return str(value).lower()
+    if isinstance(value, int):
+        return next((text for suffix, text in _UNITS.items() if field.endswith(suffix)), str)(value)
     return "" if value is None else str(value)

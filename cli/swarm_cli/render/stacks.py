@@ -52,8 +52,8 @@ def _change_table(changes: Sequence[StackChange], *, is_done: bool) -> Table:
 
 def _field_lines(change: StackChange) -> Iterator[str]:
     for field, old, new in field_changes(change.before, change.after):
-        was = f"{value_text(old) or '(none)'} -> " if change.HasField("before") else ""
-        yield f"{key_of(field)}: {was}{value_text(new) or '(none)'}"
+        was = f"{value_text(old, field) or '(none)'} -> " if change.HasField("before") else ""
+        yield f"{key_of(field)}: {was}{value_text(new, field) or '(none)'}"
 
 
 def _task_line(service: str, task: TaskChange) -> str:

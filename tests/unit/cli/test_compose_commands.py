@@ -206,6 +206,12 @@ def test_a_plan_speaks_of_the_file(swarm: Run) -> None:
     ]
 
 
+def test_a_plan_has_the_units_of_the_file(swarm: Run) -> None:
+    edit("image: web:1", "image: web:1\n    cpus: 0.3\n    mem_limit: 64m\n    labels: [empty]")
+    new_values = {line.partition(" -> ")[2] for line in swarm("stack", "plan").out.splitlines()}
+    assert {"0.3", "64 MiB", "empty="} <= new_values
+
+
 @pytest.mark.parametrize("verb", ["stop", "restart"])
 def test_a_timeout_is_the_grace_period_of_the_present_tasks(verb: str, cluster: ServedCluster, swarm: Run) -> None:
     for node in ("n1", "n2"):

@@ -135,9 +135,8 @@ class DockerRuntime:
             raise RefusedError(unsupported)
         self._refuse_detours(order.task)
         body = spec.create_body(order, self._docker_names(order), version, self._partner(order.task))
-        if (
-            container.clear_args and "Entrypoint" not in body
-        ):  # the engine drops the image's command only for an entrypoint
+        # The engine drops the image's command only for an entrypoint.
+        if container.clear_args and "Entrypoint" not in body:
             with self._api.call(SHORT_TIMEOUT_S) as client:
                 body["Entrypoint"] = client.inspect_image(container.image)["Config"].get("Entrypoint")
         return body
