@@ -83,7 +83,7 @@ def test_a_container_that_gets_no_request_is_noticed() -> None:
 
 
 def test_the_examples_of_the_soak_play_each_of_their_faults_in_the_first_round() -> None:
-    examples = [line.split("  ")[1] for line in str(soak.__doc__).splitlines() if line.startswith("  scripts/soak")]
+    examples = [line.split("  ")[1] for line in str(soak.__doc__).splitlines() if "scripts/soak network" in line]
     assert examples
     for args in (soak.arguments(shlex.split(example)[1:]) for example in examples):
         first, again = (list(islice(soak.schedule(args.faults, args.seed), len(args.faults))) for _ in range(2))
