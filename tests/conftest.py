@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 from collections.abc import Iterator
 
 import hypothesis
@@ -20,6 +21,12 @@ E2E_TIMEOUT_S = 300  # with the time to boot hosts and form a cluster, on a mach
 hypothesis.settings.register_profile("busy", deadline=None)  # wall time per example says nothing on a busy machine
 hypothesis.settings.register_profile("quick", deadline=None, max_examples=20)  # of the fast loop
 hypothesis.settings.load_profile("busy")
+
+
+def pytest_configure() -> None:
+    """A shell's background job ignores Ctrl-C, and so would every program on which a test types it."""
+    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.hookimpl(wrapper=True)
