@@ -121,7 +121,7 @@ def load_key(key_pem: bytes) -> ec.EllipticCurvePrivateKey:
     """The P-256 key in `key_pem`, or CertificateError."""
     try:
         key = load_pem_private_key(key_pem, password=None)
-    except (ValueError, TypeError) as error:
+    except (ValueError, TypeError, UnsupportedAlgorithm) as error:
         raise CertificateError(f"the private key cannot be read: {error}") from error
     if not isinstance(key, ec.EllipticCurvePrivateKey) or not isinstance(key.curve, ec.SECP256R1):
         raise CertificateError("the private key is not an ECDSA P-256 key")
@@ -132,7 +132,7 @@ def load_certificate(pem: bytes) -> x509.Certificate:
     """The first certificate in `pem`, or CertificateError."""
     try:
         return x509.load_pem_x509_certificate(pem)
-    except ValueError as error:
+    except (ValueError, x509.InvalidVersion) as error:
         raise CertificateError(f"the certificate cannot be read: {error}") from error
 
 
@@ -258,7 +258,7 @@ def identify(
 def _load_roots(ca_pem: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(ca_pem)
-    except ValueError as error:
+    except (ValueError, x509.InvalidVersion) as error:
         raise CertificateError(f"the CA's certificate cannot be read: {error}") from error
 
 

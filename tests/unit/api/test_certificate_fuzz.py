@@ -143,3 +143,18 @@ def test_a_nodes_damaged_files_are_refused_or_read_as_they_were(
         assert NodeCredentials.load(folder).identity() == WHO
     except CertificateError as error:
         assert str(error)
+
+
+def test_a_certificate_of_version_2_is_refused() -> None:
+    der = x509.load_pem_x509_certificate(WORKER).public_bytes(Encoding.DER)
+    old = pem(der.replace(bytes.fromhex("a003020102"), bytes.fromhex("a003020101"), 1))
+    assert identified(old) is None
+    with pytest.raises(CertificateError):
+        identity.identify(WORKER, old)
+
+
+def test_a_private_key_on_an_unknown_curve_is_refused() -> None:
+    der = ssl.PEM_cert_to_DER_cert(KEY.decode().replace("PRIVATE KEY", "CERTIFICATE"))
+    p256 = bytes.fromhex("2a8648ce3d030107")
+    with pytest.raises(CertificateError, match="private key"):
+        identity.load_key(pem(der.replace(p256, b"\x2f" + p256[1:]), "PRIVATE KEY"))
