@@ -122,7 +122,7 @@ class ListProcessesRequest(_message.Message):
     PS_OPTIONS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     ps_options: _builtins.str
-    """empty: -ef; others need the permission "exec task" """
+    """empty: -efww; others need the permission "exec task" """
     def __init__(
         self,
         *,

@@ -11,6 +11,6 @@ class ProcessRpcs(ContainerRpcs):
     async def ListProcesses(self, request: ListProcessesRequest) -> ListProcessesResponse:
         """What `ps` prints for the container."""
         container = self._container(request.task_id)
-        found = await self._engine.get(f"/containers/{container.id}/top", ps_args=request.ps_options or "-ef")
+        found = await self._engine.get(f"/containers/{container.id}/top", ps_args=request.ps_options or "-efww")
         lines = [ListProcessesResponse.Process(values=values) for values in found["Processes"] or ()]
         return ListProcessesResponse(titles=found["Titles"], processes=lines)
