@@ -77,7 +77,7 @@ LONG = Form(
     node_down_after_s=NODE_DOWN_AFTER_S,
     hold_s=3,
     changing=50,
-    crashes=20,
+    crashes=6,  # the delay doubles with each
 )
 
 
