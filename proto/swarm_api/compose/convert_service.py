@@ -1,6 +1,7 @@
 """A service of a compose file as a ServiceSpec."""
 
 import ipaddress
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -58,26 +59,31 @@ _REASONS = {
 
 
 def service_spec(project: Project, carried: CarriedFiles, short: str, section: Section) -> ServiceSpec:
-    """The service's spec; ComposeError names a value that is wrong.  The files that it mounts go to `carried`."""
+    """The service's spec; wrong values join the section's problems.  The files that it mounts go to `carried`."""
     names = carried.names
     spec = ServiceSpec()
     spec.annotations.name = names.service(short)
     reason = name_error(spec.annotations.name, "service")
     if reason:
         raise section.error(reason)
-    apply_deploy(spec, section)
-    _identity(spec.task.container, project, section, names.stack)
-    _commands(spec.task.container, section)
-    _hooks(spec.task.container, project, section)
-    spec.task.container.env.extend(map(quote_foreign, _entries(environment(project, section))))
-    _classic_placement(spec, names, project, section)
-    _health(spec.task.container.healthcheck, section)
-    _isolation(spec.task.container, section)
-    add_mounts(spec, project, carried, short, section)
-    spec.task.container.secrets.extend(secret_references(names, section))
-    spec.task.container.configs.extend(config_references(names, section))
-    spec.task.networks.extend(attachments(project, names, short, section))
-    spec.endpoint.ports.extend(reachable_ports(spec.task.networks, ports(section), section))
+    container = spec.task.container
+    steps: tuple[Callable[[], object], ...] = (
+        lambda: apply_deploy(spec, section),
+        lambda: _identity(container, project, section, names.stack),
+        lambda: _commands(container, section),
+        lambda: _hooks(container, project, section),
+        lambda: container.env.extend(map(quote_foreign, _entries(environment(project, section)))),
+        lambda: _classic_placement(spec, names, project, section),
+        lambda: _health(container.healthcheck, section),
+        lambda: _isolation(container, section),
+        lambda: add_mounts(spec, project, carried, short, section),
+        lambda: container.secrets.extend(secret_references(names, section)),
+        lambda: container.configs.extend(config_references(names, section)),
+        lambda: spec.task.networks.extend(attachments(project, names, short, section)),
+        lambda: spec.endpoint.ports.extend(reachable_ports(spec.task.networks, ports(section), section)),
+    )
+    for step in steps:
+        section.warnings.attempt(step)
     logging = section.section("logging")
     driver, options = logging.take("driver", ""), logging.take("options", {})
     if driver or options:
