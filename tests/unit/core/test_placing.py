@@ -296,6 +296,24 @@ def test_a_node_that_rejected_a_service_is_avoided() -> None:
     assert cluster.nodes_of("web") == ["n2", "n2"]
 
 
+@pytest.mark.parametrize("was_lost", [False, True])
+def test_failures_count_against_a_node_unless_it_was_lost(was_lost: bool) -> None:
+    """A node that comes back from a power cut reports all its containers as failed."""
+    cluster = SimulatedCluster("n1", "n2")
+    cluster.create(service_spec("web", replicas=6))
+    cluster.run()
+    tasks = [task for task in cluster.running("web") if task.node_id == "n1"]
+    if was_lost:
+        cluster.lose("n1")
+        cluster.run(30)
+    for task in tasks:
+        cluster.end_task(task)
+    cluster.connect("n1")
+    cluster.update("web", replicas=8)
+    cluster.run(30)
+    assert cluster.nodes_of("web").count("n1") == (2 if was_lost else 0)
+
+
 def test_platforms_and_generic_resources() -> None:
     cluster = SimulatedCluster("n1", "n2")
     spec = service_spec("arm")

@@ -140,13 +140,14 @@ class _Placer:
             kept.of_service = kept.failures = 0
         tasks = [task for task in self._txn.tasks_of_service(service_id).values() if task.node_id or task.replaces]
         replaced = {task.replaces for task in tasks if task.desired_state <= TASK_STATE_RUNNING}
+        replacements = {task.replaces: task for task in tasks if task.replaces}
         for task in tasks:
             if (info := self._info(task.node_id)) is None:
                 continue
             if is_live(task):
                 wanted = task.desired_state <= TASK_STATE_RUNNING and task.id not in replaced
                 info.of_service += wanted and is_assigned(task)
-            elif ns(task.status.timestamp) > self._txn.now_ns - RECENT_NS:
+            elif _counts_against_node(task, replacements.get(task.id), self._txn.now_ns):
                 info.failures += _WEIGHTS.get(task.status.state, 0)
 
     def _place_in_branches(self, tasks: Sequence[Task], filters: Sequence[Filter], demand: Demand, tree: Tree) -> None:
@@ -214,6 +215,15 @@ class _Placer:
     def _report(self, tasks: Iterable[Task], reason: str) -> None:
         for task in tasks:
             self._txn.set_waiting(task, TaskStatus.WAITING_FOR_NODE, reason)
+
+
+def _counts_against_node(ended: Task, replacement: Task | None, now_ns: int) -> bool:
+    """Whether the task ended recently, and before it was replaced.
+
+    A node that returns after a power cut reports all its old tasks as failed, which says nothing about new ones.
+    """
+    ended_ns = ns(ended.status.timestamp)
+    return ended_ns > now_ns - RECENT_NS and (replacement is None or ended_ns <= ns(replacement.meta.created_at))
 
 
 def waits_for_node(task: Task) -> bool:
