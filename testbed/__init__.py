@@ -4,6 +4,7 @@
     host.py     one host: power, processes         engine.py   its Docker engine
     cgroup.py   what its processes are held by     faults.py   network and disk faults
     cluster.py  the testbed as a whole             images/     images made from Debian's packages
+    machine.py  a host with systemd and sshd       roots.py    the fresh Debian that it boots
     cli.py      scripts/testbed
 
 Standard library only, so that it runs before anything is installed.

@@ -66,9 +66,22 @@ class HostCgroup:
     def create(self) -> None:
         self.procs_file.parent.mkdir(parents=True, exist_ok=True)
 
+    @property
+    def delegated(self) -> Path:
+        """The v2 group that is the root for a host's own systemd."""
+        return (ROOT if is_v2() else ROOT / "unified") / self.path / "systemd"
+
+    def delegate(self) -> None:
+        """Create `delegated`, with the controllers that this machine hands down."""
+        self.delegated.mkdir(parents=True, exist_ok=True)
+        for group in reversed(self.delegated.parents[: len(Path(self.path).parts)]):
+            for controller in (group / "cgroup.controllers").read_text().split():
+                (group / "cgroup.subtree_control").write_text(f"+{controller}")
+
     def own_pids(self) -> list[int]:
         """The host's processes outside containers, as pids of this machine."""
-        return _pids(self.procs_file.parent)
+        groups = [self.procs_file.parent, *_below(self.delegated)]
+        return sorted({pid for group in groups for pid in _pids(group)})
 
     def container_ids(self) -> set[str]:
         """The containers that have processes or are about to, also while their engine is down."""

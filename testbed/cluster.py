@@ -17,15 +17,17 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Self, TypeVar
 
-from testbed import cgroup, engine_versions, requirements
+from testbed import cgroup, engine_versions, requirements, roots
 from testbed.engine import DEFAULT_OPTIONS, EngineError
 from testbed.errors import HostUnavailable
 from testbed.host import Host
 from testbed.images import catalogue, seed
 from testbed.layout import MAX_HOSTS, Layout, default_engine, host_index, root_folder
+from testbed.machine import Machine, new_ssh_key
 from testbed.switch import Switch
 
 T = TypeVar("T")
+H = TypeVar("H", bound=Host)
 
 
 @dataclass(frozen=True)
@@ -63,7 +65,7 @@ class Testbed:
     def hosts(self) -> list[Host]:
         """The hosts that have a disk, in order."""
         found = (entry.name for entry in self.layout.folder.glob("n*") if entry.is_dir())
-        return [Host(self.layout, self.switch, name) for name in sorted(found, key=host_index)]
+        return [self._host(name) for name in sorted(found, key=host_index)]
 
     def host(self, name: str) -> Host:
         """The host called `n1`...; HostUnavailable when there is no such host."""
@@ -71,7 +73,11 @@ class Testbed:
         if not self.layout.host_folder(name).is_dir():
             there = ", ".join(host.name for host in self.hosts) or "no host; make some with up"
             raise HostUnavailable(f"there is no host {name} on the testbed {self.layout.name}: it has {there}")
-        return Host(self.layout, self.switch, name)
+        return self._host(name)
+
+    def _host(self, name: str) -> Host:
+        machine = Machine(self.layout, self.switch, name)
+        return machine if machine.is_provisioned() else Host(self.layout, self.switch, name)
 
     def named(self, names: str) -> list[Host]:
         """The hosts of a list like `n1,n2`."""
@@ -111,7 +117,7 @@ class Testbed:
             self._remember(self.engine_options() if engine_options is None else engine_options, engines)
             self._choose_engine(engine or default_engine())
             self.switch.up()
-            hosts = [Host(self.layout, self.switch, self.layout.host_name(index + 1)) for index in range(count)]
+            hosts = [self._host(self.layout.host_name(index + 1)) for index in range(count)]
             self._boot(hosts, images)
         return hosts
 
@@ -125,6 +131,32 @@ class Testbed:
             self.layout.engine_programs.unlink(missing_ok=True)
         self.switch.down()
         return self.up(count, images=images, engine=engine)
+
+    def renew_machines(self, releases: Sequence[str], installed: Sequence[str] = ()) -> list[Machine]:
+        """Throw all hosts away and boot a machine for each of these releases of Debian, with these packages."""
+        requirements.check()
+        self.down()
+        machines = [Machine(self.layout, self.switch, self.layout.host_name(n + 1)) for n in range(len(releases))]
+        with self._locked():
+            self.switch.up()
+            public_key = new_ssh_key(self.layout.ssh_key)
+            for machine, release in zip(machines, releases, strict=True):
+                machine.provision(roots.layers(release, installed), public_key)
+            in_parallel(Machine.power_on, machines)
+        return machines
+
+    def add_laptop(self) -> Host:
+        """Boot one more host, without an engine, whose ssh knows the machines and has the key to them."""
+        others = self.hosts
+        laptop = Host(self.layout, self.switch, self.layout.host_name(len(others) + 1))
+        ssh = laptop.folder / "etc" / "ssh"
+        ssh.mkdir(parents=True)
+        (ssh / "ssh_known_hosts").write_text("".join(m.known_hosts_line() for m in others if isinstance(m, Machine)))
+        # ssh ignores HOME, and would write to the real one of root.
+        settings = f"IdentityFile {self.layout.ssh_key}\nUserKnownHostsFile {laptop.folder}/home/known_hosts\n"
+        (ssh / "ssh_config").write_text(settings)
+        laptop.power_on(None)
+        return laptop
 
     def down(self) -> None:
         """Remove every trace: processes, mounts, namespaces, control groups, disks. Works after any crash."""
@@ -199,7 +231,7 @@ def _is_still(folder: Path, opened: int) -> bool:
         return False
 
 
-def in_parallel(work: Callable[[Host], T], hosts: Sequence[Host]) -> list[T]:
+def in_parallel(work: Callable[[H], T], hosts: Sequence[H]) -> list[T]:
     """Do it on all hosts at once; the first error is raised after all have ended."""
     with ThreadPoolExecutor(max_workers=max(len(hosts), 1)) as pool:
         return list(pool.map(work, hosts))

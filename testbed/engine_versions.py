@@ -139,7 +139,7 @@ class _Apt:
         (folder / "lists" / "partial").mkdir(parents=True)
         (folder / "status").touch()
         signed_by = f"[signed-by={_KEYRING}] " if _KEYRING.exists() else ""
-        (folder / "sources.list").write_text(f"deb {signed_by}{_debian_source()} {release} main\n")
+        (folder / "sources.list").write_text(f"deb {signed_by}{debian_source()} {release} main\n")
 
     def offered(self, names: Sequence[str]) -> list[Package]:
         """The newest version of these packages."""
@@ -167,7 +167,7 @@ class _Apt:
         return run(["sh", "-c", 'cd "$0" && exec "$@"', self._folder, *argv], timeout_s=timeout_s).stdout
 
 
-def _debian_source() -> str:
+def debian_source() -> str:
     """The address from which this machine gets its own Debian packages."""
     query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages", "Label: Debian"]
     found = run(query).stdout.split()

@@ -45,7 +45,7 @@ from testbed.process import (
 )
 from testbed.switch import Switch
 
-_RUNS_SCRIPT = 'echo $$ > "$0" && exec "$@"'  # joins the control group named first, then becomes the rest
+RUNS_SCRIPT = 'echo $$ > "$0" && exec "$@"'  # joins the control group named first, then becomes the rest
 
 # Runs as the first process in the new namespaces. $1 = the host's folder, $2 = its name.
 _BOOT = """
@@ -150,13 +150,10 @@ class Host:
 
     def exec_argv(self, argv: Sequence[str | Path]) -> list[str]:
         """What to run on this machine so that `argv` runs in the host, in the folder we are in."""
-        init = self.init()
-        if init is None:
-            raise HostUnavailable(f"{self.name} is not powered on: `scripts/testbed poweron {self.name}`")
+        enter = self._entry(self._init_pid())
         if self.cgroup.frozen():
             raise HostUnavailable(f"{self.name} is frozen: `scripts/testbed thaw {self.name}`")
-        enter = ["nsenter", "-t", str(init.pid), "-m", "-n", "-p", "-i", "-u", f"--wdns={Path.cwd()}", "--"]
-        join = ["sh", "-c", _RUNS_SCRIPT, str(self.cgroup.procs_file)]
+        join = ["sh", "-c", RUNS_SCRIPT, str(self.cgroup.procs_file)]
         return [*join, *enter, *(str(word) for word in argv)]
 
     def environment(self) -> dict[str, str]:
@@ -209,6 +206,15 @@ class Host:
             total[process.name] = total.get(process.name, 0) + resident_bytes(process.pid)
         return total
 
+    def _init_pid(self) -> int:
+        init = self.init()
+        if init is None:
+            raise HostUnavailable(f"{self.name} is not powered on: `scripts/testbed poweron {self.name}`")
+        return init.pid
+
+    def _entry(self, init_pid: int) -> list[str]:
+        return ["nsenter", "-t", str(init_pid), "-m", "-n", "-p", "-i", "-u", f"--wdns={Path.cwd()}", "--"]
+
     # -- how a host comes up and goes
 
     def _prepare_disk(self) -> None:
@@ -216,7 +222,9 @@ class Host:
             (self.folder / part).mkdir(parents=True, exist_ok=True)
         for part in ("etc.work", "var.work"):
             (self.folder / part).mkdir(exist_ok=True)
-        etc = self.folder / "etc"
+        self._write_names(self.folder / "etc")
+
+    def _write_names(self, etc: Path) -> None:
         (etc / "hostname").write_text(f"{self.name}\n")
         (etc / "hosts").write_text(self._hosts_file())
         (etc / "resolv.conf").unlink(missing_ok=True)
@@ -227,14 +235,17 @@ class Host:
         lines = [f"{self._layout.address(name)} {name}" for name in neighbours if name != self.name]
         return "\n".join(["127.0.0.1 localhost", f"{self.address} {self.name}", *lines, ""])
 
+    def _boot_argv(self) -> list[str]:
+        return ["sh", "-c", _BOOT, "boot", str(self.folder), self.name]
+
     def _start_init(self) -> None:
         self.cgroup.create()
         booted = self.folder / "booted"
         booted.unlink(missing_ok=True)
         namespaces = ["--net", "--mount", "--pid", "--ipc", "--uts", "--propagation", "private", "--mount-proc"]
         unshare = ["unshare", *namespaces, "--fork", "--kill-child"]
-        boot = ["sh", "-c", _BOOT, "boot", str(self.folder), self.name]
-        join = ["sh", "-c", _RUNS_SCRIPT, str(self.cgroup.procs_file)]
+        boot = self._boot_argv()
+        join = ["sh", "-c", RUNS_SCRIPT, str(self.cgroup.procs_file)]
         log = self.folder / "init.log"
         parent = ProcessRef.of(spawn_detached([*join, *unshare, *boot], log, self.environment()))
 

@@ -13,6 +13,7 @@ from testbed.errors import TestbedError
 
 CHECKOUT = Path(__file__).resolve().parents[1]
 MAX_HOSTS = 50
+SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _NAME = re.compile(r"[a-z][a-z0-9-]{0,23}")
 
 
@@ -71,6 +72,11 @@ class Layout:
         """A link to the programs of this testbed's engine; missing when its hosts have the machine's own."""
         return self.folder / "engine"
 
+    @property
+    def ssh_key(self) -> Path:
+        """The private key that this testbed's machines admit."""
+        return self.folder / "ssh_key"
+
     def host_name(self, index: int) -> str:
         return f"n{index}"
 
@@ -92,5 +98,4 @@ def tool_path() -> str:
     """PATH inside hosts: the virtual environment with the swarm-* commands first, then the machine's programs."""
     own = [os.environ.get("RAFTSWARM_VENV"), str(CHECKOUT / ".venv"), sys.prefix]
     found = [f"{venv}/bin" for venv in own if venv and Path(venv, "bin", "swarm-cli").exists()]
-    system = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-    return ":".join([*found[:1], system])
+    return ":".join([*found[:1], SYSTEM_PATH])
