@@ -22,19 +22,21 @@ from swarm_api.objects_pb2 import (
 )
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.store_pb2 import Change, ChangeSet
-from swarm_api.types_pb2 import NodeState, Share, TaskState
+from swarm_api.types_pb2 import NodeAvailability, NodeState, Share, TaskState
 from swarm_manager.core import planner
 from swarm_manager.core.dispatch import NOTHING, Assignments, Differences, NodeAssignments, affected_nodes
 from swarm_manager.core.events.derive import events_of
 from swarm_manager.core.invariants import backward_steps, early_starts, index_drift, unsettled, violations
 from swarm_manager.core.orchestrate.canary import start_or_continue
 from swarm_manager.core.orchestrate.dirty import dirty_ids
+from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state import diff
 from swarm_manager.core.state.machine import Committed, Conflict, Outcome, apply
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.status import merge_reports, node_lost, node_seen
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
+from swarm_manager.core.state.transaction import Transaction
 from swarm_manager.store.change_sets import change_set, record_events, split_changes
 from swarm_manager.time_zones import zone_of
 
@@ -57,8 +59,8 @@ class FakeWorker:
         self.node_id = node_id
         self.assignments: dict[str, Assignment] = {}
         self.sent: NodeAssignments = NOTHING
-        self.states: dict[str, int] = {}
-        self.broken_images: dict[str, int] = {}  # image -> the state its tasks end in
+        self.states: dict[str, TaskState.ValueType] = {}
+        self.broken_images: dict[str, TaskState.ValueType] = {}  # image -> the state its tasks end in
         self.stuck: set[str] = set()  # images whose tasks do not get past STARTING
         self.hangs = False  # a call to its engine does not return: it receives assignments, but does nothing
         self.reports: list[TaskReport] = []  # all of them, in order
@@ -95,7 +97,7 @@ class FakeWorker:
         self.reports += reports
         return reports
 
-    def _next(self, task: Task, state: int) -> int:
+    def _next(self, task: Task, state: TaskState.ValueType) -> TaskState.ValueType:
         if state >= TaskState.TASK_STATE_COMPLETE:
             return state
         if task.desired_state >= TaskState.TASK_STATE_SHUTDOWN:
@@ -114,13 +116,13 @@ class FakeWorker:
             return state
         return next(s for s in _STARTUP_STATES if s > state)
 
-    def end(self, task_id: str, state: int) -> TaskReport:
+    def end(self, task_id: str, state: TaskState.ValueType) -> TaskReport:
         """The container of a task ends."""
         self.states[task_id] = state
         return report(task_id, state, "exit code 1" if state == TaskState.TASK_STATE_FAILED else "")
 
 
-def report(task_id: str, state: int, err: str = "") -> TaskReport:
+def report(task_id: str, state: TaskState.ValueType, err: str = "") -> TaskReport:
     return TaskReport(task_id=task_id, status=TaskStatus(state=state, err=err))
 
 
@@ -240,7 +242,7 @@ class SimulatedCluster:
         self.cut_off.add(node_id)
         self.commit([Change(kind=ObjectKind.OBJECT_KIND_NODE, id=node_id, delete=True)])
 
-    def set_availability(self, node_id: str, availability: int) -> None:
+    def set_availability(self, node_id: str, availability: NodeAvailability.ValueType) -> None:
         node = copy_of(self.snapshot.nodes[node_id])
         node.spec.availability = availability
         self.put(node)
@@ -313,7 +315,7 @@ class SimulatedCluster:
 
     # Steps
 
-    def end_task(self, task: Task, state: int = TaskState.TASK_STATE_FAILED) -> None:
+    def end_task(self, task: Task, state: TaskState.ValueType = TaskState.TASK_STATE_FAILED) -> None:
         self._report(task.node_id, [self.workers[task.node_id].end(task.id, state)])
 
     def _report(self, node_id: str, reports: list[TaskReport]) -> bool:
@@ -369,8 +371,27 @@ class SimulatedCluster:
         if self.snapshot is not self._checked:
             assert unsettled(self.snapshot) == []
             assert index_drift(self.snapshot) == []
+            self._check_waiting_tasks()
             self.check_workers()
             self._checked = self.snapshot
+
+    def _check_waiting_tasks(self) -> None:
+        """No task waits for a placement that its service no longer has: a copy of the current one changes nothing."""
+        corrected = Transaction(self.snapshot)
+        outdated = [
+            (copy_of(task), service.spec.task.placement)
+            for service in self.snapshot.services.values()
+            for task in self.snapshot.tasks_of_service(service.id).values()
+            if waits_for_node(task) and task.spec.placement != service.spec.task.placement
+        ]
+        for task, placement in outdated:
+            task.spec.placement.CopyFrom(placement)
+            corrected.put(ObjectKind.OBJECT_KIND_TASK, task)
+        if outdated:
+            made = planner.plan(
+                corrected.snapshot(self.snapshot.index), self.now, planner.ALL, iter(()), zone_of, self.wall_ahead_ns
+            )
+            assert made.changes == [], "a task waits because of an old placement"
 
     def _moment(self) -> tuple[int, int, int]:
         """All that a plan depends on."""

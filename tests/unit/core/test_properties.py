@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from swarm_api.enums import label
 from swarm_api.objects_pb2 import Network, Object, ObjectKind, Secret, Service, Task, UpdateStatus
-from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.specs_pb2 import Placement, ServiceSpec
 from swarm_api.store_pb2 import Change, ChangeSet
 from swarm_api.types_pb2 import NodeAvailability, Share, TaskState, UpdateConfig
 from swarm_manager.control.service_updates import promoted, rolled_back
@@ -24,6 +24,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
+from tests.unit.core.test_corrections import MISTAKES
 
 #: Sequences of events per test; more of them find rarer bugs (CORE_EXAMPLES=300).
 EXAMPLES = int(os.environ.get("CORE_EXAMPLES", "8"))
@@ -117,6 +118,21 @@ def service_changes(draw: st.DrawFn) -> Step:
 
 
 @st.composite
+def placement_changes(draw: st.DrawFn) -> Step:
+    name = draw(st.sampled_from(SERVICES))
+    placement = draw(st.sampled_from((Placement(), Placement(constraints=["node.id==n1"]), *MISTAKES.values())))
+    return lambda cluster: set_placement(cluster, name, placement)
+
+
+def set_placement(cluster: SimulatedCluster, name: str, placement: Placement) -> None:
+    if exists(cluster, name):
+        spec = copy_of(cluster.service(name).spec)
+        if spec.task.placement != placement:
+            spec.task.placement.CopyFrom(placement)
+            cluster.set_spec(name, spec)
+
+
+@st.composite
 def node_events(draw: st.DrawFn) -> Step:
     node_id = draw(st.sampled_from(NODES))
     shuffle = draw(st.randoms(use_true_random=False)).shuffle
@@ -188,7 +204,10 @@ def passing_time(draw: st.DrawFn) -> Step:
 
 
 STEPS = st.lists(
-    st.one_of(creations(), service_changes(), node_events(), task_ends(), passing_time(), passing_time()), max_size=25
+    st.one_of(
+        creations(), service_changes(), placement_changes(), node_events(), task_ends(), passing_time(), passing_time()
+    ),
+    max_size=25,
 )
 
 
@@ -221,6 +240,8 @@ def test_the_cluster_ends_as_the_specs_say(steps: list[Step], new_leaders: bool)
     cluster = new_cluster(new_leaders=new_leaders)
     for step in steps:
         step(cluster)
+    for name in SERVICES:
+        set_placement(cluster, name, Placement())
     recover(cluster)
     for service in cluster.snapshot.services.values():
         name = service.spec.annotations.name
