@@ -1,7 +1,8 @@
 """Removing the images of a project, for `down --rmi`."""
 
 from swarm_api.client.errors import NoManagerError, PreconditionError
-from swarm_api.compose.convert import Conversion
+from swarm_api.compose.load import Project
+from swarm_api.compose.names import built_image
 from swarm_api.images_pb2 import ImageOnNode
 from swarm_api.naming import node_name
 
@@ -10,15 +11,19 @@ from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
 
 
-def remove_images(session: Session, project: Conversion, *, only_unnamed: bool) -> None:
+def remove_images(session: Session, project: Project, *, only_unnamed: bool) -> None:
     """Remove the images from the nodes, and those that the project builds from this machine, too.
 
     As in compose, an image that cannot be removed is a warning.
     """
-    built = {one.image for one in project.builds if not (only_unnamed and one.is_named)}
-    names = built if only_unnamed else {spec.task.container.image for spec in project.request.services}
+    images = [
+        (str(service.get("image") or built_image(project.name, short)), service)
+        for short, service in project.services.items()
+        if (not only_unnamed if service.get("image") else service.get("build"))
+    ]
+    built = {name for name, service in images if service.get("build")}
     nodes = session.client.nodes.list()
-    for name in sorted(names):
+    for name in sorted(dict(images)):
         kept: dict[str, list[str]] = {}  # why -> where
         for node in nodes:
             try:

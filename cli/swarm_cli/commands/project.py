@@ -7,7 +7,6 @@ from typing import Any
 import click
 from swarm_api.client.errors import NotFoundError
 from swarm_api.client.resources import make_filter
-from swarm_api.compose.convert import convert
 from swarm_api.compose.load import Project
 from swarm_api.compose.selection import pulled, selected, with_settings
 from swarm_api.containers_pb2 import LogSelection
@@ -370,7 +369,6 @@ def down(
     has_file = bool(project.files or not project.name)
     loaded = project.load() if has_file or rmi else None
     stack = loaded.name if loaded else project.stack()
-    conversion = convert(loaded, stack) if loaded and rmi else None
     orphans = _orphans(loaded) if loaded and has_file and not remove_orphans else []
     if orphans:
         warn(f"Not in the compose file, so not removed: {', '.join(orphans)}; 'down --remove-orphans' removes them.")
@@ -382,8 +380,8 @@ def down(
     if with_volumes:
         own = current().client.volumes.list(object_filter({"label": [f"{STACK_LABEL}={stack}"]}))
         each([one.spec.annotations.name for one in own], "removal", _remove_volume)
-    if conversion is not None:
-        remove_images(current(), conversion, only_unnamed=rmi == "local")
+    if loaded and rmi:
+        remove_images(current(), loaded, only_unnamed=rmi == "local")
 
 
 def _orphans(project: Project) -> list[str]:

@@ -17,7 +17,7 @@ from swarm_api.compose.convert_networks import network_spec, used_networks
 from swarm_api.compose.convert_service import service_spec
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.load import Project
-from swarm_api.compose.names import DEFAULT_NETWORK, names_of
+from swarm_api.compose.names import DEFAULT_NETWORK, built_image, names_of
 from swarm_api.compose.section import Section, Warnings
 from swarm_api.compose.validate import says_what_to_run
 from swarm_api.control_pb2 import DeployStackRequest
@@ -67,7 +67,7 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
         return spec
 
     deployable = {
-        short: ({"image": f"{stack.lower()}-{short.lower()}"} if service.get("build") else {}) | _without_none(service)
+        short: ({"image": built_image(stack, short)} if service.get("build") else {}) | _without_none(service)
         for short, service in project.services.items()
         if says_what_to_run(service)
     }

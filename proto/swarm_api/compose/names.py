@@ -38,6 +38,11 @@ def names_of(project: Project, stack: str) -> Names:
     return Names(stack, networks, full_names("volumes"), full_names("secrets"), full_names("configs"))
 
 
+def built_image(stack: str, short: str) -> str:
+    """The image of a service that has `build` and no `image`."""
+    return f"{stack}-{short}".lower()
+
+
 def _full_name(short: str, definition: Mapping[str, Any], stack: str) -> str:
     external = definition.get("external")
     if isinstance(external, dict) and external.get("name"):
