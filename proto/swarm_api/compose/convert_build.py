@@ -1,12 +1,13 @@
 """`build`: how the image of a service is made with `docker build`."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from swarm_api.compose.load import Project
-from swarm_api.compose.paths import build_context, is_remote
-from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts
+from swarm_api.compose.paths import absolute, build_context, is_remote
+from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
 
 #: Keys whose value is that of a flag of `docker build`.
 _FLAGS = {"target": "--target", "network": "--network", "shm_size": "--shm-size", "isolation": "--isolation"}
@@ -37,7 +38,7 @@ def build_of(project: Project, section: Section, service: str, image: str, *, is
     if inline:
         arguments += ["--file", "-"]
     elif dockerfile := str(build.take("dockerfile", "")):
-        arguments += ["--file", dockerfile if is_remote(context) else f"{folder}/{dockerfile}"]
+        arguments += ["--file", dockerfile if is_remote(context) else str(Path(folder, dockerfile))]
     build.finish()
     return Build(service, image, (*arguments, folder), inline, is_named)
 
@@ -47,9 +48,10 @@ def _options(project: Project, build: Section) -> Iterator[str]:
         found = project.lookup(key) if value is None else value
         if found is not None:
             yield from ("--build-arg", f"{key}={found}")
-    for key, flag in (("labels", "--label"), ("additional_contexts", "--build-context")):
-        for name, value in pairs(build.take(key)).items():
-            yield from (flag, f"{name}={value or ''}")
+    for name, text in texts_by_key(build.take("labels")).items():
+        yield from ("--label", f"{name}={text}")
+    for name, context in texts_by_key(build.take("additional_contexts")).items():
+        yield from ("--build-context", f"{name}={context if ':' in context else absolute(project.folder, context)}")
     for entry in host_entries(build.take("extra_hosts")):
         yield from ("--add-host", entry.replace("=", ":", 1))
     if len(platforms := texts(build.take("platforms"))) == 1:  # of several, `docker compose up` builds this machine's
@@ -63,8 +65,10 @@ def _options(project: Project, build: Section) -> Iterator[str]:
         for text in texts(build.take(key)):
             yield from (flag, text)
     yield from (flag for key, flag in _SWITCHES.items() if build.take(key))
-    for item in build.take("secrets", ()):
-        yield from ("--secret", _secret(project, item, build))
+    for item, position in build.items("secrets"):
+        wanted = Section({"source": item} if isinstance(item, str) else item, position, build.warnings)
+        yield from ("--secret", _secret(project, wanted))
+        wanted.finish(dict.fromkeys(("uid", "gid", "mode"), "the Dockerfile sets it, with 'RUN --mount'"))
 
 
 def ssh_agents(value: Any) -> list[str]:
@@ -72,14 +76,13 @@ def ssh_agents(value: Any) -> list[str]:
     return [f"{name}={path}" if path else name for name, path in sorted(pairs(value).items())]
 
 
-def _secret(project: Project, item: Any, build: Section) -> str:
+def _secret(project: Project, wanted: Section) -> str:
     """A secret of the project, as BuildKit takes it: `id=NAME,src=FILE` or `id=NAME,env=VARIABLE`."""
-    wanted: Mapping[str, Any] = {"source": item} if isinstance(item, str) else item
-    name = str(wanted.get("source", ""))
+    name = str(wanted.take("source", ""))
     definition = project.section("secrets").get(name, {})
-    identity = f"id={wanted.get('target') or name}"
+    identity = f"id={wanted.take('target') or name}"
     if "environment" in definition:
         return f"{identity},env={definition['environment']}"
     if "file" in definition:
         return f"{identity},src={project.folder / str(definition['file'])}"
-    raise build.error(f"the secret {name!r} has neither a file nor a variable", (*build.position, "secrets"))
+    raise wanted.error(f"the secret {name!r} has neither a file nor a variable")

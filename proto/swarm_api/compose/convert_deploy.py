@@ -107,7 +107,9 @@ def _placement(placement: Placement, section: Section, service: Section) -> None
         preference = Section(item, position, section.warnings)
         placement.preferences.append(SpreadPreference(descriptor=str(preference.take("spread", ""))))
         preference.finish()
-    placement.max_replicas = section.take("max_replicas_per_node", 0)
+    placement.max_replicas = (
+        section.parse("max_replicas_per_node", lambda value: parse_whole(str(value), "number of tasks")) or 0
+    )
     strategy = section.parse("x-strategy", _choice(Placement.Strategy, "strategy"))
     placement.strategy = strategy or Placement.STRATEGY_CLUSTER_DEFAULT
     for item, position in section.items("x-affinities"):

@@ -32,7 +32,7 @@ from swarm_api.syntax.ports import (
     parse_range,
     split_short,
 )
-from swarm_api.syntax.quantities import parse_duration, parse_size
+from swarm_api.syntax.quantities import parse_duration, parse_size, parse_whole
 from swarm_api.types_pb2 import HealthConfig, PortConfig
 
 _CONDITIONS = {
@@ -154,7 +154,7 @@ def _hooks(container: ContainerSpec, project: Project, section: Section) -> None
                 user=written.take("user"),
                 dir=written.take("working_dir"),
                 env=_entries(environment(project, written)),
-                privileged=scalar_text(written.take("privileged")) == "true",
+                privileged=written.take("privileged"),
             )
             getattr(container, key).append(hook)
 
@@ -217,7 +217,7 @@ def _health(check: HealthConfig, section: Section) -> None:
         duration = health.parse(key, parse_duration)
         if duration is not None:
             getattr(check, key).CopyFrom(duration)
-    check.retries = health.integer("retries")
+    check.retries = health.parse("retries", lambda value: parse_whole(scalar_text(value), "number of retries")) or 0
     health.finish()
 
 
@@ -301,8 +301,8 @@ def _ulimits(section: Section) -> list[Ulimit]:
 
 def _ulimit(value: Any) -> int:
     try:
-        return int(value)
-    except (TypeError, ValueError):
+        return Ulimit(soft=int(value)).soft  # which checks its range
+    except (TypeError, ValueError, OverflowError):
         raise ValueError(f"{value!r} is not a limit: write a whole number, or -1 for none") from None
 
 

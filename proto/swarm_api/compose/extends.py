@@ -19,20 +19,21 @@ ReadOther = Callable[[Path], Document]
 _Key = tuple[Path, str]
 
 
-def resolve_extends(document: Document, data: dict[str, Any], folder: Path, read_other: ReadOther) -> dict[str, Any]:
-    """The file's data with each `extends` resolved; ComposeError when one cannot be."""
-    services = data.get("services") or {}
+def resolve_extends(document: Document, read_other: ReadOther) -> list[str]:
+    """Resolve each `extends` in the document's data.  One that cannot be is removed; returns a sentence for each."""
+    services = document.data.get("services") or {}
     if not any(isinstance(service, dict) and service.get("extends") for service in services.values()):
-        return data
-    resolver = _Resolver(folder, read_other)
+        return []
+    resolver = _Resolver(read_other)
     own = Path(document.path).absolute()
     resolver.files[own] = (document, services)
-    return data | {"services": {name: resolver.service(own, name, ()) for name in services}}
+    document.data["services"] = {name: resolver.service(own, name, ()) for name in services}
+    return resolver.problems
 
 
 class _Resolver:
-    def __init__(self, folder: Path, read_other: ReadOther) -> None:
-        self._folder = folder
+    def __init__(self, read_other: ReadOther) -> None:
+        self.problems: list[str] = []
         self._read_other = read_other
         self.files: dict[Path, tuple[Document, dict[str, Any]]] = {}
         self._resolved: dict[_Key, Any] = {}
@@ -48,34 +49,37 @@ class _Resolver:
         if not extends:
             return service
         where = document.where(("services", name, "extends"))
-        if (path, name) in trail:
-            raise ComposeError(f"{where}: services.{name}.extends refers back to itself.")
-        wanted = {"service": extends} if isinstance(extends, str) else extends
-        other = self._open(path, wanted.get("file"), where)
-        base_name = str(wanted.get("service", ""))
-        if base_name not in self.files[other][1]:
-            raise ComposeError(
-                f"{where}: services.{name}.extends names the service {base_name!r}, which does not exist."
-            )
-        base = self.service(other, base_name, (*trail, (path, name))) or {}
-        rest = {key: value for key, value in service.items() if key != "extends"}
-        merged = merge(rebased(base, other.parent, path.parent), rest)
+        merged = {key: value for key, value in service.items() if key != "extends"}
+        try:
+            other, base_name = self._base(path, name, extends, trail)
+        except ComposeError as error:
+            self.problems += [f"{where}: {problem}" for problem in error.problems]
+        else:
+            base = self.service(other, base_name, (*trail, (path, name))) or {}
+            merged = merge(rebased(base, other.parent, path.parent), merged)
         self._parts += _count(merged)
         if self._parts > MAX_PARTS:
             raise ComposeError(f"{where}: the services that extend others have more than {MAX_PARTS} parts in total.")
         self._resolved[path, name] = merged
         return merged
 
-    def _open(self, path: Path, file: Any, where: str) -> Path:
+    def _base(self, path: Path, name: str, extends: Any, trail: tuple[_Key, ...]) -> _Key:
+        """The service that `extends` names; ComposeError when there is none."""
+        if (path, name) in trail:
+            raise ComposeError(f"services.{name}.extends refers back to itself.")
+        wanted = {"service": extends} if isinstance(extends, str) else extends
+        other, base_name = self._open(path, wanted.get("file")), str(wanted.get("service", ""))
+        if base_name not in self.files[other][1]:
+            raise ComposeError(f"services.{name}.extends names the service {base_name!r}, which does not exist.")
+        return other, base_name
+
+    def _open(self, path: Path, file: Any) -> Path:
         """The path of the file that `extends` names, which is read on first use."""
         if not file:
             return path
         other = Path(os.path.normpath(path.parent / str(file)))
         if other not in self.files:
-            try:
-                document = self._read_other(other)
-            except ComposeError as error:
-                raise ComposeError(f"{where}: {error}") from error
+            document = self._read_other(other)
             services = document.data.get("services") if isinstance(document.data, dict) else None
             self.files[other] = (document, services if isinstance(services, dict) else {})
         return other

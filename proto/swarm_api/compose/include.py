@@ -35,20 +35,23 @@ ReadProject = Callable[[Inclusion], Document]
 def with_included(document: Document, folder: Path, read: ReadProject, depth: int) -> dict[str, Any]:
     """The document's data with everything that it includes."""
     data = {key: value for key, value in document.data.items() if key != "include"}
+    problems = []
     for number, entry in enumerate(document.data.get("include") or ()):
         where = document.where(("include", number))
         if depth > _MAX_DEPTH:
             raise ComposeError(f"{where}: files include each other more than {_MAX_DEPTH} deep; is there a circle?")
         inclusion = _inclusion(entry, folder, where)
-        if missing := next((path for path in inclusion.paths if not Path(path).is_file()), None):
-            raise ComposeError(f"{where}: the included file {missing} does not exist.")
+        if missing := [path for path in inclusion.paths if not Path(path).is_file()]:
+            problems += [f"{where}: the included file {path} does not exist." for path in missing]
+            continue
         other = read(inclusion)
         for kind, name, value in _parts(other.data, inclusion.folder, folder):
             section = data[kind] = dict(data.get(kind) or {})
-            if name in section and section[name] != value:
-                raise ComposeError(f"{where}: {kind}.{name} of the included file is defined here, too; rename one.")
-            section[name] = value
+            if section.setdefault(name, value) != value:
+                problems.append(f"{where}: {kind}.{name} of the included file is defined here, too; rename one.")
             document.included[kind, name] = other
+    if problems:
+        raise ComposeError(*problems)
     return data
 
 

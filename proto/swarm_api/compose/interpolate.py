@@ -14,6 +14,7 @@ from swarm_api.compose.reader import MAX_CHARACTERS, Document, Octal, Override, 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _OPERATORS = (":-", ":?", ":+", "-", "?", "+")
 _MAX_DEPTH = 20  # of variables in the defaults of others
+_MAX_PROBLEMS = 100  # aliases can repeat a wrong value without end
 _TOO_MUCH = f"its variables make more than {MAX_CHARACTERS // 2**20} MiB of text"
 
 Lookup = Callable[[str], str | None]
@@ -99,9 +100,12 @@ def _with_operator(name: str, operator: str, argument: str, lookup: Lookup, on_u
     return Template(argument).substitute(lookup, on_unset)
 
 
-def interpolate(document: Document, lookup: Lookup, on_unset: Callable[[str], None]) -> Any:
-    """The document's data with all variables substituted; ComposeError names the place of a bad one."""
+def interpolate(document: Document, lookup: Lookup, on_unset: Callable[[str], None]) -> dict[str, Position]:
+    """Substitute all variables in the document's data.
 
+    Returns a sentence for each value that stays as it is, with its position.  ComposeError for too much text.
+    """
+    wrong: dict[str, Position] = {}
     made = 0
 
     def walk(value: Any, position: Position) -> Any:
@@ -112,19 +116,25 @@ def interpolate(document: Document, lookup: Lookup, on_unset: Callable[[str], No
             return [walk(inner, (*position, number)) for number, inner in enumerate(value)]
         if isinstance(value, Override):
             return Override(walk(value.value, position))
-        if not isinstance(value, str) or "$" not in value:
+        if not isinstance(value, str):
             return value
         try:
+            if "$" not in value:
+                return _boolean(value) if _type_at(position) == "boolean" else value
             substituted = Template(value).substitute(lookup, on_unset)
             made += len(substituted)
             if made > MAX_CHARACTERS:
                 raise ValueError(_TOO_MUCH)
+            return cast(substituted, position)
         except ValueError as error:
             reason = " ".join(str(error).split())  # it quotes the file's text
-            raise ComposeError(f"{document.where(position)}: {path_text(position)}: {reason}.") from error
-        return cast(substituted, position)
+            wrong[f"{document.where(position)}: {path_text(position)}: {reason}."] = position
+            if reason == _TOO_MUCH or len(wrong) >= _MAX_PROBLEMS:
+                raise ComposeError(*wrong) from error
+            return value
 
-    return walk(document.data, ())
+    document.data = walk(document.data, ())
+    return wrong
 
 
 def path_text(position: Position) -> str:
@@ -136,7 +146,11 @@ def path_text(position: Position) -> str:
 
 
 _BOOLEAN_PATHS = (
-    "services.*.(init|privileged|read_only|stdin_open|tty|oom_kill_disable)",
+    "services.*.(init|privileged|read_only|stdin_open|tty|oom_kill_disable|attach|use_api_socket)",
+    "services.*.build.(no_cache|pull|privileged)",
+    "services.*.(post_start|pre_stop).*.privileged",
+    "services.*.deploy.(x-rebalance|x-schedule.suspend)",
+    "services.*.ports.*.x-force-port",
     "services.*.healthcheck.disable",
     "services.*.volumes.*.read_only",
     "services.*.volumes.*.bind.create_host_path",
@@ -177,14 +191,26 @@ _CASTS: tuple[tuple[re.Pattern[str], str], ...] = (
 _SPELLINGS = {"true": True, "yes": True, "y": True, "on": True, "false": False, "no": False, "n": False, "off": False}
 
 
+def _type_at(position: Position) -> str | None:
+    path = "\0".join(map(str, position))
+    return next((kind for pattern, kind in _CASTS if pattern.fullmatch(path)), None)
+
+
+def _boolean(text: str) -> bool:
+    """The schema allows any text in place of a boolean. An empty one, as an unset variable gives, is false."""
+    try:
+        return _SPELLINGS[text.strip().lower() or "false"]
+    except KeyError:
+        raise ValueError(f"{text[:40]!r} is neither true nor false") from None
+
+
 def cast(text: str, position: Position) -> Any:
     """What a variable made is text; where the format wants a number or a boolean, it becomes one."""
-    path = "\0".join(str(part) for part in position)
-    kind = next((kind for pattern, kind in _CASTS if pattern.fullmatch(path)), None)
+    kind = _type_at(position)
     if kind == "boolean":
-        return _SPELLINGS.get(text.strip().lower(), text)
+        return _boolean(text)
     if kind == "integer" and re.fullmatch(r"[-+]?\d+", text):
-        return Octal(text, 8) if text.startswith("0") and path.endswith("mode") else int(text)
+        return Octal(text, 8) if text.startswith("0") and position[-1] == "mode" else int(text)
     if kind == "number" and re.fullmatch(r"[-+]?\d+(\.\d*)?", text):
         return float(text)
     return text

@@ -13,7 +13,14 @@ from swarm_api.compose.include import Inclusion, with_included
 from swarm_api.compose.interpolate import Template, interpolate
 from swarm_api.compose.merge import in_mergeable_form, merge
 from swarm_api.compose.reader import Document, Override, Reset, parse, read_file
-from swarm_api.compose.validate import Problem, declare_volumes, file_sources, reference_problems, remove_malformed
+from swarm_api.compose.validate import (
+    Problem,
+    declare_volumes,
+    file_sources,
+    reference_problems,
+    remove_malformed,
+    remove_wrong,
+)
 from swarm_api.compose.variables import Lookup, layered, project_lookup
 
 _OVERRIDES = (
@@ -141,9 +148,10 @@ def _merged(
         return included
 
     for document in documents:
-        document.data = in_mergeable_form(interpolate(document, lookup, unset.setdefault))
+        malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault)))
+        document.data = in_mergeable_form(document.data)
         malformed.extend(remove_malformed(document, _without_tags(document.data)))
-        document.data = resolve_extends(document, document.data, folder, _reader_of_others(lookup, unset, malformed))
+        malformed.extend(map(Problem, resolve_extends(document, _reader_of_others(lookup, unset, malformed))))
         document.data = with_included(document, folder, read_project, depth)
     merged, *others = documents
     for document in others:
@@ -158,7 +166,8 @@ def _reader_of_others(lookup: Lookup, unset: dict[str, None], malformed: list[Pr
     def read(path: Path) -> Document:
         text, label = read_file(str(path))
         document, *_ = parse(text, label)
-        document.data = in_mergeable_form(interpolate(document, lookup, unset.setdefault))
+        malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault)))
+        document.data = in_mergeable_form(document.data)
         if isinstance(document.data, dict) and isinstance(services := document.data.get("services"), dict):
             services.update({name: {} for name, service in services.items() if service is None})  # a base may be empty
         malformed.extend(remove_malformed(document, _without_tags(document.data)))
@@ -199,8 +208,13 @@ def _project_name(given: str | None, documents: Sequence[Document], lookup: Look
                 "letter or digit."
             )
         return given
-    named = [text for one in documents if isinstance(one.data, dict) and (text := one.data.get("name"))]
-    return sanitized(Template(str(named[-1])).substitute(lookup, lambda _: None) if named else folder.name)
+    named = [one for one in documents if isinstance(one.data, dict) and one.data.get("name")]
+    if not named:
+        return sanitized(folder.name)
+    try:
+        return sanitized(Template(str(named[-1].data["name"])).substitute(lookup, lambda _: None))
+    except ValueError as error:
+        raise ComposeError(f"{named[-1].where(('name',))}: name: {' '.join(str(error).split())}.") from error
 
 
 def sanitized(name: str) -> str:

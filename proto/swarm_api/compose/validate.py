@@ -21,6 +21,7 @@ from swarm_api.syntax.mounts import parse_short_volume
 if TYPE_CHECKING:
     from jsonschema import Draft7Validator, ValidationError
 
+_SECTIONS = ("services", "include", "networks", "volumes", "secrets", "configs")
 _TYPES = {
     "object": "a mapping (key: value)",
     "array": "a list",
@@ -48,27 +49,41 @@ def _validator() -> "Draft7Validator":
 
 
 def remove_malformed(document: Document, data: Any) -> list[Problem]:
-    """Remove the keys of services that break the schema from the document, so that the rest can be checked.
-
-    `data` is the document's, without tags.  Returns what was wrong; ComposeError when other parts break the schema.
-    """
+    """Remove what breaks the schema, as `remove_wrong` does; `data` is the document's, without tags."""
     if not isinstance(data, dict):
         what = "empty" if data is None else f"{_TYPES[_type_name(data)]}, not a mapping"
         raise ComposeError(f"{document.path} is not a compose file: it is {what}; it must have 'services:' at its top.")
-    if not any(key in data for key in ("services", "include", "networks", "volumes", "secrets", "configs")):
+    if not any(key in data for key in _SECTIONS):
         is_v1 = any(isinstance(value, dict) and ("image" in value or "build" in value) for value in data.values())
         hint = "; a file of version 1 must put its services below 'services:'" if is_v1 else ""
         raise ComposeError(f"{document.path} is not a compose file: it has no 'services:'{hint}.")
     errors = sorted(_validator().iter_errors(data), key=lambda error: document.line(tuple(error.absolute_path)))
     found = {sentence: place for error in errors for place, sentence in _sentences(document, _innermost(error))}
-    services = document.data.get("services")
+    return remove_wrong(document, found)
+
+
+def remove_wrong(document: Document, found: Mapping[str, Position]) -> list[Problem]:
+    """Remove the keys with these problems from the document, so that the rest can be checked.
+
+    Returns the problems; raises them as a ComposeError when the rest makes no sense without one of the keys.
+    """
+    data = document.data
     for position in found.values():
         match position:
-            case ("services", name, key, *_) if isinstance(services, dict) and isinstance(services[name], dict):
-                services[name].pop(key, None)
+            case ("services", name, key, *_) if isinstance(_entry(data, "services", name), dict):
+                data["services"][name].pop(key, None)
+            case ("networks" | "volumes" | "secrets" | "configs" as kind, name, _, *_) if _entry(data, kind, name):
+                data[kind][name] = {"external": True}  # services may still name it
+            case (str(key), *_) if isinstance(data, dict) and key not in _SECTIONS:
+                data.pop(key, None)
             case _:
                 raise ComposeError(*found)
     return [Problem(sentence) for sentence in found]
+
+
+def _entry(data: Any, kind: str, name: str | int) -> Any:
+    section = data.get(kind) if isinstance(data, dict) else None
+    return section.get(name) if isinstance(section, dict) else None
 
 
 def _innermost(error: "ValidationError") -> "ValidationError":

@@ -1,4 +1,4 @@
-"""A wrong value does not hide those of the service's other keys."""
+"""A wrong value does not hide the others of its file."""
 
 from pathlib import Path
 
@@ -17,9 +17,41 @@ services:
 """
 
 
-def test_each_is_reported_once(tmp_path: Path) -> None:
-    (tmp_path / "compose.yaml").write_text(FILE)
+OF_EVERY_KIND = """
+x-shared: ${A:?}
+colour: red
+services:
+  web:
+    image: ${B:?}
+    user: ${C
+    networks: [back]
+    secrets: [key]
+  db:
+    extends: absent
+    depends_on: [gone]
+  cache:
+    image: app:1
+    extends: {file: absent.yaml, service: x}
+    ports: ["80:x"]
+networks:
+  back: {drivr: overlay}
+secrets:
+  key: {file: "${D:?}"}
+"""
+
+
+@pytest.mark.parametrize(
+    ("text", "lines"),
+    [
+        (FILE, [5, 6, 7]),
+        (OF_EVERY_KIND, [2, 3, 6, 7, 11, 12, 15, 16, 18, 20]),
+        ("include:\n- a.yaml\n- b.yaml\nservices: {web: {imge: x}}", [2, 3, 4]),
+        ("name: ${A:?}\nservices: {web: {image: x}}", [1]),
+    ],
+    ids=["one service", "every kind", "includes", "name"],
+)
+def test_each_is_reported_once(tmp_path: Path, text: str, lines: list[int]) -> None:
+    (tmp_path / "compose.yaml").write_text(text)
     with pytest.raises(ComposeError) as caught:
-        convert(load([tmp_path / "compose.yaml"]), "shop")
-    for key, problem in zip(("env_file", "healthcheck", "ports"), caught.value.problems, strict=True):
-        assert f"services.web.{key}" in problem
+        convert(load([str(tmp_path / "compose.yaml")], environ={}, is_for_convert=True), "shop")
+    assert sorted(int(problem.split(":")[1]) for problem in caught.value.problems) == lines

@@ -1,131 +1,119 @@
-"""docs/compose.md says of every key of a service whether it has an effect, as the conversion does."""
+"""docs/compose.md has a row for every key of the schema, and says whether the conversion heeds it."""
 
+import contextlib
 import json
 import re
+from collections.abc import Iterator
 from importlib.resources import files
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
-from swarm_api.compose.convert import convert
+from swarm_api.compose import ComposeError
+from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.load import load
 
 PAGE = Path(__file__).parents[4] / "docs" / "compose.md"
-ROW = re.compile(r"^\| ((?:`[a-z_]+` ?)+) \| (.+) \|$", re.MULTILINE)
-VALUES: dict[str, Any] = {
-    "develop": {"watch": [{"path": ".", "action": "sync", "target": "/x"}]},
-    "deploy": {"replicas": 2},
-    "annotations": {"a": "b"},
-    "attach": False,
-    "build": ".",
-    "blkio_config": {"weight": 300},
-    "cap_add": ["NET_ADMIN"],
-    "cap_drop": ["ALL"],
-    "cgroup": "host",
-    "cgroup_parent": "x",
-    "command": "a b",
-    "configs": ["c"],
-    "container_name": "name",
-    "cpu_count": 1,
-    "cpu_percent": 50,
-    "cpu_shares": 512,
-    "cpu_quota": 5000,
-    "cpu_period": 10000,
-    "cpu_rt_period": 1000,
-    "cpu_rt_runtime": 1000,
-    "cpus": 1.5,
-    "cpuset": "0",
-    "credential_spec": {"file": "x"},
-    "depends_on": ["db"],
-    "device_cgroup_rules": ["c 1:3 mr"],
-    "devices": ["/dev/null"],
-    "dns": "9.9.9.9",
-    "dns_opt": ["x"],
-    "dns_search": "a.b",
-    "domainname": "a.b",
-    "entrypoint": "a",
-    "env_file": "e.env",
-    "label_file": "e.env",
-    "environment": {"A": "b"},
-    "expose": [80],
-    "extends": {"service": "db"},
-    "provider": {"type": "x"},
-    "external_links": ["a:b"],
-    "extra_hosts": ["a:1.2.3.4"],
-    "gpus": "all",
-    "group_add": ["5"],
-    "healthcheck": {"test": "true"},
-    "hostname": "h",
-    "image": "y",
-    "init": True,
-    "ipc": "host",
-    "isolation": "default",
-    "labels": {"a": "b"},
-    "links": ["db:x"],
-    "logging": {"driver": "none"},
-    "mac_address": "02:00:00:00:00:01",
-    "mem_limit": "1g",
-    "mem_reservation": "1m",
-    "mem_swappiness": 5,
-    "memswap_limit": "2g",
-    "network_mode": "host",
-    "models": ["m"],
-    "networks": ["default"],
-    "oom_kill_disable": True,
-    "oom_score_adj": 5,
-    "pid": "host",
-    "pids_limit": 5,
-    "platform": "linux/amd64",
-    "ports": ["80:80"],
-    "post_start": [{"command": "x"}],
-    "pre_stop": [{"command": "x"}],
-    "privileged": True,
-    "profiles": ["p"],
-    "pull_policy": "always",
-    "pull_refresh_after": "1h",
-    "read_only": True,
-    "restart": "always",
-    "runtime": "runc",
-    "scale": 2,
-    "security_opt": ["no-new-privileges:true"],
-    "shm_size": "1m",
-    "secrets": ["s"],
-    "sysctls": {"a": 1},
-    "stdin_open": True,
-    "stop_grace_period": "1s",
-    "stop_signal": "SIGINT",
-    "storage_opt": {"size": "1G"},
-    "tmpfs": "/x",
-    "tty": True,
-    "ulimits": {"nofile": 5},
-    "use_api_socket": True,
-    "user": "a",
-    "uts": "host",
-    "userns_mode": "host",
-    "volumes": ["v:/v"],
-    "volumes_from": ["db"],
-    "working_dir": "/x",
+ROW = re.compile(r"^\| ([a-z_., ]*)\| ((?:`[a-z\d_]+` ?)+) \| (.+) \|$", re.MULTILINE)
+SCHEMA = json.loads(files("swarm_api.compose").joinpath("schema.json").read_text())
+FILE = yaml.safe_load(Path(__file__).with_name("every_key.yaml").read_text())
+DESCRIBED = {
+    (*filter(None, parent.strip().split(".")), key): text
+    for parents, keys, text in ROW.findall(PAGE.read_text())
+    for parent in parents.split(",")
+    for key in re.findall(r"\w+", keys)
 }
+Key = tuple[str, ...]
 
 
-def has_effect(key: str, folder: Path) -> bool:
-    file = {
-        "services": {"web": {"image": "x", key: VALUES[key]}, "db": {"image": "y", "volumes": ["/data"]}},
-        "volumes": {"v": None},
-        "configs": {"c": {"content": "x"}},
-        "secrets": {"s": {"environment": "S"}},
-        "models": {"m": {"model": "x"}},
-    }
-    (folder / "compose.yaml").write_text(yaml.safe_dump(file))
-    (folder / "e.env").write_text("A=b")
-    project = load([str(folder / "compose.yaml")], name="s", environ={"S": "x"}, profiles=["*"])
-    pattern = re.compile(rf"services\.web\.{key}(\[0\])? (has no effect|is not supported yet)")
-    return not any(pattern.search(warning) for warning in convert(project, "s").warnings)
+def keys_of(schema: dict[str, Any], values: list[Any], parent: Key = ()) -> Iterator[tuple[Key, list[dict[str, Any]]]]:
+    """Each key of the schema, with the mappings among `values` that have it; not those inside a key without effect."""
+    if "$ref" in schema:
+        schema = SCHEMA["definitions"][schema["$ref"].rpartition("/")[2]]
+    mappings = [value for value in values if isinstance(value, dict)]
+    for key, inner in schema.get("properties", {}).items():
+        owners = [mapping for mapping in mappings if key in mapping]
+        yield (*parent, key), owners
+        if not DESCRIBED.get((*parent, key), "").startswith("no effect"):
+            yield from keys_of(inner, [owner[key] for owner in owners], (*parent, key))
+    for inner in schema.get("oneOf", ()):
+        yield from keys_of(inner, values, parent)
+    for inner in schema.get("patternProperties", {}).values():
+        yield from keys_of(inner, [value for mapping in mappings for value in mapping.values()], parent)
+    if "items" in schema:
+        yield from keys_of(schema["items"], [item for one in values if isinstance(one, list) for item in one], parent)
 
 
-def test_every_key_is_described_as_it_is(tmp_path: Path) -> None:
-    schema = json.loads(files("swarm_api.compose").joinpath("schema.json").read_text())
-    described = {key: text for keys, text in ROW.findall(PAGE.read_text()) for key in re.findall("[a-z_]+", keys)}
-    assert set(described) == set(schema["definitions"]["service"]["properties"])
-    for key, text in described.items():
-        assert text.startswith("no effect") != has_effect(key, tmp_path), key
+def converted(file: dict[str, Any], folder: Path) -> Conversion:
+    (folder / "compose.yaml").write_text(json.dumps(file))
+    (folder / "e.env").write_text("A='b'")
+    (folder / "included.yaml").write_text("services: {included: {build: ., user: $A}}")
+    project = load([str(folder / "compose.yaml")], environ={"S": "x"})
+    conversion = convert(project, project.name)
+    conversion.request.source = ""
+    return conversion
+
+
+def verdict(key: Key, whole: Conversion, folder: Path) -> str:
+    """What a key does, judged by the conversion of the file without it."""
+    file = json.loads(json.dumps(FILE))
+    owners = dict(keys_of(SCHEMA, [file]))[key]
+    assert owners, f"every_key.yaml lacks {key}"
+    for owner in owners:
+        del owner[key[-1]]
+    try:
+        rest = converted(file, folder)
+    except ComposeError:
+        return "works"
+    if (rest.request, rest.builds) != (whole.request, whole.builds):
+        return "works"
+    return "informational" if rest.warnings == whole.warnings else "no effect"
+
+
+def test_every_key_has_a_row() -> None:
+    assert set(DESCRIBED) == set(dict(keys_of(SCHEMA, [])))
+
+
+@pytest.mark.long
+def test_every_row_is_true(tmp_path: Path) -> None:
+    whole = converted(FILE, tmp_path)
+    found = {key: verdict(key, whole, tmp_path) for key in DESCRIBED}
+    assert {key: what for key, what in found.items() if not DESCRIBED[key].startswith(what)} == {}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("wrong", [-1, 2**70, "x"])
+def test_no_number_causes_a_traceback(tmp_path: Path, wrong: int | str) -> None:
+    file = json.loads(json.dumps(FILE))
+    for key, (owner, *_) in keys_of(SCHEMA, [file]):
+        if type(right := owner[key[-1]]) in (int, float):
+            owner[key[-1]] = wrong
+            with contextlib.suppress(ComposeError):
+                converted(file, tmp_path)
+            owner[key[-1]] = right
+
+
+def quoted(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: quoted(inner) for key, inner in value.items()}
+    if isinstance(value, list):
+        return list(map(quoted, value))
+    return json.dumps(value) if isinstance(value, bool) else value
+
+
+@pytest.mark.parametrize("true", ["true", "false"])
+def test_a_boolean_in_quotes_means_the_same(tmp_path: Path, true: str) -> None:
+    file = json.loads(json.dumps(FILE).replace(": true", f": {true}"))
+    assert converted(quoted(file), tmp_path) == converted(file, tmp_path)
+
+
+def test_another_word_is_not_taken_for_true(tmp_path: Path) -> None:
+    with pytest.raises(ComposeError, match=r"services\.web\.privileged: 'flase' is neither true nor false"):
+        converted({"services": {"web": {"image": "x", "privileged": "flase"}}}, tmp_path)
+
+
+def test_paths_of_a_build_begin_in_the_folder_of_the_file(tmp_path: Path) -> None:
+    build = {"dockerfile": "/etc/D", "additional_contexts": {"a": "lib", "b": "docker-image://x"}}
+    (made,) = converted({"services": {"web": {"build": build}}}, tmp_path).builds
+    assert {"/etc/D", f"a={tmp_path}/lib", "b=docker-image://x"} < set(made.arguments)
