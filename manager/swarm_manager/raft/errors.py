@@ -10,6 +10,7 @@ RaftError
   MembershipRefused             the members cannot be changed now; the text says why
   LeadershipTransferFailed      this manager continues to lead
   CorruptData                   a file in the data folder is damaged: the manager refuses to start on it
+    UnknownFormat               ... or intact, but written by another version
   KeysUnusable                  the keys that encrypt the data folder are missing, damaged, or the wrong ones
     WrongUnlockKey              ... because they are wrapped by another unlock key
   WireError                     a peer sent bytes that are not a valid message
@@ -64,6 +65,16 @@ REMEDY = "remove this manager from the cluster and let it join again, or restore
 
 class CorruptData(RaftError):  # noqa: N818 - as above
     """A file is damaged or missing; starting on it could lose acknowledged writes."""
+
+
+class UnknownFormat(CorruptData):
+    """A file's checksum is right, and its format is not this version's."""
+
+    def __init__(self, file: str, found: bytes, known: bytes) -> None:
+        super().__init__(
+            f"{file} has the format {found.decode(errors='replace')}, but this version of raftswarm knows "
+            f"{known.decode()}: run the version that wrote it"
+        )
 
 
 class KeysUnusable(RaftError):  # noqa: N818 - as above

@@ -6,6 +6,9 @@ from typing import Any, Protocol
 
 from swarm_manager.raft.errors import InvalidConfig
 
+#: The version of the messages (codec.py), agreed on in the handshake. A peer that names none speaks this one.
+PROTOCOL = "raftswarm-raft/1"
+
 
 class Subject(Protocol):
     """What a certificate says: the node id is its CN, the role its OU, the cluster's id its O."""
@@ -72,6 +75,7 @@ class TlsIdentity:
 def _context(protocol: int, credentials: Credentials) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.set_alpn_protocols([PROTOCOL])
     context.check_hostname = False  # the node id is in the subject, and TlsLink compares it with the one dialled
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=credentials.ca_pem.decode("ascii"))

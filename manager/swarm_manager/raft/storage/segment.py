@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from swarm_manager.raft.codec import Entry
-from swarm_manager.raft.errors import REMEDY, CorruptData
+from swarm_manager.raft.errors import REMEDY, CorruptData, UnknownFormat
 
 _MAGIC = b"RSWJ0001"
 _HEADER = struct.Struct("<8sQB3xI")  # magic, sequence number, starts_fresh, crc32
@@ -88,8 +88,10 @@ def _parse_header(data: bytes) -> tuple[int, bool] | None:
     if len(data) < _HEADER.size:
         return None
     magic, sequence, starts_fresh, crc = _HEADER.unpack_from(data)
-    if magic != _MAGIC or crc != zlib.crc32(data[: _HEADER.size - 4]):
+    if crc != zlib.crc32(data[: _HEADER.size - 4]):
         return None
+    if magic != _MAGIC:
+        raise UnknownFormat("the journal", magic, _MAGIC)
     return sequence, bool(starts_fresh)
 
 

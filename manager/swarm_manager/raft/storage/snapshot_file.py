@@ -13,12 +13,13 @@ from dataclasses import dataclass
 
 from swarm_manager.raft.codec import Entry, Reader, decode_membership, encode_membership
 from swarm_manager.raft.config import Membership
-from swarm_manager.raft.errors import REMEDY, CorruptData, WireError
+from swarm_manager.raft.errors import REMEDY, CorruptData, UnknownFormat, WireError
 from swarm_manager.raft.storage.disk import Disk
 from swarm_manager.raft.storage.journal import Journal
 
 FILE_NAME = "snapshot"
-_MAGIC = b"RSWS0001"
+_KIND = b"RSWS"
+_MAGIC = _KIND + b"0001"
 _LENGTH = struct.Struct("<I")
 _CRC = struct.Struct("<I")
 _ENTRY = struct.Struct("<IQQ")
@@ -53,10 +54,12 @@ def file_chunks(head: bytes, body: Iterator[bytes]) -> Iterator[bytes]:
 def parse(data: bytes) -> Snapshot:
     """The snapshot in these bytes; CorruptData when any bit is wrong."""
     view = memoryview(data)
-    if len(data) < len(_MAGIC) + _LENGTH.size + _CRC.size or data[: len(_MAGIC)] != _MAGIC:
+    if len(data) < len(_MAGIC) + _LENGTH.size + _CRC.size or data[: len(_KIND)] != _KIND:
         raise CorruptData("it is not a snapshot")
     if zlib.crc32(view[: -_CRC.size]) != _CRC.unpack(view[-_CRC.size :])[0]:
         raise CorruptData("its checksum is wrong")
+    if (magic := bytes(view[: len(_MAGIC)])) != _MAGIC:
+        raise UnknownFormat("the snapshot", magic, _MAGIC)
     (meta_bytes,) = _LENGTH.unpack_from(data, len(_MAGIC))
     start = len(_MAGIC) + _LENGTH.size
     try:
@@ -75,6 +78,8 @@ def read_snapshot(disk: Disk) -> Snapshot | None:
         return None
     try:
         return parse(disk.read(FILE_NAME))
+    except UnknownFormat:
+        raise
     except CorruptData as error:
         raise CorruptData(f"the snapshot in {disk.describe()} is damaged ({error}): {REMEDY}") from error
 
