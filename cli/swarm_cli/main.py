@@ -107,9 +107,9 @@ ENTRIES = {
 def _print_version(ctx: click.Context, param: click.Parameter, value: bool) -> None:
     del param
     if value and not ctx.resilient_parsing:
-        from importlib.metadata import version
+        from swarm_api.releases import VERSION
 
-        echo(f"swarm-cli {version('raftswarm')}")
+        echo(f"swarm-cli {VERSION}")
         ctx.exit()
 
 

@@ -75,6 +75,7 @@ from swarm_manager.rpc.observers import Observers, RequestStats
 from swarm_manager.rpc.peer_channels import PeerChannels
 from swarm_manager.rpc.permissions import Rule, read_rules
 from swarm_manager.rpc.servicers import handlers
+from swarm_manager.rpc.skew import checking_features, checking_versions
 from swarm_manager.store import gc_tuning
 from swarm_manager.store.bootstrap_entry import BootstrapFile
 from swarm_manager.store.replicated import ReplicatedStore
@@ -220,7 +221,8 @@ class Manager:
             "RaftMembership": MembershipRpcs(self._store, self._store),
             "Audit": AuditRpcs(self._store),
         }
-        served = guarded(confidential_reads.recording(handlers(servicers), rules, self._store), rules, self._store)
+        served = checking_features(handlers(servicers), rules, self._store)
+        served = guarded(confidential_reads.recording(served, rules, self._store), rules, self._store)
         observers = Observers((self._requests, self._refusals))
         forwarder = Forwarder(self._leadership, self._peers, CallerProofs(self._store))
         return Door(served, rules, forwarder, observers, again)
@@ -232,7 +234,7 @@ class Manager:
         trusted_ca: Callable[[], str] = str,
     ) -> grpc.aio.Server:
         server = grpc.aio.server(options=(*_SERVER_OPTIONS, *options))
-        server.add_generic_rpc_handlers((Gate(self._door, authenticate, trusted_ca),))
+        server.add_generic_rpc_handlers((Gate(self._door, checking_versions(authenticate, self._store), trusted_ca),))
         return server
 
     # ---------------------------------------------------------------------------------------- running

@@ -50,6 +50,11 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.UpdateClusterRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.UpdateClusterResponse.FromString,
                 _registered_method=True)
+        self.FinalizeUpgrade = channel.unary_unary(
+                '/swarm.v1.Control/FinalizeUpgrade',
+                request_serializer=swarm__api_dot_control__pb2.FinalizeUpgradeRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.UpdateClusterResponse.FromString,
+                _registered_method=True)
         self.GetJoinTokens = channel.unary_unary(
                 '/swarm.v1.Control/GetJoinTokens',
                 request_serializer=swarm__api_dot_control__pb2.GetJoinTokensRequest.SerializeToString,
@@ -355,6 +360,13 @@ class ControlServicer:
 
     def UpdateCluster(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def FinalizeUpgrade(self, request, context):
+        """Raises the cluster's version to the leader's release, for good. FAILED_PRECONDITION: a node runs an older one, or a manager is unreachable.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -742,6 +754,11 @@ def add_ControlServicer_to_server(servicer, server):
                     request_deserializer=swarm__api_dot_control__pb2.UpdateClusterRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.UpdateClusterResponse.SerializeToString,
             ),
+            'FinalizeUpgrade': grpc.unary_unary_rpc_method_handler(
+                    servicer.FinalizeUpgrade,
+                    request_deserializer=swarm__api_dot_control__pb2.FinalizeUpgradeRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.UpdateClusterResponse.SerializeToString,
+            ),
             'GetJoinTokens': grpc.unary_unary_rpc_method_handler(
                     servicer.GetJoinTokens,
                     request_deserializer=swarm__api_dot_control__pb2.GetJoinTokensRequest.FromString,
@@ -1108,6 +1125,33 @@ class Control:
             target,
             '/swarm.v1.Control/UpdateCluster',
             swarm__api_dot_control__pb2.UpdateClusterRequest.SerializeToString,
+            swarm__api_dot_control__pb2.UpdateClusterResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FinalizeUpgrade(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/FinalizeUpgrade',
+            swarm__api_dot_control__pb2.FinalizeUpgradeRequest.SerializeToString,
             swarm__api_dot_control__pb2.UpdateClusterResponse.FromString,
             options,
             channel_credentials,

@@ -43,6 +43,8 @@ class ControlStub:
     """The cluster as a whole: members, leader, counts. With `stale` it works without a quorum."""
     GetCluster: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetClusterRequest, _control_pb2.GetClusterResponse]
     UpdateCluster: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateClusterRequest, _control_pb2.UpdateClusterResponse]
+    FinalizeUpgrade: _grpc.UnaryUnaryMultiCallable[_control_pb2.FinalizeUpgradeRequest, _control_pb2.UpdateClusterResponse]
+    """Raises the cluster's version to the leader's release, for good. FAILED_PRECONDITION: a node runs an older one, or a manager is unreachable."""
     GetJoinTokens: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetJoinTokensRequest, _control_pb2.GetJoinTokensResponse]
     GetUnlockKey: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetUnlockKeyRequest, _control_pb2.GetUnlockKeyResponse]
     """Not for managers: their certificate lies on the disk that the key protects."""
@@ -135,6 +137,8 @@ class ControlAsyncStub(ControlStub):
     """The cluster as a whole: members, leader, counts. With `stale` it works without a quorum."""
     GetCluster: _aio.UnaryUnaryMultiCallable[_control_pb2.GetClusterRequest, _control_pb2.GetClusterResponse]  # type: ignore[assignment]
     UpdateCluster: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateClusterRequest, _control_pb2.UpdateClusterResponse]  # type: ignore[assignment]
+    FinalizeUpgrade: _aio.UnaryUnaryMultiCallable[_control_pb2.FinalizeUpgradeRequest, _control_pb2.UpdateClusterResponse]  # type: ignore[assignment]
+    """Raises the cluster's version to the leader's release, for good. FAILED_PRECONDITION: a node runs an older one, or a manager is unreachable."""
     GetJoinTokens: _aio.UnaryUnaryMultiCallable[_control_pb2.GetJoinTokensRequest, _control_pb2.GetJoinTokensResponse]  # type: ignore[assignment]
     GetUnlockKey: _aio.UnaryUnaryMultiCallable[_control_pb2.GetUnlockKeyRequest, _control_pb2.GetUnlockKeyResponse]  # type: ignore[assignment]
     """Not for managers: their certificate lies on the disk that the key protects."""
@@ -242,6 +246,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.UpdateClusterRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.UpdateClusterResponse, _abc.Awaitable[_control_pb2.UpdateClusterResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def FinalizeUpgrade(
+        self,
+        request: _control_pb2.FinalizeUpgradeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.UpdateClusterResponse, _abc.Awaitable[_control_pb2.UpdateClusterResponse]]:
+        """Raises the cluster's version to the leader's release, for good. FAILED_PRECONDITION: a node runs an older one, or a manager is unreachable."""
 
     @_abc_1.abstractmethod
     def GetJoinTokens(

@@ -142,6 +142,7 @@ class NodeDescription(_message.Message):
     ENGINE_FIELD_NUMBER: _builtins.int
     ENGINE_ERROR_FIELD_NUMBER: _builtins.int
     RAFTSWARM_VERSION_FIELD_NUMBER: _builtins.int
+    VERSION_IS_RUNNING_FIELD_NUMBER: _builtins.int
     TRUSTED_CA_FIELD_NUMBER: _builtins.int
     OVERLAY_KEY_FIELD_NUMBER: _builtins.int
     OVERLAY_KEY_ERROR_FIELD_NUMBER: _builtins.int
@@ -158,6 +159,8 @@ class NodeDescription(_message.Message):
     engine_error: _builtins.str
     """Why the node cannot run tasks (no engine, no permission for its socket, ...); empty: it can."""
     raftswarm_version: _builtins.str
+    version_is_running: _builtins.bool
+    """Unset by 0.1, which reports the version of the installed files, even when they were replaced since it started."""
     trusted_ca: _builtins.str
     """a digest of the CA certificates that it trusts, once its own certificate is of the first"""
     overlay_key: _builtins.bytes
@@ -207,6 +210,7 @@ class NodeDescription(_message.Message):
         engine: Global___EngineDescription | None = ...,
         engine_error: _builtins.str = ...,
         raftswarm_version: _builtins.str = ...,
+        version_is_running: _builtins.bool = ...,
         trusted_ca: _builtins.str = ...,
         overlay_key: _builtins.bytes = ...,
         overlay_key_error: _builtins.str = ...,
@@ -222,7 +226,7 @@ class NodeDescription(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1843,11 +1847,14 @@ class Cluster(_message.Message):
     UNLOCK_KEY_FIELD_NUMBER: _builtins.int
     RESTORATION_FIELD_NUMBER: _builtins.int
     KEYS_EXPOSED_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.str
     """With autolock: the key that encrypts the managers' data keys on disk. Only GetUnlockKey returns it."""
     keys_exposed: _builtins.bool
     """A compromised node knew the CA's key, the join tokens and the unlock key: the leader replaces them once it is out of Raft."""
+    version: _builtins.str
+    """The release whose formats and features the cluster uses, such as "0.2"; empty: 0.1. Only FinalizeUpgrade raises it."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1873,10 +1880,11 @@ class Cluster(_message.Message):
         unlock_key: _builtins.str = ...,
         restoration: Global___Restoration | None = ...,
         keys_exposed: _builtins.bool = ...,
+        version: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "restoration", b"restoration", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "keys_exposed", b"keys_exposed", "meta", b"meta", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "spec", b"spec", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "keys_exposed", b"keys_exposed", "meta", b"meta", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

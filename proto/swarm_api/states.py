@@ -7,6 +7,8 @@ from swarm_api.enums import label
 from swarm_api.objects_pb2 import Node, Task, TaskStatus
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY, TaskState
 
+LEFT = "It left the cluster."  # the message of such a node's status
+
 #: Tasks in these states have no running container and never will have one again.
 #: The managers' state machine uses this set: with another one, it would make another state from the same log.
 TERMINAL: frozenset[int] = frozenset(
@@ -75,6 +77,11 @@ def may_advance(current: int, new: int) -> bool:
 def quorum_of(voters: int) -> int:
     """How many of this number of voting managers must be reachable, or nothing can be changed."""
     return voters // 2 + 1
+
+
+def has_left(node: Node) -> bool:
+    """Whether the machine left the cluster; its node is listed until it is removed."""
+    return node.status.message == LEFT
 
 
 def is_restarting(node: Node) -> bool:

@@ -34,6 +34,7 @@ from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.rpc.auth import Authenticate, local_admin
 from swarm_manager.rpc.gate import Gate
+from swarm_manager.rpc.skew import checking_versions
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.cluster_clock import ClusterClock
 from swarm_manager.store.event_log import Batch, EventRing
@@ -281,7 +282,9 @@ class Server:
         trusted_ca: Callable[[], str] = str,
     ) -> None:
         self._server = on_loop(lambda: grpc.aio.server(options=[("grpc.so_reuseport", 0)]))
-        self._server.add_generic_rpc_handlers((Gate(cluster.door, authenticate, trusted_ca),))
+        self._server.add_generic_rpc_handlers(
+            (Gate(cluster.door, checking_versions(authenticate, cluster), trusted_ca),)
+        )
         if credentials is None:
             self._server.add_insecure_port(address)
         else:

@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +29,7 @@ from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.kinds import name_of
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Network, Node
+from swarm_api.releases import VERSION
 
 from swarm_cli.local.machine_report import machine_report
 from swarm_cli.local.new_file import new_file
@@ -239,7 +239,7 @@ def _folder(source: LogSource) -> str:
 
 def _versions(nodes: list[Node]) -> dict[str, Any]:
     return {
-        "swarm-cli": version("raftswarm"),
+        "swarm-cli": VERSION,
         "python": platform.python_version(),
         "kernel": platform.release(),
         "nodes": {

@@ -43,7 +43,7 @@ def deploy(
     request.folder = bytes(project.folder.resolve()).decode(errors="replace")
     request.recreate.extend(name_in_stack(stack, short) for short in replace)
     request.keep_services.extend(
-        name_in_stack(stack, short) for short in project.defined if short not in project.services
+        name_in_stack(stack, short) for short in project.defined if prune and short not in project.services
     )
     for one in conversion.builds if build is None else ():
         if one.is_named:

@@ -9,6 +9,7 @@ from swarm_api.enums import from_label
 from swarm_api.specs_pb2 import ClusterSpec, NamespacePolicy, Placement, PrivilegePolicy
 from swarm_api.syntax.quantities import parse_duration
 
+from swarm_cli.commands.cluster_version import finalize, versions
 from swarm_cli.commands.unlocking import unlock_text
 from swarm_cli.flags.common import reading_options
 from swarm_cli.flags.param_type import DURATION, Number, ParamType
@@ -41,6 +42,10 @@ def parse_autopilot(text: str) -> Duration:
 @click.group()
 def cluster() -> None:
     """Manage the cluster's settings."""
+
+
+cluster.add_command(versions)
+cluster.add_command(finalize)
 
 
 @cluster.command("inspect")

@@ -1,8 +1,7 @@
 """`swarm-cli version`."""
 
-from importlib.metadata import version as installed_version
-
 import click
+from swarm_api.releases import VERSION
 
 from swarm_cli.flags.common import format_option
 from swarm_cli.render.document import print_document
@@ -17,13 +16,12 @@ def version() -> None:
     from swarm_api.client.errors import ClientError
 
     session = current()
-    own = installed_version("raftswarm")
     try:
         manager = session.client.info(stale=True).version
     except ClientError:
         manager = ""  # the client's version is still useful
     if session.format == "table":
-        echo(f"swarm-cli {own}")
+        echo(f"swarm-cli {VERSION}")
         echo(f"manager   {manager}" if manager else "manager   none reached")
         return
-    print_document({"client": own, "manager": manager}, session.format)
+    print_document({"client": VERSION, "manager": manager}, session.format)

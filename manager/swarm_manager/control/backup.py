@@ -10,8 +10,8 @@ from collections.abc import AsyncIterator
 from swarm_api.backup_pb2 import BackupHead
 from swarm_api.control_pb2 import BackupMessage, BackupRequest
 from swarm_api.kinds import KINDS
+from swarm_api.releases import VERSION
 
-from swarm_manager.control.cluster import VERSION
 from swarm_manager.core.state import codec
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.rpc.servicers import ServicerBase
@@ -34,7 +34,7 @@ class BackupRpcs(ServicerBase):
 def _head(snapshot: Snapshot, term: int) -> BackupHead:
     cluster = cluster_of(snapshot)
     return BackupHead(
-        schema_version=codec.SCHEMA_VERSION,
+        schema_version=codec.schema_of(cluster),
         raftswarm_version=VERSION,
         cluster_id=cluster.id,
         cluster_name=cluster.spec.annotations.name,

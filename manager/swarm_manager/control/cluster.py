@@ -1,9 +1,9 @@
 """The cluster: its state at a glance, its settings, join tokens and unlock key."""
 
 import time
-from importlib.metadata import version
 
 from swarm_api.control_pb2 import (
+    FinalizeUpgradeRequest,
     GetClusterRequest,
     GetClusterResponse,
     GetInfoRequest,
@@ -21,6 +21,7 @@ from swarm_api.control_pb2 import (
 from swarm_api.kinds import SERVICE, TASK, redacted
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Cluster
+from swarm_api.releases import RELEASE, VERSION
 from swarm_api.security.identity import make_token
 from swarm_api.types_pb2 import NodeState, TaskState
 
@@ -29,7 +30,9 @@ from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.writes import check_spec, refuse_stale, write
 from swarm_manager.core.cluster.port_warnings import port_warnings
+from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.cluster.warnings import cluster_warnings, encryption_error
+from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS, timestamp
@@ -37,13 +40,12 @@ from swarm_manager.errors import RefusedError
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import RaftView
-from swarm_manager.store.managers import api_address, cluster_of, health, peers, reachability
-
-VERSION = version("raftswarm")
+from swarm_manager.store.lookup import first_few
+from swarm_manager.store.managers import api_address, cluster_of, health, peers, reachability, unlinked_managers
 
 
 class ClusterRpcs(ServicerBase):
-    """GetInfo, GetCluster, UpdateCluster, GetJoinTokens, GetUnlockKey, Unlock."""
+    """GetInfo, GetCluster, UpdateCluster, FinalizeUpgrade, GetJoinTokens, GetUnlockKey, Unlock."""
 
     async def GetInfo(self, request: GetInfoRequest) -> GetInfoResponse:
         """Members, leader and counts, as this manager knows them."""
@@ -94,6 +96,20 @@ class ClusterRpcs(ServicerBase):
 
         return await write(self._store, request, UpdateClusterResponse, decide)
 
+    async def FinalizeUpgrade(self, request: FinalizeUpgradeRequest) -> UpdateClusterResponse:
+        """Raise the cluster's version to this manager's release, unless it has that."""
+
+        def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> UpdateClusterResponse:
+            cluster = copy_of(cluster_of(snapshot))
+            if not is_finalized(snapshot):
+                _refuse_old_nodes(snapshot, self._store.raft)
+                cluster.version = str(RELEASE)
+                changes.update(cluster)
+                changes.change_set.schema_version = schema_of(cluster)
+            return UpdateClusterResponse(cluster=redacted(cluster))
+
+        return await write(self._store, request, UpdateClusterResponse, decide)
+
     async def GetJoinTokens(self, request: GetJoinTokensRequest) -> GetJoinTokensResponse:
         """The current join tokens, and the managers to join through."""
         view = await self._view()
@@ -109,6 +125,17 @@ class ClusterRpcs(ServicerBase):
     async def Unlock(self, request: UnlockRequest) -> UnlockResponse:
         """Refused: a locked manager does not run this service yet, but that of autolock.py."""
         raise RefusedError("This manager is not locked.")
+
+
+def _refuse_old_nodes(view: View, raft: RaftView) -> None:
+    """Raise RefusedError when a node runs the previous release, or a manager may be going back to it."""
+    if behind := nodes_behind(view):
+        raise RefusedError(
+            f"Not all nodes run Raftswarm {RELEASE}: upgrade {first_few(behind)}, or remove what will not come back "
+            "with 'swarm-cli node rm'."
+        )
+    if missing := sorted(map(view.name_of_node, unlinked_managers(raft))):
+        raise RefusedError(f"All managers must be reachable for this: bring back {first_few(missing)} first.")
 
 
 def _refuse_without_keys(view: View) -> None:

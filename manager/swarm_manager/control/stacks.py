@@ -25,6 +25,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, Kind, O, Stored, kind_of, name_of, redacted
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Network, Service, Stack
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.field_diff import changed_fields
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.validation_network import effective
@@ -167,7 +168,9 @@ class Deployment:
         stack = Stack(id=new_id()) if known is None else copy_of(known)
         stack.annotations.name, stack.source = request.name, request.source
         stack.folder = request.folder or stack.folder
-        if summary := stack_history.summary_of(self._summary):
+        # A leader of 0.1 would deploy without adding a revision, and show the others to all who may list stacks.
+        keeps_history = cluster_version(self._before.cluster) >= Release(0, 2)
+        if keeps_history and (summary := stack_history.summary_of(self._summary)):
             earlier = [] if known is None else stack_history.revisions_of(self._before, known)
             revision = stack_history.next_revision(self._txn, request, earlier)
             revision.summary = f"rollback to {self._restores}: {summary}" if self._restores else summary

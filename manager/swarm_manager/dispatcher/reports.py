@@ -11,12 +11,12 @@ import structlog
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.objects_pb2 import NodeDescription
+from swarm_api.states import LEFT
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.cluster import absence
 from swarm_manager.core.state import status
-from swarm_manager.core.state.node_names import LEFT
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import ManagerError, NotLeaderError, OutcomeUnknownError, RefusedError
 from swarm_manager.store.change_sets import change_set, split_changes

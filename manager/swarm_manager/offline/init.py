@@ -14,6 +14,7 @@ from swarm_api.ids import base36
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, InitResponse, OverlayEncryption
 from swarm_api.objects_pb2 import Cluster, Node, ObjectKind
+from swarm_api.releases import RELEASE
 from swarm_api.security.identity import (
     ROLE_MANAGER,
     NodeCredentials,
@@ -33,6 +34,7 @@ from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address
 from swarm_manager.core.allocate.allocator import new_ingress_network
+from swarm_manager.core.state.codec import schema_of
 from swarm_manager.errors import StartError
 from swarm_manager.membership.members_file import save_members
 from swarm_manager.raft.config import Member
@@ -58,7 +60,7 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
     check_advertised_address(address)
     if listen_address:
         check_listen_address(listen_address)
-    cluster = Cluster(id=ids.new_id())
+    cluster = Cluster(id=ids.new_id(), version=str(RELEASE))
     _set_spec(cluster, request)
     refuse_node(settings)
     ca = pki.create_ca(cluster.id, utc_now())
@@ -146,6 +148,7 @@ def _set_spec(cluster: Cluster, request: InitRequest) -> None:
 
 def _bootstrap_entry(cluster: Cluster, node: Node, *, ipv6: bool) -> ChangeSet:
     entry = change_set((), f"init-{cluster.id}")
+    entry.schema_version = schema_of(cluster)
     entry.changes.add(kind=ObjectKind.OBJECT_KIND_CLUSTER, id=cluster.id).object.cluster.CopyFrom(cluster)
     entry.changes.add(kind=ObjectKind.OBJECT_KIND_NODE, id=node.id).object.node.CopyFrom(node)
     user = new_admin(INITIAL_USER)

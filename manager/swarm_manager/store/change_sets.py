@@ -1,4 +1,4 @@
-"""Making change sets: entries of the present schema, with the time and the limits that the proposer decides."""
+"""Making change sets: entries with the time and the limits that the proposer decides."""
 
 import time
 from collections.abc import Iterable, Iterator
@@ -10,7 +10,7 @@ from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.kinds import kind_of, wrap
 from swarm_api.store_pb2 import Change, ChangeSet
 
-from swarm_manager.core.state.codec import SCHEMA_VERSION
+from swarm_manager.core.state.codec import SCHEMAS
 from swarm_manager.core.state.times import timestamp
 
 #: How many requests are remembered: minutes of a busy cluster, against retries that come within seconds.
@@ -32,7 +32,7 @@ def now_timestamp() -> Timestamp:
 def change_set(changes: Iterable[Change] = (), request_id: str = "", at: Timestamp | None = None) -> ChangeSet:
     """The changes as one entry, proposed now unless `at` is given."""
     return ChangeSet(
-        schema_version=SCHEMA_VERSION,
+        schema_version=min(SCHEMAS.values()),  # the store raises it to the cluster's
         request_id=request_id,
         proposed_at=at or now_timestamp(),
         changes=changes,

@@ -227,6 +227,7 @@ class ReplicatedStore:
         time = self.clock.read()  # here, so that no entry is older than the one before it
         change_set.proposed_at.CopyFrom(time.now)
         change_set.wall_ahead_ns = time.wall_ahead_ns
+        change_set.schema_version = max(change_set.schema_version, codec.schema_of(self.snapshot.cluster))
         self._record_events(change_set)
         payload = change_set.SerializeToString()
         limit = MAX_OBJECT_SIZE_BYTES + _ENVELOPE_BYTES

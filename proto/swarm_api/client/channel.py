@@ -27,10 +27,12 @@ from swarm_api.client.errors import (
     REQUEST_ERRORS,
     CertificateRefusedError,
     ClientError,
+    DeniedError,
     FullError,
     NoManagerError,
     NotAManagerError,
     OutcomeUnknownError,
+    PreconditionError,
     RequestError,
     StreamBrokenError,
 )
@@ -42,7 +44,10 @@ from swarm_api.client.manager_channel import (
     tls_credentials,
 )
 from swarm_api.client.probe import ProbeOutcome, ProbeResult, first_reachable, probe
+from swarm_api.control_pb2 import GetClusterRequest
 from swarm_api.control_pb2_grpc import ControlStub
+from swarm_api.features import feature_refusal, new_feature
+from swarm_api.releases import RELEASE, Release, cluster_version
 from swarm_api.security.trust_digest import TRUSTED_CA
 
 CALL_BUDGET_S = 4.0  # "no manager answers" must appear within five seconds, including the start of Python
@@ -152,12 +157,24 @@ class ManagerConnection:
         """`call` for services other than Control: `lambda channel: CaStub(channel).IssueUserCertificate`."""
         return self._call(lambda index: method(self.channel(index)), request, budget_s)
 
+    def cluster_version(self) -> Release:
+        """The release whose formats and features the cluster uses."""
+        return cluster_version(self.call(lambda stub: stub.GetCluster, GetClusterRequest()).cluster)
+
+    def refuse_new_feature(self, request: Message) -> None:
+        """Raise PreconditionError when the request asks for what a manager of the previous release would ignore."""
+        if feature := new_feature(request):
+            with contextlib.suppress(DeniedError):  # then only the manager can tell
+                if (cluster := self.cluster_version()) < RELEASE:
+                    raise PreconditionError(feature_refusal(feature, cluster))
+
     def _call(
         self,
         method: "Callable[[int], grpc.UnaryUnaryMultiCallable[_Request, _Response]]",
         request: _Request,
         budget_s: float | None,
     ) -> _Response:
+        self.refuse_new_feature(request)
         if self._stale and "stale" in request.DESCRIPTOR.fields_by_name:
             setattr(request, "stale", True)  # noqa: B010 - a field that reading requests have
         is_write = "request_id" in request.DESCRIPTOR.fields_by_name

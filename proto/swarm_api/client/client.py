@@ -52,6 +52,7 @@ from swarm_api.client.images import Images
 from swarm_api.client.log_merge import LogOptions
 from swarm_api.client.log_stream import LogStream
 from swarm_api.client.stream_retries import TIMEOUT_S
+from swarm_api.client.upgrade import Upgrade
 from swarm_api.client.watch import Watch
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import (
@@ -98,7 +99,7 @@ class Client:
     """A connection to whichever manager answers.
 
     `services`, `nodes`, `tasks`, `containers`, `images`, `networks`, `volumes`, `secrets`, `configs`, `stacks`,
-    `users`, `groups` and `roles` have the requests for each kind.
+    `users`, `groups` and `roles` have the requests for each kind, `upgrade` the steps of an upgrade.
     Every request raises NoManagerError when no manager has answered within the budget (4 s), and a
     RequestError when a manager refuses.
     """
@@ -124,6 +125,7 @@ class Client:
         self.users = user_resources.Users(self.connection)
         self.groups = user_resources.Groups(self.connection)
         self.roles = user_resources.Roles(self.connection)
+        self.upgrade = Upgrade(self.connection, self.edit_cluster)
 
     @classmethod
     def connect(

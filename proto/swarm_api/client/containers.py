@@ -76,16 +76,19 @@ class Containers:
 
         The command is hung up when the iterator is closed.  StreamBrokenError when a manager or the node is lost.
         """
+        self._connection.refuse_new_feature(start)
         requests = chain([ExecRequest(start=start)], (ExecRequest(input=one) for one in inputs))
         return self._stream(lambda stub: stub.Exec, requests)
 
     def attach(self, start: AttachStart, inputs: Iterable[ProcessInput] = ()) -> Generator[ProcessOutput]:
         """The output of the task's first process from now on; otherwise as `exec`."""
+        self._connection.refuse_new_feature(start)
         requests = chain([AttachRequest(start=start)], (AttachRequest(input=one) for one in inputs))
         return self._stream(lambda stub: stub.Attach, requests)
 
     def run(self, start: RunStart, inputs: Iterable[ProcessInput] = ()) -> Generator[ProcessOutput]:
         """Run a command in a task of its own, which is removed afterwards; otherwise as `exec`."""
+        self._connection.refuse_new_feature(start)
         requests = chain([RunRequest(start=start)], (RunRequest(input=one) for one in inputs))
         return self._stream(lambda stub: stub.Run, requests)
 

@@ -16,6 +16,7 @@ import grpc
 
 from swarm_api.client.errors import NOTHING_DONE
 from swarm_api.naming import MANAGER_SERVER_NAME
+from swarm_api.releases import USER_AGENT
 
 Option = tuple[str, str | int]
 
@@ -44,6 +45,7 @@ def channel_options(*own: Option, connect_timeout_s: float = 2.0) -> tuple[Optio
     """The options of a channel to one manager; connecting may take `connect_timeout_s`."""
     return (
         ("grpc.ssl_target_name_override", MANAGER_SERVER_NAME),
+        ("grpc.primary_user_agent", USER_AGENT),
         ("grpc.enable_http_proxy", 0),
         ("grpc.initial_reconnect_backoff_ms", 50),
         ("grpc.min_reconnect_backoff_ms", int(connect_timeout_s * 1000)),  # how long connecting may take

@@ -13,6 +13,7 @@ import grpc
 import pytest
 from swarm_api.control_pb2 import CreateNetworkRequest, UpdateConfigRequest, UpdateSecretRequest
 from swarm_api.objects_pb2 import Network, Node
+from swarm_api.releases import VERSION
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.trace_pb2 import TraceStep
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
@@ -335,7 +336,7 @@ def test_info(cluster: ServedCluster, swarm: Run) -> None:
 
 
 def test_version(cluster: ServedCluster, swarm: Run) -> None:
-    assert swarm("version").out.splitlines()[1] == "manager   0.1.0"
+    assert swarm("version").out.splitlines()[1] == f"manager   {VERSION}"
 
 
 def test_version_without_a_cluster(swarm: Run) -> None:

@@ -24,6 +24,7 @@ from pathlib import Path
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.epochs import first_index
 from swarm_api.objects_pb2 import Cluster, Config, Node, ObjectKind, Restoration, Secret, Service, Stack
+from swarm_api.releases import RELEASE
 from swarm_api.specs_pb2 import CronSchedule, ServiceSpec
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, PortConfig, Share, TaskState, UpdateConfig
@@ -60,6 +61,7 @@ def files_and_networks(cluster: SimulatedCluster) -> None:
     settings.spec.task_history_limit = 2
     settings.spec.address_pools.append("10.32.0.0/12")
     settings.root_ca.certificate_pem, settings.root_ca.key_pem = b"a certificate", b"a key"
+    settings.version = str(RELEASE)
     cluster.put(settings)
     cluster.add_network("front", "10.9.0.0/24")
     cluster.add_network("back")

@@ -31,6 +31,7 @@ from swarm_manager.core.orchestrate.canary import start_or_continue
 from swarm_manager.core.orchestrate.dirty import dirty_ids
 from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state import diff
+from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.machine import Committed, Conflict, Outcome, apply
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
@@ -159,6 +160,7 @@ class SimulatedCluster:
     def propose(self, changes: list[Change], request_id: str = "") -> Outcome:
         """Commits the changes; the invariants are checked."""
         entry = change_set(changes, request_id, self.now)
+        entry.schema_version = schema_of(self.snapshot.cluster)
         entry.wall_ahead_ns = self.wall_ahead_ns
         return self.submit(entry)
 

@@ -40,6 +40,7 @@ from swarm_manager.rpc.observers import Observer, Observers
 from swarm_manager.rpc.peer_channels import PeerChannels
 from swarm_manager.rpc.permissions import Rule, read_rules
 from swarm_manager.rpc.servicers import Handlers, handlers
+from swarm_manager.rpc.skew import checking_features
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import change_set, split_changes
 from swarm_manager.store.interface import Store
@@ -105,7 +106,8 @@ def handlers_of(store: Store, sessions: Sessions, reports: Reports, nodes: NodeC
         "RaftMembership": MembershipRpcs(store, _Members()),
         "Audit": AuditRpcs(store),
     }
-    return guarded(confidential_reads.recording(handlers(servicers), RULES, store), RULES, store)
+    served = checking_features(handlers(servicers), RULES, store)
+    return guarded(confidential_reads.recording(served, RULES, store), RULES, store)
 
 
 def door_to(served: Handlers, observers: Sequence[Observer] = ()) -> Door:

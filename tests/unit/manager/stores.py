@@ -7,6 +7,7 @@ from typing import TypeVar
 from google.protobuf.message import Message
 from swarm_api.kinds import Stored
 from swarm_api.objects_pb2 import Cluster, Node
+from swarm_api.releases import RELEASE
 from swarm_api.security.identity import JOINER_MANAGER, JOINER_WORKER, joiner_leaf, utc_now
 from swarm_api.security.join_token import JoinToken
 from swarm_api.store_pb2 import ChangeSet
@@ -106,7 +107,7 @@ def furnished(*objects: Message) -> MemoryStore:
 
 
 def cluster() -> Cluster:
-    found = Cluster(id="c1")
+    found = Cluster(id="c1", version=str(RELEASE))
     found.spec.annotations.name = "default"
     found.spec.subnet_prefix_length = 24
     found.spec.vxlan_port = 4790

@@ -12,11 +12,11 @@ from swarm_api.node_claims import hostname_of, usable_resources
 from swarm_api.objects_pb2 import Node, NodeDescription, TaskStatus
 from swarm_api.spec.constraints import parse_constraint
 from swarm_api.spec.validation import problems
+from swarm_api.states import LEFT
 from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.certificates import CaRpcs
 from swarm_manager.core.state import status
-from swarm_manager.core.state.node_names import LEFT
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.bounds import MAX_STATUS_BYTES, refuse_description, shorten_texts
 from swarm_manager.errors import BadRequestError, RefusedError

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager, closing
 from pathlib import Path
 
 import pytest
-from swarm_api.objects_pb2 import Service
+from swarm_api.objects_pb2 import Cluster, Service
 from swarm_api.security import identity
 from swarm_api.security.identity import NodeCredentials
 from swarm_api.types_pb2 import NodeRole
@@ -135,6 +135,14 @@ async def test_who_was_demoted_or_removed_is_known_before_the_log_is_applied(tmp
     async with opened(tmp_path) as (store, _):
         assert not store.snapshot.nodes, "nothing is known to be committed"
         assert {name: store.is_demoted(name) for name in nodes} == {"member": False, "demoted": True, "removed": True}
+
+
+async def test_entries_have_the_schema_of_the_clusters_version(tmp_path: Path) -> None:
+    entries = [creation(one).change_set for one in (service("s1"), Cluster(id="c1", version="0.2"), service("s2"))]
+    async with started(tmp_path) as store:
+        for entry in entries:
+            await store.propose(entry)
+    assert [entry.schema_version for entry in entries] == [2, 2, 3]
 
 
 async def test_a_manager_does_not_continue_without_an_entry_of_a_newer_release(tmp_path: Path) -> None:

@@ -3,12 +3,12 @@
 import os
 import platform
 import socket
-from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
 from swarm_api.defaults import MAX_LISTENING_PORTS
 from swarm_api.naming import TASK_ID_LABEL
 from swarm_api.objects_pb2 import NodeDescription
+from swarm_api.releases import VERSION
 
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
@@ -45,7 +45,7 @@ def describe(api: DockerApi, program_ports: LastingPorts, timeout_s: int = SHORT
 
 
 def _from_kernel() -> NodeDescription:
-    description = NodeDescription(hostname=socket.gethostname(), raftswarm_version=_own_version())
+    description = NodeDescription(hostname=socket.gethostname(), raftswarm_version=VERSION, version_is_running=True)
     description.platform.os = platform.system().lower()
     description.platform.architecture = parse.architecture(platform.machine())
     description.resources.nano_cpus = (os.cpu_count() or 1) * NANO
@@ -53,10 +53,3 @@ def _from_kernel() -> NodeDescription:
     description.routes.extend(routed_subnets())
     description.ipv6_routes.extend(routed_ipv6_subnets())
     return description
-
-
-def _own_version() -> str:
-    try:
-        return version("raftswarm")
-    except PackageNotFoundError:
-        return ""

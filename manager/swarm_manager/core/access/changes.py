@@ -129,7 +129,7 @@ def _of_cluster(old: Cluster | None, new: Cluster | None) -> Iterator[Need]:
     if old is None or new is None:
         return
     changed = {f.name for f in new.spec.DESCRIPTOR.fields if getattr(new.spec, f.name) != getattr(old.spec, f.name)}
-    if changed - POLICY_SETTINGS:
+    if changed - POLICY_SETTINGS or new.version != old.version:
         yield Need("update", "cluster")
     if changed & POLICY_SETTINGS:
         yield Need("update", "policy")

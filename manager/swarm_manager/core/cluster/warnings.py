@@ -7,12 +7,13 @@ from swarm_api.defaults import CERTIFICATE_VALIDITY_S
 from swarm_api.naming import node_name
 from swarm_api.node_claims import own_hostname, unaccepted
 from swarm_api.objects_pb2 import Cluster, Node
+from swarm_api.releases import RELEASE
 from swarm_api.spec.validation_network import is_encrypted
-from swarm_api.states import quorum_of
+from swarm_api.states import has_left, quorum_of
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
-from swarm_manager.core.state.node_names import LEFT
+from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
 
@@ -85,6 +86,9 @@ def _of_cluster(view: View, members: list[Health], now_ns: int, clocks: Clocks) 
     yield from (Problem("manager_dead", text) for text in _about_autopilot(view, members))
     yield from (Problem("clock", text) for text in _about_step(clocks))
     yield from (Problem("ca_rotation", text) for text in _about_ca(view, now_ns))
+    if view.nodes and not is_finalized(view) and not nodes_behind(view):
+        text = f"All nodes run Raftswarm {RELEASE}: 'swarm-cli cluster finalize' turns on its features, for good."
+        yield Problem("upgrade", text)
 
 
 def _about_silence(unreachable_s: float) -> str:
@@ -124,7 +128,7 @@ def _about_certificate(view: View, node: Node, now_ns: int) -> str:
 
 def _about_claims(node: Node) -> str:
     """What the machine says of itself and placement does not believe."""
-    if node.status.message == LEFT:
+    if has_left(node):
         return ""
     name = node_name(node)
     if changes := ", ".join(unaccepted(node)):

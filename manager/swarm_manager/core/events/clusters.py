@@ -19,6 +19,8 @@ def events_of_cluster(view: View, old: Cluster | None, new: Cluster) -> Iterator
         return
     if fields := changed_fields(old.spec, new.spec):
         yield ClusterEvent(action="update", reason=fields)
+    if new.version != old.version:
+        yield ClusterEvent(action="update", reason=f"version {new.version}")
     if old.root_ca.certificate_pem and new.root_ca.certificate_pem != old.root_ca.certificate_pem:
         yield ClusterEvent(action="ca-replace")
     if new.root_ca.HasField("rotation") and not old.root_ca.HasField("rotation"):

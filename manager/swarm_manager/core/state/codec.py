@@ -18,7 +18,8 @@ from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 from swarm_api.kinds import KINDS, Stored, unwrap, wrap
-from swarm_api.objects_pb2 import Object, Task
+from swarm_api.objects_pb2 import Cluster, Object, Task
+from swarm_api.releases import Release, cluster_version
 from swarm_api.store_pb2 import LogPage, RememberedRequest, SnapshotHeader
 
 from swarm_manager.core.state.audit_log import AuditLog
@@ -27,8 +28,11 @@ from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import ns, timestamp
 from swarm_manager.core.state.transaction import Transaction
 
-#: The version of entries and snapshots that this build writes. It reads all up to this one.
-SCHEMA_VERSION = 2
+#: The version of entries, snapshots and backups, by the cluster's version. Each release has its own: that is what stops
+#: a manager of the previous release once an upgrade is finalized.
+SCHEMAS = {Release(0, 1): 2, Release(0, 2): 3}
+#: This build reads all versions up to this one.
+SCHEMA_VERSION = max(SCHEMAS.values())
 
 CHUNK_SIZE_BYTES = 64 * 1024
 TASKS_AT_ONCE = 1024  # added in one call
@@ -42,6 +46,11 @@ _ID = attrgetter("id")
 
 class SnapshotError(ValueError):
     """The bytes are not a complete, intact snapshot that this version can read. The message says what is wrong."""
+
+
+def schema_of(cluster: Cluster | None) -> int:
+    """The version in which this cluster's state is written: all its managers can read it."""
+    return SCHEMAS.get(cluster_version(cluster), SCHEMA_VERSION)
 
 
 def dump(snapshot: Snapshot) -> Iterator[bytes]:
@@ -94,7 +103,7 @@ def in_order(snapshot: Snapshot) -> Iterator[Stored]:
 
 def _messages(snapshot: Snapshot) -> Iterator[Message]:
     yield SnapshotHeader(
-        schema_version=SCHEMA_VERSION,
+        schema_version=schema_of(snapshot.cluster),
         index=snapshot.index,
         objects=sum(1 for kind in KINDS for _ in snapshot.all_of(kind)),
         requests=len(snapshot.requests),

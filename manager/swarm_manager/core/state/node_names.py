@@ -6,11 +6,10 @@ it in place of that node.  Only a node that left the cluster loses its name to a
 
 from swarm_api.node_claims import hostname_of, own_hostname
 from swarm_api.objects_pb2 import Node
+from swarm_api.states import has_left
 
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-
-LEFT = "It left the cluster."
 
 
 def holder_of(view: View, hostname: str, but: str = "") -> Node | None:
@@ -24,7 +23,7 @@ def name_node(view: View, node: Node, hostname: str) -> Node | None:
     holder = holder_of(view, hostname, but=node.id) if hostname else None
     if holder is None:
         return None
-    if holder.status.message == LEFT:
+    if has_left(holder):
         renamed = copy_of(holder)
         renamed.spec.hostname = own_hostname(holder)
         return renamed

@@ -1,0 +1,88 @@
+"""What a request may ask for only when the cluster's version is this release's.
+
+Protobuf ignores unknown fields, so a node of the previous release would accept these and do something else. Managers
+refuse them, and so do clients, because their manager may be of the previous release. The table is emptied when work on
+the next release begins: a manager of that one never runs in a cluster that is older than this one.
+"""
+
+from collections.abc import Iterator
+from functools import cache
+
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.message import Message
+
+from swarm_api.releases import RELEASE, Release
+
+#: Requests, fields and enum values, and what people call them.
+NEW_FEATURES = {
+    "AttachStart.detach": "A detached command",
+    "ClusterSpec.maintenance_grace": "The setting --maintenance-grace",
+    "ClusterSpec.restart_grace": "The setting --restart-grace",
+    "ContainerSpec.clear_args": "An empty command",
+    "ContainerSpec.clear_command": "An empty entrypoint",
+    "ContainerSpec.post_start": "A post_start hook",
+    "ContainerSpec.pre_stop": "A pre_stop hook",
+    "DeployStackRequest.keep_services": "Pruning a stack while deploying only a part of it",
+    "DeployStackRequest.recreate": "Recreating tasks in a deploy",
+    "DnsConfig.aliases": "An alias in external_links",
+    "ExecStart.detach": "A detached command",
+    "GlobalService.stopped": "Stopping a global service",
+    "NodeAvailability.NODE_AVAILABILITY_MAINTENANCE": "The availability 'maintenance'",
+    "PauseTaskRequest": "Pausing a task",
+    "RemoveImageRequest": "Removing an image",
+    "RemoveStackRequest.keep_services": "Removing only a part of a stack",
+    "RemoveStackRequest.stop_grace_period": "A timeout for stopping",
+    "RollbackStackRequest": "Rolling back a stack",
+    "RunStart.detach": "A detached command",
+    "UpdateServiceRequest.stop_grace_period": "A timeout for stopping",
+}
+
+
+def new_feature(request: Message) -> str:
+    """What the request asks for that the previous release lacks, for people; empty: nothing."""
+    if not may_have_new_feature(request.DESCRIPTOR):
+        return ""
+    return next((NEW_FEATURES[name] for name in _used(request) if name in NEW_FEATURES), "")
+
+
+def feature_refusal(feature: str, cluster: Release) -> str:
+    """The sentence that refuses a `new_feature` in a cluster of an earlier version."""
+    return (
+        f"{feature} needs cluster version {RELEASE}, and this cluster is at {cluster}: upgrade all nodes, then run "
+        "'swarm-cli cluster finalize'."
+    )
+
+
+@cache
+def may_have_new_feature(kind: Descriptor) -> bool:
+    """Whether a message of this type can ask for any."""
+    return not NEW_FEATURES.keys().isdisjoint(names_in(kind))
+
+
+def names_in(kind: Descriptor) -> Iterator[str]:
+    """All that a message of this type can use, named as in the table."""
+    yield kind.name
+    for field in kind.fields:
+        yield f"{kind.name}.{field.name}"
+        if field.enum_type is not None:
+            yield from (f"{field.enum_type.name}.{value.name}" for value in field.enum_type.values)
+        elif (inner := _inner(field)) is not None:
+            yield from names_in(inner)
+
+
+def _used(message: Message) -> Iterator[str]:
+    yield message.DESCRIPTOR.name
+    for field, value in message.ListFields():
+        yield f"{message.DESCRIPTOR.name}.{field.name}"
+        values = value if field.is_repeated else (value,)
+        if field.enum_type is not None:
+            yield from (f"{field.enum_type.name}.{one.name}" for one in field.enum_type.values if one.number in values)
+        elif (inner := _inner(field)) is not None and may_have_new_feature(inner):
+            for part in values:
+                yield from _used(part)
+
+
+def _inner(field: FieldDescriptor) -> Descriptor | None:
+    """The type of a field's messages. The maps of requests hold only scalars."""
+    kind = field.message_type
+    return None if kind is None or kind.GetOptions().map_entry else kind

@@ -1,0 +1,88 @@
+"""Which versions of Raftswarm work together (docs/upgrading.md).
+
+A cluster has a version of its own: the release whose formats and features it uses. Its nodes run that release or the
+next one. A client may be one release older or newer than the manager that it calls. Patch versions do not count.
+"""
+
+import re
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from swarm_api.objects_pb2 import Cluster, Node
+
+#: Of the code that runs. The package's metadata are those of the files, which an upgrade replaces under a daemon.
+VERSION = "0.2.0"
+#: The version of whatever names none.
+FIRST_VERSION = "0.1.0"
+#: Sent with every call to a manager.
+USER_AGENT = f"raftswarm/{VERSION}"
+
+_RELEASE = re.compile(r"(\d{1,6})\.(\d{1,6})")
+_USER_AGENT = re.compile(r"raftswarm/([0-9][0-9a-z.+]{2,31})")
+
+
+class Release(NamedTuple):
+    """A version without its patch number."""
+
+    major: int
+    minor: int
+
+    @staticmethod
+    def of(version: str) -> "Release":
+        """The release of `0.2` or `0.2.1`; the first release for a text that is not a version."""
+        found = _RELEASE.match(version)
+        return Release(int(found[1]), int(found[2])) if found else Release.of(FIRST_VERSION)
+
+    @property
+    def next(self) -> "Release":
+        """The release that follows."""
+        return Release(self.major, self.minor + 1)
+
+    def __str__(self) -> str:
+        return f"{self.major}.{self.minor}"
+
+
+RELEASE = Release.of(VERSION)
+
+
+def cluster_version(cluster: "Cluster | None") -> Release:
+    """The release whose formats and features the cluster uses."""
+    return Release.of("" if cluster is None else cluster.version)
+
+
+def node_version(node: "Node") -> str:
+    """The version that the node's daemon ran when it last reported; empty when it never has."""
+    said = node.description.raftswarm_version
+    return said if node.description.version_is_running or not said else FIRST_VERSION
+
+
+def agent_version(user_agent: str) -> str:
+    """The version in a call's user agent; empty for 0.1 and for other programs."""
+    found = _USER_AGENT.match(user_agent)
+    return found[1] if found else ""
+
+
+def node_refusal(version: str, cluster: Release) -> str:
+    """Why a machine with this version cannot be a node of the cluster, as a sentence; empty: it can."""
+    if Release.of(version) < cluster:
+        return (
+            f"Raftswarm {version} is too old for this cluster, which uses the formats of {cluster} and cannot go back: "
+            f"install {cluster}."
+        )
+    if Release.of(version) > cluster.next:
+        return (
+            f"Raftswarm {version} is too new for this cluster, which is at version {cluster}: first install "
+            f"{cluster.next} on all nodes and run 'swarm-cli cluster finalize'."
+        )
+    return ""
+
+
+def client_refusal(version: str, manager_version: str) -> str:
+    """Why a client of this version cannot use the manager, as a sentence; empty: it can."""
+    client, manager = Release.of(version), Release.of(manager_version)
+    if max(client, manager) <= min(client, manager).next:
+        return ""
+    return (
+        f"This client ({version}) is too {'old' if client < manager else 'new'} for the manager ({manager_version}), "
+        f"as they may differ by one minor version: install swarm-cli {manager}."
+    )

@@ -1,0 +1,76 @@
+"""Whatever requests have gained since the previous release is held back by the cluster's version, or harmless.
+
+After a release, `python -m tests.unit.api.test_features` records what its requests have.
+"""
+
+import tomllib
+from pathlib import Path
+
+import pytest
+from swarm_api import releases
+from swarm_api.control_pb2 import DeployStackRequest, UpdateNodeRequest
+from swarm_api.features import NEW_FEATURES, names_in, new_feature
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE
+from swarm_manager.core.state.codec import SCHEMAS
+from swarm_manager.rpc.permissions import read_rules
+
+ROOT = Path(__file__).parents[3]
+PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
+HARMLESS = {
+    "DeployStackRequest.folder",  # only for a warning
+    "LogSelection.network",  # a debug bundle gets the node's log in its place
+    "Mount.bind_create_on_only_node",  # the task is rejected for its missing folder, as on several nodes
+    "RemoveStackRequest.id",  # these two are RemoveRequest's, which it replaced
+    "RemoveStackRequest.request_id",
+}
+
+
+def requests() -> dict[str, set[str]]:
+    """What the request of each of the users' RPCs can use."""
+    rules = read_rules().values()
+    return {rule.path: set(names_in(rule.request_type.DESCRIPTOR)) for rule in rules if "user" in rule.roles}
+
+
+def test_every_new_field_of_an_old_request_is_accounted_for() -> None:
+    previous, present = set(PREVIOUS.read_text().split()), requests()
+    names = set().union(*(names for path, names in present.items() if path in previous))
+    old_types = {name.partition(".")[0] for name in (*previous, *HARMLESS)}  # a new type is reached by a new field
+    new = {name for name in names - previous if "." in name and name.partition(".")[0] in old_types}
+    assert new - NEW_FEATURES.keys() == HARMLESS, "add it to swarm_api/features.py, unless old nodes may ignore it"
+    assert NEW_FEATURES.keys() <= set().union(*present.values()) - previous
+
+
+def test_features_are_found_in_lists_and_enums() -> None:
+    deploy, update = DeployStackRequest(folder="/shop"), UpdateNodeRequest()
+    deploy.services.add().task.container.labels["a"] = "b"
+    update.spec.availability = NODE_AVAILABILITY_DRAIN
+    assert (new_feature(deploy), new_feature(update)) == ("", "")
+    deploy.services.add().task.container.pre_stop.add()
+    update.spec.availability = NODE_AVAILABILITY_MAINTENANCE
+    assert (new_feature(deploy), new_feature(update)) == ("A pre_stop hook", "The availability 'maintenance'")
+
+
+def test_the_version_is_the_packages_and_has_the_latest_schema_to_itself() -> None:
+    assert tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"] == releases.VERSION
+    assert [release for release, schema in SCHEMAS.items() if schema >= SCHEMAS[releases.RELEASE]] == [releases.RELEASE]
+
+
+@pytest.mark.parametrize(
+    ("version", "node", "client"),
+    [
+        ("0.7.9", "old", "old"),
+        ("0.8.0", "old", ""),
+        ("0.9.3", "", ""),
+        ("0.10.0rc1", "", ""),
+        ("0.11.0", "new", "new"),
+        ("1.9.0", "new", "new"),
+        ("unreadable", "old", "old"),
+    ],
+)
+def test_skew(version: str, node: str, client: str) -> None:
+    refusals = releases.node_refusal(version, releases.Release(0, 9)), releases.client_refusal(version, "0.9.1")
+    assert [text.partition(" too ")[2][:3] for text in refusals] == [node, client]
+
+
+if __name__ == "__main__":
+    PREVIOUS.write_text("\n".join(sorted(set(requests()).union(*requests().values()))) + "\n")
