@@ -99,3 +99,13 @@ async def test_a_long_log_is_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
         await until(lambda: (tmp_path / "log" / "manager.log").read_text() in ("", "serving\n"))
         await until(lambda: pid_of(tmp_path) > 0)
         await kept.stop()
+
+
+async def test_a_manager_of_another_version_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with supervised(tmp_path, leave=True) as kept:
+        await until(lambda: kept.last_words() == "serving")
+    first = pid_of(tmp_path)
+    monkeypatch.setattr(supervisor, "VERSION", "9.9.9")
+    async with supervised(tmp_path):
+        await until(lambda: pid_of(tmp_path) not in (0, first))
+        assert Process.of(first) is None

@@ -1,8 +1,8 @@
 """Keeps this node's manager running.
 
 The manager is a process of its own, so that a crash of the daemon does not cost the cluster a manager: when the daemon
-starts again, it finds the running manager by its pid file and watches it like its own child. The manager's output goes
-to `<state>/log/manager.log`, which is rotated when it grows too long.
+starts again, it finds the running manager by its pid file and watches it like its own child, unless it is of another
+version. The manager's output goes to `<state>/log/manager.log`, which is rotated when it grows too long.
 """
 
 import asyncio
@@ -17,6 +17,7 @@ from pathlib import Path
 
 import structlog
 from swarm_api.atomic_file import open_log
+from swarm_api.releases import VERSION
 
 BACKOFF_S = (0.2, 10.0)  # before a restart: first and longest
 STABLE_S = 30.0  # a manager that ran this long is restarted after the shortest pause again
@@ -56,6 +57,7 @@ class Supervisor:
         self._command = list(command)
         self._log_file = log_file
         self._pid_file = pid_file
+        self._version_file = pid_file.with_suffix(".version")
         self._process: Process | None = None
         self.state = "starting"  # for people
 
@@ -89,7 +91,11 @@ class Supervisor:
     async def _run_once(self) -> int | None:
         """Run the manager, or watch the one that runs already, until it exits; the exit code, if known."""
         found = self._find()
-        if found:
+        if found and not self._has_our_version(found):
+            log.info("replacing a manager of another version", pid=found.pid)
+            self._process = found
+            await self.stop()
+        elif found:
             log.info("found the manager running", pid=found.pid)
             self._process, self.state = found, "running"
             await _end_of(found.pid)
@@ -117,7 +123,11 @@ class Supervisor:
                 start_new_session=True,  # a Ctrl-C at the daemon's terminal must not reach it
             )
         self._pid_file.write_text(f"{child.pid}\n")
+        self._version_file.write_text(f"{child.pid} {VERSION}\n")
         return child
+
+    def _has_our_version(self, manager: Process) -> bool:
+        return self._version_file.exists() and self._version_file.read_text().split() == [str(manager.pid), VERSION]
 
     def _find(self) -> Process | None:
         try:
@@ -125,7 +135,7 @@ class Supervisor:
             command = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
         except (OSError, ValueError):
             return None
-        ours = [part.encode() for part in self._command]
+        ours = [part.encode() for part in self._command[1:]]  # another version may be installed elsewhere
         return Process.of(pid) if command[-len(ours) - 1 : -1] == ours else None
 
     async def stop(self) -> None:
@@ -143,6 +153,7 @@ class Supervisor:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process.pid, signal.SIGKILL)
         self._pid_file.unlink(missing_ok=True)
+        self._version_file.unlink(missing_ok=True)
 
     async def _rotate_loop(self) -> None:
         while True:
