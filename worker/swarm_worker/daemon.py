@@ -86,7 +86,9 @@ def _import_engine() -> None:
 async def _serve(settings: Config) -> None:
     from swarm_worker.node.control import serve
     from swarm_worker.node.lifecycle import NodeLifecycle
+    from swarm_worker.node.systemd import Notifier
 
+    notifier = Notifier()
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -95,6 +97,7 @@ async def _serve(settings: Config) -> None:
     node.start(may_wait=True)
     server = await serve(node, settings.node_socket)
     log.info("ready", socket=str(settings.node_socket), state_dir=str(settings.state_dir))
+    notifying = loop.create_task(notifier.run())
     following = loop.create_task(node.follow_address())
     await asyncio.to_thread(_import_engine)
     await stopping.wait()
@@ -104,6 +107,7 @@ async def _serve(settings: Config) -> None:
     if node.services:
         await node.services.announce_restart()
     await node.stop()
+    notifying.cancel()
 
 
 def _lock(settings: Config) -> int:

@@ -20,45 +20,24 @@ from typing import TYPE_CHECKING, TypeVar
 from swarm_api import defaults
 from swarm_api.atomic_file import open_log
 from swarm_api.defaults import SYSTEMD_UNIT
+from swarm_api.machine_files import runs_in_image
 from swarm_api.node_file import NodeFile, NodeFileError
 from swarm_api.node_paths import NodePaths
 
 from swarm_cli.errors import DaemonError
+from swarm_cli.local import unit
 from swarm_cli.session import Session
 
 if TYPE_CHECKING:
     import grpc
     from swarm_api.node_pb2_grpc import NodeControlStub
 
-_UNIT_FILE = Path("/etc/systemd/system") / SYSTEMD_UNIT
 _SYSTEMD = Path("/run/systemd/system")
 _START_S = 20.0
 _STOP_S = 20.0
 _POLL_INTERVAL_S = 0.02
 _Request = TypeVar("_Request")
 _Response = TypeVar("_Response")
-
-_UNIT_TEXT = """\
-# Written by 'swarm-cli init' or 'swarm-cli join'; removed by 'swarm-cli leave'.
-[Unit]
-Description=Raftswarm node
-Wants=network-online.target
-After=network-online.target docker.service
-
-[Service]
-Type=exec
-ExecStart={command}
-Restart=always
-RestartSec=1
-# The node's manager and all containers survive a restart of the daemon.
-KillMode=process
-LimitNOFILE=1048576
-TasksMax=infinity
-OOMScoreAdjust=-500
-
-[Install]
-WantedBy=multi-user.target
-"""
 
 
 def node_paths(session: Session) -> NodePaths:
@@ -109,11 +88,10 @@ class Daemon:
         """Start the daemon unless it runs; DaemonError with its last log line when it does not start."""
         if self.answers():
             return
-        if _SYSTEMD.is_dir():
+        if runs_in_image():  # the container has started it
+            self._await(lambda: False, self._log_line)
+        elif _has_systemd():
             self._start_unit()
-            _import_grpc()
-            is_active = ["systemctl", "is-active", SYSTEMD_UNIT]
-            self._await(lambda: _output_of(is_active) in ("failed", "inactive"), _journal_line)
         else:
             process = self._start_process()
             _import_grpc()
@@ -170,7 +148,7 @@ class Daemon:
         return error.details() or f"The daemon failed ({error.code().name}); see its log ({self._where_log()})."
 
     def _where_log(self) -> str:
-        return f"journalctl -u {SYSTEMD_UNIT}" if _SYSTEMD.is_dir() else str(self.log_file)
+        return f"journalctl -u {SYSTEMD_UNIT}" if _has_systemd() else str(self.log_file)
 
     def command(self) -> list[str]:
         """The command line that starts the daemon."""
@@ -180,10 +158,14 @@ class Daemon:
         return [*worker_command(), *flags]
 
     def _start_unit(self) -> None:
-        _UNIT_FILE.write_text(_UNIT_TEXT.format(command=" ".join(_quoted(word) for word in self.command())))
-        _systemctl("daemon-reload")
-        _systemctl("enable", "--quiet", SYSTEMD_UNIT)
-        _systemctl("restart", SYSTEMD_UNIT)
+        unit.enable(self.command())
+        has_started = unit.restart()
+        try:
+            self._await(lambda: not has_started, lambda: readable(unit.last_line()))
+        except DaemonError:
+            if not self.paths.node_dir.exists():  # systemd would try it forever, on a machine that is not a node
+                unit.disable()
+            raise
 
     def _start_process(self) -> "subprocess.Popen[bytes]":
         try:
@@ -215,10 +197,8 @@ class Daemon:
 
     def stop(self) -> None:
         """Stop the daemon if `init` or `join` started it; leave any other alone."""
-        if _SYSTEMD.is_dir() and _UNIT_FILE.exists():
-            _systemctl("disable", "--quiet", "--now", SYSTEMD_UNIT)
-            _UNIT_FILE.unlink(missing_ok=True)
-            _systemctl("daemon-reload")
+        if _has_systemd() and unit.is_ours():
+            unit.disable()
             return
         try:
             ours = self._started_by_us.read_text().strip()
@@ -228,6 +208,10 @@ class Daemon:
         self._started_by_us.unlink(missing_ok=True)
         if ours == running and ours.isdecimal():
             _end_process(int(ours))
+
+
+def _has_systemd() -> bool:
+    return _SYSTEMD.is_dir() and not runs_in_image()
 
 
 def _import_grpc() -> None:
@@ -269,27 +253,6 @@ def readable(line: str) -> str:
         return line.strip()
     details = [str(entry[key]) for key in ("event", "reason", "error", "exception") if entry.get(key)]
     return ": ".join(details) or line.strip()
-
-
-def _quoted(word: str) -> str:
-    """A word of a systemd command line."""
-    escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("$", "$$")
-    return f'"{escaped}"' if " " in word else escaped
-
-
-def _systemctl(*arguments: str) -> None:
-    done = subprocess.run(["systemctl", *arguments], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        said = " ".join((done.stderr or done.stdout).split())
-        raise DaemonError(f"'systemctl {' '.join(arguments)}' failed: {said or f'exit code {done.returncode}'}.")
-
-
-def _journal_line() -> str:
-    return readable(_output_of(["journalctl", "-u", SYSTEMD_UNIT, "-n", "1", "-o", "cat", "--no-pager"]))
-
-
-def _output_of(command: list[str]) -> str:
-    return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 
 
 def _end_process(pid: int) -> None:

@@ -5,10 +5,9 @@ to a folder can make a symbolic link there for the next one to follow.  A link t
 engine's mount is not noticed.
 """
 
-import os
 from collections.abc import Iterable
-from pathlib import Path
 
+from swarm_api.machine_files import on_machine, real_path
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.host_paths import detour, folder_of
 from swarm_api.types_pb2 import Mount
@@ -24,7 +23,7 @@ def refuse_detours(assigned: Task, expanded: Task) -> None:
 
 def refuse_detour(written: Mount, mount: Mount, bind_roots: Iterable[str]) -> None:
     """Raise RefusedError when a mount gives more of the node than it may as it is written."""
-    if place := detour(written, mount, bind_roots, os.path.realpath):
+    if place := detour(written, mount, bind_roots, real_path):
         name = folder_of(written) or written.source
         raise RefusedError(
             f"the mount of {name} leads to {place} on this node, which the service's policy does not allow"
@@ -34,7 +33,7 @@ def refuse_detour(written: Mount, mount: Mount, bind_roots: Iterable[str]) -> No
 def provide_sources(task: Task, hostname: str) -> None:
     """Make a folder where a bind finds nothing and asks for one; RefusedError, naming the node, for the others."""
     for mount in task.spec.container.mounts:
-        if mount.type != Mount.TYPE_BIND or Path(mount.source).exists():
+        if mount.type != Mount.TYPE_BIND or on_machine(mount.source).exists():
             continue
         if not (mount.bind_create_source or (mount.bind_create_on_only_node and task.on_only_node)):
             raise RefusedError(
@@ -42,6 +41,6 @@ def provide_sources(task: Task, hostname: str) -> None:
                 "constraint such as node.hostname==NAME"
             )
         try:
-            Path(mount.source).mkdir(parents=True, exist_ok=True)
+            on_machine(mount.source).mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise RefusedError(f"{mount.source} could not be created on node {hostname}: {error.strerror}") from error
