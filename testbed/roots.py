@@ -16,7 +16,7 @@ from testbed.errors import TestbedError
 from testbed.images.catalogue import cache_folder, locked
 from testbed.process import run
 
-RELEASES = ("bookworm", "trixie")
+RELEASES = {"bookworm": "3.11", "trixie": "3.13"}  # with the version of its Python
 ENGINE_AND_DEPENDENCIES = ("docker.io", "python3", "nftables", "iptables", "iproute2", "conntrack", "kmod")
 _INSTALLED = ("systemd-sysv", "dbus", "openssh-server", "sudo", "iproute2", "procps", "curl")
 _OFFERED = (*ENGINE_AND_DEPENDENCIES, "?exact-name(docker-cli)", "python3-venv", "wireguard-tools", "man-db")

@@ -1,0 +1,7 @@
+"""What people install, built by `scripts/package`: docs/install.md says how each is used.
+
+environment.py   the wheel, and a virtual environment with it for any processor
+deb.py           the Debian package; its scripts are in debian/
+image.py         the container image; `entrypoint` and `swarm-cli` are its scripts
+manual.py        man pages, from the programs' own help
+"""

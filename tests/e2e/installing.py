@@ -1,0 +1,64 @@
+"""Raftswarm on fresh machines, by the commands that docs/install.md prints."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from testbed import artifacts
+from testbed.cluster import in_parallel
+from testbed.images import catalogue
+from testbed.layout import CHECKOUT
+from testbed.machine import Machine
+from testbed.swarm import Swarm
+
+
+def documented(heading: str) -> str:
+    """The first block of commands below a heading."""
+    found = re.search(rf"(?ms)^#+ {heading}\n.*?^```\n(.*?)^```", (CHECKOUT / "docs/install.md").read_text())
+    assert found, heading
+    return found[1]
+
+
+@dataclass(frozen=True)
+class Node:
+    """A machine, and how Raftswarm gets there."""
+
+    machine: Machine
+    release: str
+    form: str  # package, wheel or image
+
+    def install(self) -> None:
+        self.machine.copy_in(
+            {"package": artifacts.deb, "wheel": artifacts.wheel, "image": artifacts.image}[self.form]()
+        )
+        if self.form == "wheel":
+            artifacts.offer_dependencies(self.machine, self.release)
+        self.machine.shell(self.installation())
+
+    def installation(self) -> str:
+        commands = documented({"package": "Debian package", "wheel": "Wheel", "image": "Container image"}[self.form])
+        if self.release == "bookworm":  # Docker 20.10, on a machine that is a container
+            return commands.replace("--privileged", documented("With fewer privileges").strip())
+        return commands
+
+    def docker_run(self) -> str:
+        return "docker run" + self.installation().partition("docker run")[2].partition("docker cp")[0]
+
+    def daemon(self, verb: str) -> None:
+        """`start` or `stop` it."""
+        self.machine.run(["docker" if self.form == "image" else "systemctl", verb, "raftswarm"])
+
+
+def run_the_example(nodes: Sequence[Node]) -> Swarm:
+    """Install, form a cluster of managers, and deploy."""
+    first, *others = machines = [node.machine for node in nodes]
+    in_parallel(lambda machine: nodes[machines.index(machine)].install(), machines)
+    catalogue.load(machines)
+    join = re.findall(r"swarm-cli join --token .*", first.shell(documented("Form a cluster")).stdout)[-1]
+    for machine in others:
+        machine.shell(join)
+    swarm = Swarm(machines)
+    swarm.wait_ready()
+    nodes[-1].machine.copy_in(CHECKOUT / "examples/rnn")
+    assert '"visits"' in nodes[-1].machine.shell(documented("Run the example")).stdout
+    return swarm

@@ -1,0 +1,159 @@
+"""The package, the wheel and the image on fresh machines with systemd, in one cluster. The tests build on each other.
+
+`scripts/soak install` runs them for each form on each release, and adds what takes longer.
+"""
+
+import json
+
+import pytest
+
+from testbed.cluster import Testbed
+from testbed.roots import ENGINE_AND_DEPENDENCIES
+from testbed.swarm import Swarm
+from tests.e2e.installing import Node, documented, run_the_example
+
+pytestmark = pytest.mark.timeout(900)  # the first test may have to make roots, package and image
+WAIT_S = 120
+
+
+@pytest.fixture(scope="module")
+def nodes(testbed: Testbed) -> list[Node]:
+    releases = ("trixie", "bookworm", "bookworm")
+    machines = testbed.renew_machines(releases, ENGINE_AND_DEPENDENCIES)
+    return list(map(Node, machines, releases, ("package", "wheel", "image")))
+
+
+@pytest.fixture(scope="module")
+def swarm(nodes: list[Node]) -> Swarm:
+    cluster = run_the_example(nodes)
+    cluster.cli("cluster", "update", "--restart-grace", "5m", "--node-down-after", "60s")  # the machine may be busy
+    return cluster
+
+
+def one_of_each(nodes: list[Node], *forms: str) -> list[Node]:
+    """The last node of each of these forms, or of all."""
+    return list({node.form: node for node in nodes if not forms or node.form in forms}.values())
+
+
+def without(node: Node, swarm: Swarm) -> Swarm:
+    return Swarm([host for host in swarm.hosts if host is not node.machine])
+
+
+def notes(swarm: Swarm) -> str:
+    return " ".join(swarm.cli("node", "ls", "--wide").stdout.split())
+
+
+def containers(node: Node) -> set[str]:
+    return {container["Id"] for container in node.machine.engine.containers(label="swarm.service.name")}
+
+
+def await_return(node: Node, swarm: Swarm) -> None:
+    """Until its own manager answers, and reaches its worker."""
+    ask = ("node", "logs", "--tail", "1", node.machine.name)
+    swarm.wait(lambda: bool(swarm.cli(*ask, host=node.machine).stdout), "its session", WAIT_S)
+
+
+def await_answers(swarm: Swarm) -> None:
+    """Until the published port of each node has led to the example's workers on each node that has some."""
+    swarm.wait_running("rnn", 8, WAIT_S)
+    serving = {host.name for host in swarm.hosts if host.engine.containers(label="swarm.service.name=rnn_worker")}
+    missing = {(host.address, name) for host in swarm.hosts for name in serving}
+
+    def all_seen() -> bool:
+        for address, _ in list(missing):
+            said = swarm.hosts[0].run(["curl", "-fsm5", f"http://{address}:8080/"]).stdout
+            missing.discard((address, json.loads(said)["node"]))
+        return not missing
+
+    assert serving
+    swarm.wait(all_seen, "answers through every node", WAIT_S)
+
+
+def test_the_example_answers_across_all_nodes(swarm: Swarm) -> None:
+    await_answers(swarm)
+
+
+def test_a_confined_daemon_gives_tasks_their_files_and_enters_them(nodes: list[Node], swarm: Swarm) -> None:
+    for node in nodes:
+        node.machine.shell("mkdir /srv/real; ln -s /srv/real /srv/data; hostname >/srv/data/name")
+    nodes[0].machine.shell("""
+        printf '#!/bin/sh\\ncat /data/name' | swarm-cli secret create script -
+        swarm-cli service create --name files --mode global --user 7 --network rnn_rnn --init \\
+            --secret source=script,uid=7,mode=0500 --mount type=bind,source=/srv/data,target=/data \\
+            busybox:local sleep 9999
+    """)
+    tasks = [task["id"] for task in swarm.ask("service", "ps", "files")["tasks"] if task["desired_state"] == "running"]
+    assert {swarm.cli("exec", task, "/run/secrets/script").stdout.strip() for task in tasks} == {"n1", "n2", "n3"}
+    for task in tasks:
+        swarm.wait(lambda task=task: bool(swarm.cli("network", "trace", task, "redis:6379")), "a good trace", WAIT_S)
+    assert swarm.cli("stats", "--no-stream", "files").stdout.count("files.") == len(nodes)
+
+
+def test_the_package_has_help_and_its_unit_confines_the_daemon(nodes: list[Node], swarm: Swarm) -> None:
+    for node in one_of_each(nodes, "package"):
+        shell = node.machine.shell
+        assert "\\-\\-replicas" in shell("zcat /usr/share/man/man1/swarm-cli-service-create.1.gz").stdout
+        assert shell(". /usr/share/bash-completion/completions/swarm-cli; complete -p swarm-cli").stdout
+        assert shell("dpkg --verify raftswarm; systemd-analyze verify --man=no raftswarm.service 2>&1").stdout == ""
+    for node in one_of_each(nodes, "package", "wheel"):
+        lines = node.machine.shell("cat /proc/$(cat /run/raftswarm/worker.pid)/status").stdout.splitlines()
+        status = dict(line.split(":", 1) for line in lines)
+        assert (int(status["CapEff"], 16).bit_count(), int(status["Seccomp"])) == (9, 2)  # no machine has SYS_MODULE
+
+
+def test_the_container_names_the_option_that_it_lacks(nodes: list[Node], swarm: Swarm) -> None:
+    for node in one_of_each(nodes, "image"):
+        command = node.docker_run().replace("-d --name raftswarm --restart always", "--rm")
+        for option in ("--pid host", "--network host", "--cgroupns host", "-v /run:/run:rshared"):
+            done = node.machine.shell(command.replace(option, ""), check=False)
+            assert (done.returncode, option in done.stderr) == (2, True), done.stderr
+
+
+def test_a_stopped_daemon_is_announced_and_keeps_its_tasks(nodes: list[Node], swarm: Swarm) -> None:
+    for node in one_of_each(nodes, "package", "image"):
+        before, others = containers(node), without(node, swarm)
+        node.daemon("stop")
+        others.wait(lambda others=others: "Its daemon is stopped" in notes(others), "the announcement", WAIT_S)
+        node.daemon("start")
+        await_return(node, swarm)
+        assert containers(node) == before != set()
+
+
+def test_a_node_in_maintenance_has_its_tasks_after_a_reboot(nodes: list[Node], swarm: Swarm) -> None:
+    def places() -> set[tuple[str, int, str]]:
+        return {(task["service_id"], task["slot"], task["node_id"]) for task in swarm.tasks("rnn")}
+
+    node, before = nodes[0], places()
+    swarm.cli("node", "update", "--availability", "maintenance", node.machine.name)
+    node.machine.reboot()
+    await_return(node, swarm)
+    await_answers(swarm)
+    assert places() == before
+    swarm.cli("node", "activate", node.machine.name)
+
+
+def test_an_upgrade_replaces_the_daemon_and_no_container(nodes: list[Node], swarm: Swarm) -> None:
+    node = nodes[0]
+    swarm.wait(lambda: bool(node.machine.engine.containers(label="swarm.service.name=files")), "its task", WAIT_S)
+    pid_files = [node.machine.path(f"/run/raftswarm/{name}.pid") for name in ("worker", "manager")]
+    before, pids = containers(node), {file.read_text() for file in pid_files}
+    if node.form == "package":
+        node.machine.shell("dpkg --install raftswarm_*.deb")  # the same steps as for a newer version
+    else:
+        node.machine.shell(documented(f"Upgrade the {node.form}") + (node.docker_run() if node.form == "image" else ""))
+    await_return(node, swarm)
+    swarm.wait(lambda: all(file.exists() for file in pid_files), "its manager", WAIT_S)
+    assert not pids & {file.read_text() for file in pid_files}
+    assert containers(node) == before
+
+
+def test_removal_leaves_nothing(nodes: list[Node], swarm: Swarm) -> None:
+    for node in reversed(nodes):
+        shell = node.machine.shell
+        if node.form == "package":
+            assert "run 'swarm-cli leave' first" in shell("apt-get remove -y raftswarm 2>&1", check=False).stdout
+        commands = documented(f"Remove the {node.form}")
+        shell(commands.replace("leave", "leave --force") if node is nodes[0] else commands)
+        left = shell("find /etc /usr /opt /run /var/lib -xdev -name '*raftswarm*' -o -name 'swarm-*'", check=False)
+        assert (left.stdout, shell("pgrep -af 'swarm[-_][wm]'", check=False).stdout) == ("", "")
+        assert node.machine.engine.containers() == []
