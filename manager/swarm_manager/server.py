@@ -15,7 +15,7 @@ from typing import Any
 import grpc
 import structlog
 from google.protobuf.message import Message
-from swarm_api.addresses import raft_address, split_address
+from swarm_api.addresses import on_all_interfaces, raft_address
 from swarm_api.audit_pb2 import RecordCallsRequest
 from swarm_api.dispatcher_pb2 import DialNodeRequest
 from swarm_api.latencies import Latencies
@@ -111,8 +111,9 @@ class Manager:
         self._settings = settings
         self._node = read_node(settings)
         self._credentials = _load_credentials(settings)
-        port = split_address(self._node.advertise_address)[1]
-        self._listen = settings.listen_address or self._node.listen_address or f"0.0.0.0:{port}"
+        self._listen = (
+            settings.listen_address or self._node.listen_address or on_all_interfaces(self._node.advertise_address)
+        )
         check_listen_address(self._listen)
         self._metrics_endpoint = metrics_endpoint(settings)
         self._peers = PeerChannels(self._credentials.current)

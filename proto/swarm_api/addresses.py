@@ -4,6 +4,7 @@ An IPv6 address stands in brackets: `[fd00::1]:2377`. A manager's API listens on
 Raft transport on the next one.
 """
 
+import contextlib
 import ipaddress
 import re
 import socket
@@ -13,7 +14,7 @@ from swarm_api.defaults import API_PORT, RAFT_PORT_OFFSET
 _ADDRESS = re.compile(r"(?:\[(?P<ipv6>[^\[\]]+)\]|(?P<name>[^\s:/\[\]]+)):(?P<port>[0-9]{1,5})")
 _HIGHEST_PORT = 65535
 LOOPBACK = "127.0.0.1"
-_DOCUMENTATION_NET = "192.0.2.1"  # no machine has this address
+_NOWHERE_IPV4, _NOWHERE_IPV6 = "192.0.2.1", "2001:db8::1"  # for documentation: no machine has them
 
 
 class AddressError(ValueError):
@@ -61,15 +62,25 @@ def api_address(raft_address: str) -> str:
     return join_address(host, port - RAFT_PORT_OFFSET)
 
 
-def outgoing_address(host: str = _DOCUMENTATION_NET, port: int = 9) -> str:
+def outgoing_address(host: str = "", port: int = 9) -> str:
     """This machine's address on packets to `host`, by default on those that take the default route.
 
     Sends nothing. OSError: the host name is not known, or no route leads there.
     """
+    if not host:
+        with contextlib.suppress(OSError):
+            return outgoing_address(_NOWHERE_IPV4)
+        host = _NOWHERE_IPV6
     family, kind, proto, _, target = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
     with socket.socket(family, kind, proto) as probe:
         probe.connect(target)  # connecting a UDP socket only picks the route
         return str(probe.getsockname()[0])
+
+
+def on_all_interfaces(address: str) -> str:
+    """Where to listen to be reached at `IP:PORT`: its port on every address of its IP version."""
+    host, port = split_address(address)
+    return join_address("::" if is_ipv6(host) else "0.0.0.0", port)  # noqa: S104 - that is what it is for
 
 
 def is_ip(host: str) -> bool:

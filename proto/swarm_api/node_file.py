@@ -30,6 +30,12 @@ class NodeFile:
     advertise_address: str
     listen_address: str = ""  # empty: all interfaces, at the advertised port
     managers: tuple[str, ...] = ()
+    data_path_address: str = ""  # an IP address without a port; empty: the advertised one
+
+    @property
+    def overlay_address(self) -> str:
+        """Where other nodes send overlay traffic."""
+        return self.data_path_address or split_address(self.advertise_address)[0]
 
     @property
     def is_manager(self) -> bool:
@@ -56,6 +62,7 @@ class NodeFile:
                 advertise_address=_address(data["advertise_address"]),
                 listen_address=_address(data["listen_address"]) if data.get("listen_address") else "",
                 managers=tuple(_address(entry) for entry in data.get("managers") or ()),
+                data_path_address=_text(data.get("data_path_address") or "", may_be_empty=True),
             )
         except FileNotFoundError:
             return None

@@ -55,10 +55,11 @@ class InitRequest(_message.Message):
     AUTOLOCK_FIELD_NUMBER: _builtins.int
     OVERLAY_ENCRYPTION_FIELD_NUMBER: _builtins.int
     IPV6_FIELD_NUMBER: _builtins.int
+    DATA_PATH_ADDRESS_FIELD_NUMBER: _builtins.int
     advertise_address: _builtins.str
     """host:port of the API as other nodes reach it"""
     listen_address: _builtins.str
-    """host:port; empty: 0.0.0.0 and the advertised port"""
+    """host:port; empty: all addresses, and the advertised port"""
     name: _builtins.str
     """of the cluster; empty: default"""
     subnet_prefix_length: _builtins.int
@@ -68,6 +69,8 @@ class InitRequest(_message.Message):
     overlay_encryption: Global___OverlayEncryption.ValueType
     ipv6: _builtins.bool
     """the ingress network has IPv6, so published ports answer on the nodes' IPv6 addresses"""
+    data_path_address: _builtins.str
+    """where other nodes send overlay traffic; empty: to the advertised address"""
     @_builtins.property
     def address_pools(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -83,10 +86,11 @@ class InitRequest(_message.Message):
         autolock: _builtins.bool = ...,
         overlay_encryption: Global___OverlayEncryption.ValueType = ...,
         ipv6: _builtins.bool = ...,
+        data_path_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "advertise_address", b"advertise_address", "autolock", b"autolock", "availability", b"availability", "ipv6", b"ipv6", "listen_address", b"listen_address", "name", b"name", "overlay_encryption", b"overlay_encryption", "subnet_prefix_length", b"subnet_prefix_length", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "advertise_address", b"advertise_address", "autolock", b"autolock", "availability", b"availability", "data_path_address", b"data_path_address", "ipv6", b"ipv6", "listen_address", b"listen_address", "name", b"name", "overlay_encryption", b"overlay_encryption", "subnet_prefix_length", b"subnet_prefix_length", "vxlan_port", b"vxlan_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -133,11 +137,13 @@ class JoinRequest(_message.Message):
     ADVERTISE_ADDRESS_FIELD_NUMBER: _builtins.int
     LISTEN_ADDRESS_FIELD_NUMBER: _builtins.int
     AVAILABILITY_FIELD_NUMBER: _builtins.int
+    DATA_PATH_ADDRESS_FIELD_NUMBER: _builtins.int
     token: _builtins.str
     advertise_address: _builtins.str
     """empty: the local address that reaches the remote one"""
     listen_address: _builtins.str
     availability: _types_pb2.NodeAvailability.ValueType
+    data_path_address: _builtins.str
     @_builtins.property
     def remote_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -148,10 +154,11 @@ class JoinRequest(_message.Message):
         advertise_address: _builtins.str = ...,
         listen_address: _builtins.str = ...,
         availability: _types_pb2.NodeAvailability.ValueType = ...,
+        data_path_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "availability", b"availability", "listen_address", b"listen_address", "remote_addresses", b"remote_addresses", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "availability", b"availability", "data_path_address", b"data_path_address", "listen_address", b"listen_address", "remote_addresses", b"remote_addresses", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -226,6 +233,7 @@ class RejoinRequest(_message.Message):
     LISTEN_ADDRESS_FIELD_NUMBER: _builtins.int
     FROM_OWN_DATA_FIELD_NUMBER: _builtins.int
     UNLOCK_KEY_FIELD_NUMBER: _builtins.int
+    DATA_PATH_ADDRESS_FIELD_NUMBER: _builtins.int
     token: _builtins.str
     """a join token; needed when this node's certificate has expired"""
     advertise_address: _builtins.str
@@ -236,6 +244,8 @@ class RejoinRequest(_message.Message):
     """on a manager: issue the new certificate here, with the CA's key from its own Raft data"""
     unlock_key: _builtins.str
     """with autolock: decrypts that data, and unlocks the manager afterwards"""
+    data_path_address: _builtins.str
+    """empty: as before"""
     @_builtins.property
     def remote_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """managers' API addresses; empty: those this node knows"""
@@ -249,10 +259,11 @@ class RejoinRequest(_message.Message):
         listen_address: _builtins.str = ...,
         from_own_data: _builtins.bool = ...,
         unlock_key: _builtins.str = ...,
+        data_path_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "from_own_data", b"from_own_data", "listen_address", b"listen_address", "remote_addresses", b"remote_addresses", "token", b"token", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "data_path_address", b"data_path_address", "from_own_data", b"from_own_data", "listen_address", b"listen_address", "remote_addresses", b"remote_addresses", "token", b"token", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -375,6 +386,7 @@ class RestoreRequest(_message.Message):
     LISTEN_ADDRESS_FIELD_NUMBER: _builtins.int
     AVAILABILITY_FIELD_NUMBER: _builtins.int
     NODES_DUE_AFTER_FIELD_NUMBER: _builtins.int
+    DATA_PATH_ADDRESS_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """of the backup, on this machine"""
     passphrase: _builtins.bytes
@@ -382,6 +394,7 @@ class RestoreRequest(_message.Message):
     """host:port of the API as other nodes reach it; empty: that of the default route"""
     listen_address: _builtins.str
     availability: _types_pb2.NodeAvailability.ValueType
+    data_path_address: _builtins.str
     @_builtins.property
     def nodes_due_after(self) -> _duration_pb2.Duration:
         """how long to wait for the old nodes before their tasks are replaced"""
@@ -395,10 +408,11 @@ class RestoreRequest(_message.Message):
         listen_address: _builtins.str = ...,
         availability: _types_pb2.NodeAvailability.ValueType = ...,
         nodes_due_after: _duration_pb2.Duration | None = ...,
+        data_path_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["nodes_due_after", b"nodes_due_after"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "availability", b"availability", "listen_address", b"listen_address", "nodes_due_after", b"nodes_due_after", "passphrase", b"passphrase", "path", b"path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "availability", b"availability", "data_path_address", b"data_path_address", "listen_address", b"listen_address", "nodes_due_after", b"nodes_due_after", "passphrase", b"passphrase", "path", b"path"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

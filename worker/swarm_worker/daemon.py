@@ -62,11 +62,11 @@ def docker_engine(settings: Config, node: NodeFile) -> tuple[Runtime, Network]:
 
     api = DockerApi(settings.docker_host)
     networks = DockerNetworks(api)
-    address, port = split_address(node.advertise_address)
+    port = split_address(node.advertise_address)[1]
     api_ports = {port, split_address(node.listen_address)[1] if node.listen_address else port}
     manager_ports = frozenset(api_ports | {port + RAFT_PORT_OFFSET for port in api_ports})
     network = NodeNetwork(
-        networks, node.node_id, address, settings.state_dir, settings.run_dir, manager_ports=manager_ports
+        networks, node.node_id, node.overlay_address, settings.state_dir, settings.run_dir, manager_ports=manager_ports
     )
     return DockerRuntime(api, networks, node.node_id), network
 

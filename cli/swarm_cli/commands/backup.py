@@ -16,8 +16,10 @@ from swarm_api.syntax.quantities import parse_duration
 from swarm_api.types_pb2 import NodeAvailability
 
 from swarm_cli.commands.cluster import (
+    advertised,
     availability_option,
     config_option,
+    data_path_option,
     default_address,
     listen_option,
     refuse_second,
@@ -112,6 +114,7 @@ def _contents(head: BackupHead) -> str:
     help="Address by which other machines reach this one. Default: that of the default route.",
 )
 @listen_option
+@data_path_option
 @availability_option
 @click.option(
     "--wait-for-nodes",
@@ -128,6 +131,7 @@ def restore(
     passphrase_file: str | None,
     advertise_address: str | None,
     listen_address: str,
+    data_path_address: str,
     availability: str,
     wait_for_nodes: Duration,
     config_file: str | None,
@@ -149,6 +153,7 @@ def restore(
         passphrase=passphrase,
         advertise_address=address,
         listen_address=with_port(listen_address) if listen_address else "",
+        data_path_address=data_path_address,
         availability=from_label(NodeAvailability, availability),
         nodes_due_after=wait_for_nodes,
     )
@@ -156,7 +161,7 @@ def restore(
     if session.format != "table":
         print_document(made, session.format)
         return
-    echo(_restored(made, address))
+    echo(_restored(made, advertised(session, address)))
 
 
 def _restored(made: RestoreResponse, address: str) -> str:

@@ -43,6 +43,13 @@ listen_option = click.option(
     default="",
     help="Address the manager listens on. Default: all interfaces, at the advertised port.",
 )
+data_path_option = click.option(
+    "--data-path-address",
+    "--data-path-addr",
+    metavar="HOST|INTERFACE",
+    default="",
+    help="Address of this machine for the traffic of overlay networks. Default: the advertised one.",
+)
 
 
 @click.command()
@@ -53,6 +60,7 @@ listen_option = click.option(
     help=f"Address by which others reach this machine. Default: that of the default route, port {defaults.API_PORT}.",
 )
 @listen_option
+@data_path_option
 @click.option("--name", metavar="NAME", default="", help="Name of the cluster.")
 @click.option(
     "--address-pool",
@@ -87,7 +95,11 @@ listen_option = click.option(
     help="Encrypt the traffic of overlay networks between nodes. auto: if this machine has wg, and WireGuard in its "
     "kernel.",
 )
-@click.option("--ipv6", is_flag=True, help="Publish ports on the nodes' IPv6 addresses, too.")
+@click.option(
+    "--ipv6",
+    is_flag=True,
+    help="Publish ports on the nodes' IPv6 addresses, too. Implied by an IPv6 --advertise-address.",
+)
 @click.option("--autolock", is_flag=True, help="Require the unlock key when a manager starts.")
 @availability_option
 @config_option
@@ -95,6 +107,7 @@ listen_option = click.option(
 def init(
     advertise_address: str | None,
     listen_address: str,
+    data_path_address: str,
     name: str,
     pools: tuple[str, ...],
     prefix_length: int,
@@ -118,6 +131,7 @@ def init(
     request = InitRequest(
         advertise_address=address,
         listen_address=with_port(listen_address) if listen_address else "",
+        data_path_address=data_path_address,
         name=name,
         address_pools=pools,
         subnet_prefix_length=prefix_length,
@@ -132,7 +146,7 @@ def init(
         print_document(made, session.format)
         return
     echo(f"The cluster is created: this node ({made.node_id}) is now a manager.\n")
-    echo(join_text("worker", made.worker_token, address))
+    echo(join_text("worker", made.worker_token, advertised(session, address)))
     echo("To add a manager, run 'swarm-cli join-token manager' and follow the instructions.")
     if made.unlock_key:
         echo()
@@ -154,6 +168,7 @@ def refuse_second(node_id: str) -> None:
     "--advertise-address", "--advertise-addr", metavar="HOST[:PORT]", default="", help="Address of this machine."
 )
 @listen_option
+@data_path_option
 @availability_option
 @config_option
 @format_option
@@ -163,6 +178,7 @@ def join(
     token_file: str | None,
     advertise_address: str,
     listen_address: str,
+    data_path_address: str,
     availability: str,
     config_file: str | None,
 ) -> None:
@@ -183,6 +199,7 @@ def join(
         remote_addresses=remote,
         advertise_address=with_port(advertise_address) if advertise_address else "",
         listen_address=with_port(listen_address) if listen_address else "",
+        data_path_address=data_path_address,
         availability=from_label(NodeAvailability, availability),
     )
     joined: JoinResponse = daemon.call(lambda stub: stub.Join, request, _JOIN_S)
@@ -248,6 +265,12 @@ def with_port(address: str) -> str:
     from swarm_api.client.access import parse_addresses
 
     return parse_addresses([address])[0]
+
+
+def advertised(session: Session, given: str) -> str:
+    """The address of this new node, for which an interface or a name may have been `given`."""
+    node = node_file(session)
+    return node.advertise_address if node else given
 
 
 def default_address() -> str:

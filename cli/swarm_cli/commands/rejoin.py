@@ -5,7 +5,7 @@ from swarm_api.enums import label
 from swarm_api.node_pb2 import RejoinRequest, RejoinResponse
 from swarm_api.types_pb2 import NodeRole
 
-from swarm_cli.commands.cluster import config_option, listen_option, with_port
+from swarm_cli.commands.cluster import config_option, data_path_option, listen_option, with_port
 from swarm_cli.commands.join_token import read_token, token_options
 from swarm_cli.commands.unlocking import read_unlock_key, unlock_key_option
 from swarm_cli.errors import CliError
@@ -26,6 +26,7 @@ _REJOIN_S = 90.0
     "--advertise-address", "--advertise-addr", metavar="HOST[:PORT]", default="", help="New address of this machine."
 )
 @listen_option
+@data_path_option
 @click.option(
     "--from-own-data",
     is_flag=True,
@@ -40,6 +41,7 @@ def rejoin(
     token_file: str | None,
     advertise_address: str,
     listen_address: str,
+    data_path_address: str,
     from_own_data: bool,
     asks_for_key: bool,
     config_file: str | None,
@@ -51,7 +53,7 @@ def rejoin(
     """
     session = current()
     has_token = bool(token) or token_file is not None
-    if not (addresses or has_token or advertise_address or listen_address or from_own_data):
+    if not (addresses or has_token or advertise_address or listen_address or data_path_address or from_own_data):
         raise click.UsageError(
             "nothing to change: give managers' addresses, --token, --advertise-address or --from-own-data"
         )
@@ -64,6 +66,7 @@ def rejoin(
         token=read_token(token, token_file) if has_token else "",
         advertise_address=with_port(advertise_address) if advertise_address else "",
         listen_address=with_port(listen_address) if listen_address else "",
+        data_path_address=data_path_address,
         from_own_data=from_own_data,
     )
     daemon = Daemon.of(session, config_file)

@@ -9,7 +9,7 @@ import contextlib
 
 from google.protobuf.duration_pb2 import Duration
 from swarm_api import defaults, ids
-from swarm_api.addresses import raft_address
+from swarm_api.addresses import is_ipv6, raft_address, split_address
 from swarm_api.ids import base36
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, InitResponse, OverlayEncryption
@@ -73,7 +73,7 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
     node = Node(id=ids.new_id(), role=NodeRole.NODE_ROLE_MANAGER, manager_address=address)
     node.spec.role = NodeRole.NODE_ROLE_MANAGER
     node.spec.availability = request.availability
-    file = NodeFile(node.id, cluster.id, ROLE_MANAGER, address, listen_address, (address,))
+    file = NodeFile(node.id, cluster.id, ROLE_MANAGER, address, listen_address, (address,), request.data_path_address)
     credentials = sole_manager_credentials(file, ca)
     node.certificate_ends.FromDatetime(credentials.identity().not_after)
     node.certificate_fingerprints.append(fingerprint(credentials.certificate_pem))
@@ -81,7 +81,7 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
         settings.remove_leftovers()
         with contextlib.closing(KeyFile(LocalDisk(settings.key_dir))) as key_file:
             BootstrapFile(settings.bootstrap_file, key_file.create()).save(
-                _bootstrap_entry(cluster, node, ipv6=request.ipv6)
+                _bootstrap_entry(cluster, node, ipv6=request.ipv6 or is_ipv6(split_address(address)[0]))
             )
         save_sole_manager(settings, file, credentials)
         file.save(settings.node_dir)

@@ -59,7 +59,7 @@ def restore(settings: Settings, request: RestoreRequest) -> RestoreResponse:
     backup = read_backup(Path(request.path), request.passphrase)
     reset = _reset_to_one(backup, request, time.time_ns())
     try:
-        _write(settings, backup, reset, listen_address)
+        _write(settings, backup, reset, listen_address, request.data_path_address)
     except OSError as error:
         with contextlib.suppress(OSError):
             settings.remove_leftovers()
@@ -116,7 +116,9 @@ def _reset_to_one(backup: Backup, request: RestoreRequest, now_ns: int) -> Clust
     return ClusterReset(sole_manager, first_index(epoch, backup.state.index), restoration, audit)
 
 
-def _write(settings: Settings, backup: Backup, reset: ClusterReset, listen_address: str) -> None:
+def _write(
+    settings: Settings, backup: Backup, reset: ClusterReset, listen_address: str, data_path_address: str
+) -> None:
     settings.remove_leftovers()
     address = reset.sole_manager.manager_address
     member = Member(reset.sole_manager.id, raft_address(address))
@@ -130,7 +132,9 @@ def _write(settings: Settings, backup: Backup, reset: ClusterReset, listen_addre
             ),
         )
     root = backup.cluster.root_ca
-    node = NodeFile(member.node_id, backup.cluster.id, ROLE_MANAGER, address, listen_address, (address,))
+    node = NodeFile(
+        member.node_id, backup.cluster.id, ROLE_MANAGER, address, listen_address, (address,), data_path_address
+    )
     ca = pki.CertificateAuthority(root.certificate_pem, root.key_pem)
     save_sole_manager(settings, node, sole_manager_credentials(node, ca))
     raft_folder.commit_swap(settings)

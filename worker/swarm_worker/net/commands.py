@@ -1,4 +1,4 @@
-"""Runs the system's network commands (nft, conntrack, iptables, modprobe, wg)."""
+"""Runs the system's network commands (nft, conntrack, ip, iptables, modprobe, wg)."""
 
 import shutil
 import subprocess
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from swarm_worker.net.errors import CommandError
 
 _TIMEOUT_S = 30.0
-_PACKAGES = {"nft": "nftables", "modprobe": "kmod", "wg": "wireguard-tools"}  # others are named as their command
+_PACKAGES = {"nft": "nftables", "modprobe": "kmod", "wg": "wireguard-tools", "ip": "iproute2", "ss": "iproute2"}
 ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",  # init systems often leave sbin out
     "LC_ALL": "C",  # error messages in English, like the sentences that quote them
@@ -17,6 +17,11 @@ ENVIRONMENT = {
 def is_installed(program: str) -> bool:
     """Whether `run` finds this command."""
     return shutil.which(program, path=ENVIRONMENT["PATH"]) is not None
+
+
+def package_of(program: str) -> str:
+    """The Debian package that has this command."""
+    return _PACKAGES.get(program, program)
 
 
 def run(argv: Sequence[str], stdin: str = "", accept: Sequence[int] = (0,)) -> str:
@@ -29,8 +34,7 @@ def run(argv: Sequence[str], stdin: str = "", accept: Sequence[int] = (0,)) -> s
             argv, input=stdin, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False, env=ENVIRONMENT
         )
     except FileNotFoundError:
-        package = _PACKAGES.get(argv[0], argv[0])
-        raise CommandError(f"The command {argv[0]} is missing: install the package {package}.") from None
+        raise CommandError(f"The command {argv[0]} is missing: install the package {package_of(argv[0])}.") from None
     except (OSError, subprocess.TimeoutExpired) as error:
         raise CommandError(f"{argv[0]} could not be run: {error}.") from error
     if done.returncode not in accept:

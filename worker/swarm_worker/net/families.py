@@ -14,10 +14,11 @@ class Family:
     iptables: str  # the command
     loopback: str  # CIDR
     socket_family: socket.AddressFamily
+    header_bytes: int
 
 
-IPV4 = Family("ipv4", "ip", "ipv4_addr", "iptables", "127.0.0.0/8", socket.AF_INET)
-IPV6 = Family("ipv6", "ip6", "ipv6_addr", "ip6tables", "::1/128", socket.AF_INET6)
+IPV4 = Family("ipv4", "ip", "ipv4_addr", "iptables", "127.0.0.0/8", socket.AF_INET, 20)
+IPV6 = Family("ipv6", "ip6", "ipv6_addr", "ip6tables", "::1/128", socket.AF_INET6, 40)
 FAMILIES = (IPV4, IPV6)
 
 

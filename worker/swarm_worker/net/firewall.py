@@ -18,7 +18,7 @@ from swarm_api.defaults import VXLAN_PORT
 from swarm_worker.net import forwarding, guard, ingress, virtual_ips
 from swarm_worker.net.engine_networks import Attachment, NetworkDriver
 from swarm_worker.net.errors import CommandError
-from swarm_worker.net.families import FAMILIES, IPV6, Family
+from swarm_worker.net.families import FAMILIES, IPV4, IPV6, Family
 from swarm_worker.net.nftables import Table
 from swarm_worker.net.plan import NetworkPlan
 from swarm_worker.net.port_guard import PortGuard
@@ -29,11 +29,11 @@ from swarm_worker.net.sysctl import has_ipv6
 class Firewall:
     """Keeps the tables equal to the plan. For one thread at a time."""
 
-    def __init__(self, driver: NetworkDriver, manager_ports: frozenset[int]) -> None:
+    def __init__(self, driver: NetworkDriver, manager_ports: frozenset[int], underlay: Family = IPV4) -> None:
+        self._underlay = underlay
         self._manager_ports = manager_ports
         self._overlay_port = VXLAN_PORT
-        self._guard = Table(guard.TABLE)
-        self._ipv6_guard = Table(guard.TABLE, IPV6.nft)
+        self._guards = {family: Table(guard.TABLE, family.nft) for family in FAMILIES}
         self._port_guard = PortGuard(driver)
         self._routing = {family: _Routing(family) for family in FAMILIES}
 
@@ -55,24 +55,25 @@ class Firewall:
         """Write the guard, without which no VXLAN device may exist. Raises CommandError."""
         for network in plan.networks.values():  # all have the same; a device may outlive its network
             self._overlay_port = network.vxlan_port
-        self._guard.apply(guard.guard(plan, self._overlay_port, self._manager_ports))
-        if full:
-            self._guard.verify()
+        for family in {IPV4, self._underlay}:
+            self._guards[family].apply(guard.guard(plan, self._overlay_port, self._manager_ports, family))
+            if full:
+                self._guards[family].verify()
 
     def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> None:
         """Write all other rules; with `full`, also those that another program changed."""
-        if has_ipv6():
-            steps.run(self._ipv6_guard.apply, guard.Ipv6Guard(self._manager_ports))
+        if self._underlay is IPV4 and has_ipv6():
+            steps.run(self._guards[IPV6].apply, guard.Ipv6Guard(self._manager_ports))
             if full:
-                steps.run(self._ipv6_guard.verify)
+                steps.run(self._guards[IPV6].verify)
         for family, routing in self._routing.items():
             routing.apply(plan.of_family(family), steps, full=full)
         steps.run(partial(self._port_guard.update, full=full) if plan.networks else self._port_guard.remove)
 
     def leave(self) -> None:
         """Remove the guard, when the node has no VXLAN device any more. Raises CommandError."""
-        self._guard.remove()
-        self._ipv6_guard.remove()
+        for table in self._guards.values():
+            table.remove()
 
 
 class _Routing:

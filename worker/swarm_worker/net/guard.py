@@ -15,7 +15,7 @@ So packets to this port are accepted only from nodes that share a network with t
 Packets of an encrypted network are accepted only from the tunnel addresses of its nodes, and these only from the
 WireGuard device, which knows who may use them.
 
-The port is filtered in IPv4 only, because the devices have no IPv6 socket.
+The port is filtered in IPv6 only where the nodes use that: otherwise the devices have no IPv6 socket.
 
 A manager keeps memory for each connection, also before anyone authenticates: `input` refuses more than MAX_CONNECTIONS
 at a time from one address. Nodes may open more: `forward` limits their containers, which arrive with their address.
@@ -29,11 +29,11 @@ from ipaddress import IPv4Network
 from swarm_api.naming import WIREGUARD_DEVICE
 from swarm_api.tunnel_addresses import ALL_TUNNELS, tunnel_subnet
 
+from swarm_worker.net.families import IPV4, Family, family_of
 from swarm_worker.net.nftables import Rules, element_command, elements
 from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_guard"
-_element = partial(element_command, f"ip {TABLE}")
 _VXLAN_ID = "@th,96,24"  # in a packet: 24 bits after the UDP header and the first half of VXLAN's
 MAX_CONNECTIONS = 200  # to a node's manager, from one address
 
@@ -46,17 +46,19 @@ class Guard(Rules):
     overlay_port: int
     manager_ports: frozenset[int]
     encrypted: tuple[tuple[int, str], ...] = ()  # the VXLAN id and the tunnel addresses of each encrypted network
+    family: Family = IPV4
 
     def full(self) -> str:
+        ip, address_type = self.family.nft, self.family.address_type
         to_manager = _to_manager(self.manager_ports)
         return "\n".join(
             [
-                f"table ip {TABLE}",
-                f"delete table ip {TABLE}",
-                f"table ip {TABLE} {{",
-                f"  set nodes {{ type ipv4_addr;{elements(self.nodes)} }}",
-                "  set clients { type ipv4_addr; size 65535; flags dynamic; }",
-                "  set containers { type ipv4_addr; size 65535; flags dynamic; }",
+                f"table {ip} {TABLE}",
+                f"delete table {ip} {TABLE}",
+                f"table {ip} {TABLE} {{",
+                f"  set nodes {{ type {address_type};{elements(self.nodes)} }}",
+                f"  set clients {{ type {address_type}; size 65535; flags dynamic; }}",
+                f"  set containers {{ type {address_type}; size 65535; flags dynamic; }}",
                 "  chain tunnels {",
                 f"    udp dport {self.overlay_port} fib daddr type local return",
                 "    drop",
@@ -66,21 +68,17 @@ class Guard(Rules):
                 f'    iifname "{WIREGUARD_DEVICE}" jump tunnels',
                 "    meta l4proto tcp accept",
                 f'    udp dport {self.overlay_port} meta iifkind "bridge" fib saddr . iif oif missing drop',
-                f"    udp dport {self.overlay_port} ip saddr @nodes fib daddr type local notrack",
+                f"    udp dport {self.overlay_port} {ip} saddr @nodes fib daddr type local notrack",
                 "  }",
                 "  chain input {",
                 "    type filter hook input priority -10;",
-                f"    udp dport {self.overlay_port} ip saddr != @nodes drop",
-                f'    udp dport {self.overlay_port} ip saddr {ALL_TUNNELS} iifname != "{WIREGUARD_DEVICE}" drop',
-                *(
-                    f"    udp dport {self.overlay_port} {_VXLAN_ID} {vni} ip saddr != {addresses} drop"
-                    for vni, addresses in self.encrypted
-                ),
-                f'    iifname != "lo" {to_manager} ip saddr != @nodes {_refuse_more("clients")}',
+                f"    udp dport {self.overlay_port} {ip} saddr != @nodes drop",
+                *(f"    udp dport {self.overlay_port} {match} drop" for match in self._outside_of_tunnels()),
+                f'    iifname != "lo" {to_manager} {ip} saddr != @nodes {_refuse_more("clients", ip)}',
                 "  }",
                 "  chain forward {",
                 "    type filter hook forward priority -10;",
-                f"    {to_manager} ip saddr != @nodes ip daddr @nodes {_refuse_more('containers')}",
+                f"    {to_manager} {ip} saddr != @nodes {ip} daddr @nodes {_refuse_more('containers', ip)}",
                 "  }",
                 "  chain postrouting {",
                 "    type filter hook postrouting priority 110;",
@@ -91,23 +89,33 @@ class Guard(Rules):
             ]
         )
 
+    def _outside_of_tunnels(self) -> list[str]:
+        """Matches for packets that should have come through a tunnel, which carries IPv4 only, and did not."""
+        if self.family is not IPV4:
+            return [f"{_VXLAN_ID} {vni}" for vni, _ in self.encrypted]
+        return [
+            f'ip saddr {ALL_TUNNELS} iifname != "{WIREGUARD_DEVICE}"',
+            *(f"{_VXLAN_ID} {vni} ip saddr != {addresses}" for vni, addresses in self.encrypted),
+        ]
+
     def change(self, old: Rules) -> str:
         assert isinstance(old, Guard)
         if replace(self, nodes=old.nodes) != old:
             return self.full()
-        lines = [_element("delete", "nodes", address) for address in sorted(old.nodes - self.nodes)]
-        lines += [_element("add", "nodes", address) for address in sorted(self.nodes - old.nodes)]
+        element = partial(element_command, f"{self.family.nft} {TABLE}")
+        lines = [element("delete", "nodes", address) for address in sorted(old.nodes - self.nodes)]
+        lines += [element("add", "nodes", address) for address in sorted(self.nodes - old.nodes)]
         return "".join(f"{line}\n" for line in lines)
 
 
 @dataclass(frozen=True)
 class Ipv6Guard(Rules):
-    """The contents of the table in the family ip6."""
+    """The contents of the table in the family ip6, where the nodes use IPv4."""
 
     manager_ports: frozenset[int]
 
     def full(self) -> str:
-        limit = _refuse_more("clients", "ip6 saddr")
+        limit = _refuse_more("clients", "ip6")
         return "\n".join(
             [
                 f"table ip6 {TABLE}",
@@ -127,18 +135,20 @@ class Ipv6Guard(Rules):
         return "" if self == old else self.full()
 
 
-def guard(plan: NetworkPlan, overlay_port: int, manager_ports: frozenset[int]) -> Guard:
+def guard(plan: NetworkPlan, overlay_port: int, manager_ports: frozenset[int], family: Family = IPV4) -> Guard:
     """The guard of a node with this plan."""
     networks = plan.networks.values()
     nodes = {address for network in networks for address in network.peers.values()}
     nodes |= plan.other_nodes
     encrypted = tuple(sorted((n.vni, str(tunnel_subnet(IPv4Network(n.subnet)))) for n in networks if n.encrypted))
-    return Guard(frozenset(nodes), overlay_port, manager_ports, encrypted)
+    return Guard(
+        frozenset(one for one in nodes if family_of(one) is family), overlay_port, manager_ports, encrypted, family
+    )
 
 
 def _to_manager(ports: frozenset[int]) -> str:
     return f"ct state new tcp dport {{ {', '.join(map(str, sorted(ports)))} }}"
 
 
-def _refuse_more(counters: str, client: str = "ip saddr") -> str:
-    return f"add @{counters} {{ {client} ct count over {MAX_CONNECTIONS} }} reject with tcp reset"
+def _refuse_more(counters: str, ip: str) -> str:
+    return f"add @{counters} {{ {ip} saddr ct count over {MAX_CONNECTIONS} }} reject with tcp reset"

@@ -3,6 +3,7 @@
 import contextlib
 import ipaddress
 import itertools
+import json
 import socket
 import sys
 from collections.abc import Iterable, Iterator
@@ -13,6 +14,7 @@ from swarm_api.addresses import join_address
 from swarm_api.defaults import MAX_ROUTES, VXLAN_PORT
 from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX
 
+from swarm_worker.net.commands import run
 from swarm_worker.net.families import family_of
 
 PROC_NET = Path("/proc/self/net")
@@ -82,8 +84,18 @@ def _largest(subnets: Iterable[_Subnet]) -> list[str]:
     return [str(subnet) for subnet in sorted(largest)]
 
 
+def interface_addresses() -> dict[str, str]:
+    """The interface of each address that others may know the machine by, IPv4 first. Raises CommandError."""
+    return {
+        address["local"]: link["ifname"]
+        for link in json.loads(run(["ip", "-json", "address", "show"]))
+        for address in link["addr_info"]
+        if address["scope"] == "global" and not address.get("temporary")
+    }
+
+
 def path_mtu(addresses: Iterable[str]) -> int:
-    """The largest packet that reaches all of these IPv4 addresses; Ethernet's if there is no route to any.
+    """The largest packet that reaches all of these addresses; Ethernet's if there is no route to any.
 
     The kernel knows it from interfaces, routes, and routers that refused larger packets. Nothing is sent.
     """

@@ -32,11 +32,11 @@ from swarm_api import naming
 from swarm_api.defaults import MIN_IPV6_MTU
 
 from swarm_worker.net.errors import KernelError
+from swarm_worker.net.families import IPV4, IPV6, Family, family_of
 from swarm_worker.net.netlink import IPRoute, exists, ignoring_not_found, kernel_errors
 from swarm_worker.net.plan import NetworkPlan, NetworkView, mac_of
 
-_VXLAN_OVERHEAD_BYTES = 50
-_WIREGUARD_OVERHEAD_BYTES = 60  # in IPv4
+_VXLAN_OVERHEAD_BYTES, _WIREGUARD_OVERHEAD_BYTES = 30, 40  # each without its IP header
 _ON_DEVICE, _ON_BRIDGE = 2, 4  # NTF_SELF, NTF_MASTER
 _STATIC, _PERMANENT = 0x40, 0x80  # NUD_NOARP, NUD_PERMANENT
 #: An IPv6 virtual IP works at once (IFA_F_NODAD), and is deprecated: the node never uses it as a source address.
@@ -101,11 +101,12 @@ class Underlay:
     index: int
     mtu: int
     is_tunnel: bool = False
+    family: Family = IPV4  # between the nodes; within tunnels VXLAN always uses IPv4
 
     @property
     def overlay_mtu(self) -> int:
         """The largest packet of a container that fits."""
-        return self.tunnel_mtu - _VXLAN_OVERHEAD_BYTES if self.is_tunnel else self.device_mtu
+        return self.tunnel_mtu - IPV4.header_bytes - _VXLAN_OVERHEAD_BYTES if self.is_tunnel else self.device_mtu
 
     @property
     def device_mtu(self) -> int:
@@ -114,16 +115,16 @@ class Underlay:
         In a tunnel it is larger than what fits: containers that are older than their network's encryption send such
         packets, and the device tells them the right size, whereas the bridge would drop them without a word.
         """
-        return self.mtu - _VXLAN_OVERHEAD_BYTES
+        return self.mtu - self.family.header_bytes - _VXLAN_OVERHEAD_BYTES
 
     @property
     def tunnel_mtu(self) -> int:
         """The largest packet that fits into a WireGuard tunnel over this interface."""
-        return self.mtu - _WIREGUARD_OVERHEAD_BYTES
+        return self.mtu - self.family.header_bytes - _WIREGUARD_OVERHEAD_BYTES
 
     def tunnel(self, address: str) -> "Underlay":
         """The tunnels over this interface, for a network in which this node has the tunnel address `address`."""
-        return Underlay(address, 0, self.mtu, is_tunnel=True)
+        return replace(self, address=address, index=0, is_tunnel=True)
 
 
 class Kind(Enum):
@@ -197,15 +198,16 @@ class Overlays:
         return self._underlay
 
     def _find_underlay(self) -> Underlay:
-        for entry in self._ip.get_addr(family=socket.AF_INET):
-            if entry.get_attr("IFA_LOCAL") == self._node_address:
+        family = family_of(self._node_address)
+        for entry in self._ip.get_addr(family=family.socket_family):
+            if (entry.get_attr("IFA_LOCAL") or entry.get_attr("IFA_ADDRESS")) == self._node_address:
                 mtu = self._link(entry["index"]).get_attr("IFLA_MTU")
-                return Underlay(self._node_address, entry["index"], mtu)
-        for route in self._ip.get_default_routes(family=socket.AF_INET):
-            return Underlay("", 0, self._link(route.get_attr("RTA_OIF")).get_attr("IFLA_MTU"))
+                return Underlay(self._node_address, entry["index"], mtu, family=family)
+        for route in self._ip.get_default_routes(family=family.socket_family):
+            return Underlay("", 0, self._link(route.get_attr("RTA_OIF")).get_attr("IFLA_MTU"), family=family)
         raise KernelError(
             f"No network interface has this node's address {self._node_address}, and there is no default route: "
-            "use an address of this machine as --advertise-address."
+            "give one of this machine's to 'swarm-cli rejoin' (--advertise-address or --data-path-address)."
         )
 
     # -- networks
@@ -286,7 +288,11 @@ class Overlays:
         self._ip.brport("set", index=index, learning=0, unicast_flood=0)
 
     def _create_device(self, spec: OverlaySpec, underlay: Underlay) -> None:
-        where = {"vxlan_local": underlay.address, "vxlan_link": underlay.index} if underlay.address else {}
+        where: dict[str, str | int] = {"vxlan_link": underlay.index}
+        if underlay.family is IPV6 and not underlay.is_tunnel:
+            where["vxlan_local6"] = underlay.address or "::"
+        elif underlay.address:
+            where["vxlan_local"] = underlay.address
         self._ip.link(
             "add",
             ifname=spec.device,
@@ -397,7 +403,7 @@ def _is_as_wanted(link: Any, spec: OverlaySpec, underlay: Underlay) -> bool:
     have = (
         data.get_attr("IFLA_VXLAN_ID"),
         data.get_attr("IFLA_VXLAN_PORT"),
-        data.get_attr("IFLA_VXLAN_LOCAL") or "",
+        data.get_attr("IFLA_VXLAN_LOCAL") or data.get_attr("IFLA_VXLAN_LOCAL6") or "",
         data.get_attr("IFLA_VXLAN_LINK") or 0,
         data.get_attr("IFLA_VXLAN_LEARNING"),
         data.get_attr("IFLA_VXLAN_PROXY"),

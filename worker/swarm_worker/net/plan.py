@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
-from ipaddress import IPv4Address, IPv4Network, IPv6Network
+from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address
 from typing import NamedTuple
 
 from swarm_api import naming
@@ -20,7 +20,7 @@ from swarm_api.objects_pb2 import PlainContainer, Task
 from swarm_api.tunnel_addresses import tunnel_address
 from swarm_api.types_pb2 import EndpointSpec, PortConfig
 
-from swarm_worker.net.families import IPV4, IPV6, Family
+from swarm_worker.net.families import IPV4, IPV6, Family, family_of
 
 _PROTOCOLS = {PortConfig.PROTOCOL_TCP: "tcp", PortConfig.PROTOCOL_UDP: "udp", PortConfig.PROTOCOL_SCTP: "sctp"}
 _LABEL = re.compile("[A-Za-z0-9_-]{1,63}")
@@ -250,12 +250,15 @@ class NetworkPlan:
 
 
 def make_plan(
-    assignments: Iterable[Assignment], node_id: str, manager_ports: frozenset[int] = frozenset()
+    assignments: Iterable[Assignment],
+    node_id: str,
+    manager_ports: frozenset[int] = frozenset(),
+    underlay: Family = IPV4,
 ) -> NetworkPlan:
     """The networking that a node with these assignments should have. Invalid ones are explained in `refused`.
 
     No service gets the cluster's own ports (`manager_ports` and the overlay's), whatever the managers assign: nodes
-    would lose the managers, and with them the way to remove the service.
+    would lose the managers, and with them the way to remove the service.  `underlay` is the IP version between nodes.
     """
     items: dict[str | None, list[Assignment]] = defaultdict(list)
     for assignment in assignments:
@@ -264,7 +267,7 @@ def make_plan(
     refused: list[str] = []
     for assignment in (*items["network"], *items["gateway"], *items["endpoint"], *items["service"]):
         try:
-            _add(builders, assignment)
+            _add(builders, assignment, underlay)
         except ValueError as error:
             refused.append(f"The assignment {assignment.key} is invalid: {error}.")
     networks = {network_id: builder.view(node_id) for network_id, builder in sorted(builders.items())}
@@ -354,20 +357,20 @@ class _NetworkBuilder:
         )
 
 
-def _add(builders: dict[str, _NetworkBuilder], assignment: Assignment) -> None:
+def _add(builders: dict[str, _NetworkBuilder], assignment: Assignment, underlay: Family) -> None:
     """Add a network, or a gateway, endpoint or service to its network if this node takes part in it."""
     match assignment.WhichOneof("item"):
         case "network" if not assignment.network.macvlan:
             builders[assignment.network.network_id] = _NetworkBuilder(assignment.network)
         case "gateway" if assignment.gateway.network_id in builders:
             gateway = assignment.gateway
-            address, node_address = _address(gateway.address), _optional_address(gateway.node_address)
+            address, node_address = _address(gateway.address), _node_address(gateway.node_address, underlay)
             network = builders[gateway.network_id]
             part = _range_in(network.subnet, gateway.attachable_range)
             network.gateways.append(GatewayView(gateway.node_id, address, node_address, gateway.overlay_key, part))
             network.plain_names.update(_plain_names(gateway.plain_containers, part))
         case "endpoint" if assignment.endpoint.network_id in builders:
-            builders[assignment.endpoint.network_id].endpoints.append(_endpoint(assignment.endpoint))
+            builders[assignment.endpoint.network_id].endpoints.append(_endpoint(assignment.endpoint, underlay))
         case "service" if assignment.service.network_id in builders:
             service = assignment.service
             ports = tuple(sorted((port.name, _PROTOCOLS[port.protocol], port.target_port) for port in service.ports))
@@ -387,8 +390,8 @@ def _plain_names(containers: Iterable[PlainContainer], part: str) -> Iterator[tu
             yield container.address, names
 
 
-def _endpoint(item: EndpointAssignment) -> EndpointView:
-    address, node_address = _address(item.address), _optional_address(item.node_address)
+def _endpoint(item: EndpointAssignment, underlay: Family) -> EndpointView:
+    address, node_address = _address(item.address), _node_address(item.node_address, underlay)
     return EndpointView(
         item.service_id, item.slot, address, item.task_id, item.node_id, node_address, item.serving, item.hostname
     )
@@ -437,3 +440,13 @@ def _range_in(subnet: str, text: str) -> str:
 
 def _optional_address(text: str) -> str:
     return _address(text) if text else ""
+
+
+@lru_cache(maxsize=2**10)
+def _node_address(text: str, underlay: Family) -> str:
+    if not text:
+        return ""
+    address = str(ip_address(ip_address(text).packed))  # without a zone, which may be any text
+    if family_of(address) is not underlay:
+        raise ValueError(f"its node's data path address {address} is of another IP version than this node's")
+    return address

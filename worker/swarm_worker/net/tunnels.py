@@ -7,9 +7,10 @@ another's place nor send into a network that it is not in (guard.py compares the
 """
 
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
+from swarm_api.addresses import join_address
 from swarm_api.defaults import WIREGUARD_PORT
 from swarm_api.tunnel_addresses import tunnel_address
 
@@ -28,6 +29,11 @@ class Peer:
     node_address: str
     addresses: tuple[str, ...]
 
+    @property
+    def public_key(self) -> str:
+        """Its key as `wg` writes it."""
+        return b64encode(self.overlay_key).decode()
+
 
 @dataclass(frozen=True)
 class Tunnels:
@@ -37,17 +43,21 @@ class Tunnels:
     addresses: frozenset[str]
     peers: tuple[Peer, ...]
 
-    def configuration(self, private_key: str) -> str:
-        """The configuration file for `wg`."""
+    def configuration(self, private_key: str, connected: Collection[str] = ()) -> str:
+        """The configuration file for `wg`.
+
+        The peers with the keys in `connected` stay where WireGuard last heard from them: behind NAT, only that works.
+        """
         lines = ["[Interface]", f"PrivateKey = {private_key}", f"ListenPort = {WIREGUARD_PORT}"]
         for peer in self.peers:
             lines += [
                 "[Peer]",
-                f"PublicKey = {b64encode(peer.overlay_key).decode()}",
-                f"Endpoint = {peer.node_address}:{WIREGUARD_PORT}",
+                f"PublicKey = {peer.public_key}",
                 f"AllowedIPs = {', '.join(f'{address}/32' for address in peer.addresses)}",
                 f"PersistentKeepalive = {_KEEPALIVE_S}",
             ]
+            if peer.public_key not in connected:
+                lines.append(f"Endpoint = {join_address(peer.node_address, WIREGUARD_PORT)}")
         return "\n".join([*lines, ""])
 
 

@@ -24,7 +24,7 @@ from swarm_worker.net.errors import CommandError
 from swarm_worker.net.netlink import IPRoute, NetlinkError, exists, ignoring_not_found, kernel_errors
 from swarm_worker.net.overlay_keys import OverlayKeys
 from swarm_worker.net.tunnels import Handshakes, Tunnels
-from swarm_worker.net.wireguard_support import PROGRAM, missing_support
+from swarm_worker.net.wireguard_support import NEVER, PROGRAM, latest_handshakes, missing_support
 
 _START_TIMEOUT_S = 10.0
 _POLL_INTERVAL_S = 0.02
@@ -41,6 +41,7 @@ class WireGuard:
         self._log_file = log_file
         self._applied: tuple[Tunnels, int] | None = None
         self._child: subprocess.Popen[bytes] | None = None
+        self._addresses: dict[str, str] = {}  # of the peers, by key, as they were last configured
         self._handshakes = Handshakes()
         self._handshakes_at_s = float("-inf")
 
@@ -79,8 +80,7 @@ class WireGuard:
         if self._applied is None or now_s < self._handshakes_at_s + _HANDSHAKES_INTERVAL_S:
             return
         self._handshakes_at_s = now_s
-        lines = run(["wg", "show", WIREGUARD_DEVICE, "latest-handshakes"]).splitlines()
-        if stuck := self._handshakes.overdue(dict(line.split() for line in lines), now_s):
+        if stuck := self._handshakes.overdue(latest_handshakes(), now_s):
             run(["wg", "set", WIREGUARD_DEVICE, *(word for peer in stuck for word in ("peer", peer, "remove"))])
             self._configure(self._applied[0])
 
@@ -103,8 +103,12 @@ class WireGuard:
         """
         known_as = run(["wg", "show", WIREGUARD_DEVICE, "public-key"]).strip()
         is_same_key = known_as == b64encode(tunnels.overlay_key).decode()
-        configuration = tunnels.configuration(self._keys.private_key(tunnels.overlay_key))
+        addresses = {peer.public_key: peer.node_address for peer in tunnels.peers}
+        moved = {key for key, _ in self._addresses.items() - addresses.items()}
+        connected = {key for key, at in latest_handshakes().items() if at != NEVER} - moved if is_same_key else set()
+        configuration = tunnels.configuration(self._keys.private_key(tunnels.overlay_key), connected)
         run(["wg", "syncconf" if is_same_key else "setconf", WIREGUARD_DEVICE, "/dev/stdin"], configuration)
+        self._addresses = addresses
 
     def _create(self, ip: Any) -> None:
         try:

@@ -1,11 +1,14 @@
-"""Whether this machine can encrypt overlay networks, found without making a device."""
+"""Whether this machine can encrypt overlay networks, and with whom it does; nothing here makes a device."""
 
 from pathlib import Path
+
+from swarm_api.naming import WIREGUARD_DEVICE
 
 from swarm_worker.net.commands import is_installed, run
 from swarm_worker.net.errors import CommandError
 
 PROGRAM = "wireguard-go"  # WireGuard for kernels that have none
+NEVER = "0"
 
 
 def missing_support() -> str:
@@ -26,3 +29,8 @@ def kernel_has_wireguard() -> bool:
     except CommandError:
         return False
     return True
+
+
+def latest_handshakes() -> dict[str, str]:
+    """The Unix time of the last handshake with each peer, by its key; NEVER if there was none. Raises CommandError."""
+    return dict(line.split() for line in run(["wg", "show", WIREGUARD_DEVICE, "latest-handshakes"]).splitlines())

@@ -55,14 +55,22 @@ class Issued:
     credentials: NodeCredentials
     manager: str  # the address that answered
 
-    def node_file(self, advertise_address: str, listen_address: str) -> NodeFile:
+    def node_file(self, advertise_address: str, listen_address: str, data_path_address: str) -> NodeFile:
         """Who this machine is now; NodeStateError when the certificate is not a node's."""
         try:
             role = self.credentials.identity().role
         except CertificateError as error:
             raise NodeStateError(f"The manager at {self.manager} issued an unusable certificate: {error}.") from error
         managers = tuple(peer.address for peer in self.answer.managers) or (self.manager,)
-        return NodeFile(self.answer.node_id, self.answer.cluster_id, role, advertise_address, listen_address, managers)
+        return NodeFile(
+            self.answer.node_id,
+            self.answer.cluster_id,
+            role,
+            advertise_address,
+            listen_address,
+            managers,
+            data_path_address,
+        )
 
 
 class NotTriedError(JoinError):

@@ -98,7 +98,7 @@ class NodeLifecycle:
         """Make a new cluster with this machine as its first manager."""
         async with self._changing:
             self._refuse_if_node()
-            complete_addresses(request)
+            await asyncio.to_thread(complete_addresses, request)
             request.overlay_encryption = await asyncio.to_thread(_decided, request.overlay_encryption)
             failure = "The cluster could not be made"
             made = await manager_command.run(self._config, "init", request, InitResponse, failure)
@@ -110,7 +110,7 @@ class NodeLifecycle:
         """Make a cluster of one manager, this machine as a new node, from a backup."""
         async with self._changing:
             self._refuse_if_node()
-            complete_addresses(request)
+            await asyncio.to_thread(complete_addresses, request)
             failure = "The cluster could not be restored"
             made = await manager_command.run(self._config, "restore", request, RestoreResponse, failure)
             self.start()
@@ -123,9 +123,9 @@ class NodeLifecycle:
             self._refuse_if_node()
             self._store.refuse_manager_data()
             managers = [complete(address, "manager address") for address in request.remote_addresses]
-            complete_addresses(request, managers[0] if managers else "")
+            await asyncio.to_thread(complete_addresses, request, managers[0] if managers else "")
             issued = await join.join(request.token, managers, socket.gethostname(), request.availability)
-            node = issued.node_file(request.advertise_address, request.listen_address)
+            node = issued.node_file(request.advertise_address, request.listen_address, request.data_path_address)
             await asyncio.to_thread(self._store.save_new_node, issued.credentials, node)
             self.start()
             await self._wait_until_connected(CONNECT_S)

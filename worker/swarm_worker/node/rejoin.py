@@ -15,7 +15,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from swarm_api.addresses import is_ip, join_address, split_address
+from swarm_api.addresses import join_address, split_address
 from swarm_api.ca_pb2 import ReissueNodeCertificateRequest
 from swarm_api.ca_pb2_grpc import CaStub
 from swarm_api.client.access import Credentials, Endpoint
@@ -26,7 +26,7 @@ from swarm_api.security.identity import CertificateError, NodeCredentials, new_k
 from swarm_api.security.reissue_proof import prove
 
 from swarm_worker.errors import JoinError, NodeStateError
-from swarm_worker.node.addresses import check_advertised, complete
+from swarm_worker.node.addresses import check_advertised, complete, data_path_address, own_address
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.join import CONNECT_S, ISSUE_S, ask_with_token, parse_token
 from swarm_worker.node.storage import NodeStore
@@ -49,7 +49,7 @@ class NewIdentity:
 async def prepare(identity: NodeIdentity, request: RejoinRequest) -> NewIdentity:
     """The identity that the request asks for. JoinError or NodeStateError says why it is impossible."""
     addresses = tuple(complete(address, "manager address") for address in request.remote_addresses)
-    node = _at_address(identity.node, request)
+    node = await asyncio.to_thread(_at_address, identity.node, request)
     if request.from_own_data:
         if not identity.node.is_manager:
             raise NodeStateError(
@@ -64,7 +64,7 @@ async def prepare(identity: NodeIdentity, request: RejoinRequest) -> NewIdentity
     others = [address for address in addresses if address != node.advertise_address]
     if others:
         await _check_managers(identity, others)
-    elif not (request.advertise_address or request.listen_address):
+    elif not (request.advertise_address or request.listen_address or request.data_path_address):
         raise NodeStateError("There is nothing to change: give a manager's address, --advertise-address or --token.")
     return NewIdentity(node.with_managers(addresses or node.managers))
 
@@ -76,15 +76,17 @@ def _at_address(node: NodeFile, request: RejoinRequest) -> NodeFile:
     """The node at the requested addresses; a manager that listened only at its old address listens at the new one."""
     advertise, listen = node.advertise_address, node.listen_address
     if request.advertise_address:
-        advertise = complete(request.advertise_address, "advertise address")
+        advertise = own_address(request.advertise_address, "advertise address")
         check_advertised(advertise, may_be_forwarded=bool(request.listen_address or node.listen_address))
         host = split_address(advertise)[0]
-        if not is_ip(host):
-            raise JoinError(f"--advertise-address needs an IP address, not the name {host!r}.")
         if listen and split_address(listen)[0] == split_address(node.advertise_address)[0]:
             listen = join_address(host, split_address(listen)[1])
     if request.listen_address:
-        listen = complete(request.listen_address, "listen address")
+        listen = own_address(request.listen_address, "listen address")
+    if request.data_path_address:
+        node = replace(
+            node, data_path_address=data_path_address(request.data_path_address, may_be_forwarded=bool(listen))
+        )
     return replace(node, advertise_address=advertise, listen_address=listen)
 
 

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 import structlog
-from swarm_api.addresses import split_address
 from swarm_api.node_file import NodeFile
 from swarm_api.raft_pb2 import RaftLeaveRequest
 from swarm_api.raft_pb2_grpc import RaftMembershipStub
@@ -75,7 +74,7 @@ class NodeServices:
             self.agent,
             ChannelPool(lambda address: open_channel(address, identity.credentials, SESSION_CONNECT_TIMEOUT_S)),
             tuple(identity.manager_addresses()),
-            node_address=split_address(node.advertise_address)[0],
+            node_address=node.overlay_address,
             on_managers=self._on_managers,
             on_node=self._on_node,
             trusted_ca=lambda: identity.trusted_ca,

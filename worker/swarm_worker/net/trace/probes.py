@@ -25,10 +25,9 @@ class _Icmp(NamedTuple):
     protocol: int
     request: int
     reply: int
-    ip_header_bytes: int
 
 
-_ICMP = {IPV4: _Icmp(socket.IPPROTO_ICMP, 8, 0, 20), IPV6: _Icmp(socket.IPPROTO_ICMPV6, 128, 129, 40)}
+_ICMP = {IPV4: _Icmp(socket.IPPROTO_ICMP, 8, 0), IPV6: _Icmp(socket.IPPROTO_ICMPV6, 128, 129)}
 
 
 def connect(address: str, port: int) -> Probe.Connection.ValueType:
@@ -79,7 +78,7 @@ def _exchange(address: str, sizes: Sequence[int]) -> set[int]:
     with socket.socket(family.socket_family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, icmp.protocol) as raw:
         raw.connect((address, 0))
         for identity, size in sent.items():
-            raw.send(_request(icmp, identity).ljust(size - icmp.ip_header_bytes, b"\0"))
+            raw.send(_request(icmp, identity).ljust(size - family.header_bytes, b"\0"))
         replies = select.poll()
         replies.register(raw, select.POLLIN)
         deadline = time.monotonic() + _TIMEOUT_S / _ATTEMPTS
