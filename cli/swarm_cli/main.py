@@ -61,6 +61,7 @@ ENTRIES = {
     "rebalance": Entry(f"{_COMMANDS}.node:rebalance", "Rebalance tasks across the nodes.", "Cluster"),
     "events": Entry(f"{_COMMANDS}.events:events", "Stream events from the cluster.", "Cluster"),
     "audit": Entry(f"{_COMMANDS}.audit:audit", "Show and verify the audit log.", "Cluster"),
+    "doctor": Entry(f"{_COMMANDS}.doctor:doctor", "Check machines and the paths between them.", "Cluster"),
     "debug": Entry(f"{_COMMANDS}.debug:debug", "Collect information for troubleshooting.", "Cluster"),
     "up": Entry(f"{_COMMANDS}.project:up", "Deploy the compose file in this folder.", _PROJECT),
     "ps": Entry(f"{_COMMANDS}.project:ps", "List the project's tasks.", _PROJECT),

@@ -29,6 +29,7 @@ from swarm_manager.ca.credentials import CredentialsFile
 from swarm_manager.ca.server_certificate import ServerCertificates
 from swarm_manager.ca.trust import TrustSource
 from swarm_manager.config import Settings, check_listen_address, metrics_endpoint, read_node
+from swarm_manager.containers.doctor import DoctorRpcs
 from swarm_manager.containers.images import ImageRpcs
 from swarm_manager.containers.service import ContainerRpcs
 from swarm_manager.control.all_rpcs import ControlRpcs
@@ -217,6 +218,7 @@ class Manager:
             "Control": ControlRpcs(self._store),
             "Containers": ContainerRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "Images": ImageRpcs(self._store, self._tunnels, self._record_calls),
+            "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
             "Ca": CaRpcs(self._store),
             "RaftMembership": MembershipRpcs(self._store, self._store),

@@ -10,6 +10,7 @@ from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarm_api import doctor_pb2 as _doctor_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -56,6 +57,7 @@ class InitRequest(_message.Message):
     OVERLAY_ENCRYPTION_FIELD_NUMBER: _builtins.int
     IPV6_FIELD_NUMBER: _builtins.int
     DATA_PATH_ADDRESS_FIELD_NUMBER: _builtins.int
+    IGNORED_CHECKS_FIELD_NUMBER: _builtins.int
     advertise_address: _builtins.str
     """host:port of the API as other nodes reach it"""
     listen_address: _builtins.str
@@ -73,6 +75,10 @@ class InitRequest(_message.Message):
     """where other nodes send overlay traffic; empty: to the advertised address"""
     @_builtins.property
     def address_pools(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def ignored_checks(self) -> _containers.RepeatedScalarFieldContainer[_doctor_pb2.Check.Subject.ValueType]:
+        """their failures are no reason to refuse"""
+
     def __init__(
         self,
         *,
@@ -87,10 +93,11 @@ class InitRequest(_message.Message):
         overlay_encryption: Global___OverlayEncryption.ValueType = ...,
         ipv6: _builtins.bool = ...,
         data_path_address: _builtins.str = ...,
+        ignored_checks: _abc.Iterable[_doctor_pb2.Check.Subject.ValueType] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "advertise_address", b"advertise_address", "autolock", b"autolock", "availability", b"availability", "data_path_address", b"data_path_address", "ipv6", b"ipv6", "listen_address", b"listen_address", "name", b"name", "overlay_encryption", b"overlay_encryption", "subnet_prefix_length", b"subnet_prefix_length", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "advertise_address", b"advertise_address", "autolock", b"autolock", "availability", b"availability", "data_path_address", b"data_path_address", "ignored_checks", b"ignored_checks", "ipv6", b"ipv6", "listen_address", b"listen_address", "name", b"name", "overlay_encryption", b"overlay_encryption", "subnet_prefix_length", b"subnet_prefix_length", "vxlan_port", b"vxlan_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -138,6 +145,7 @@ class JoinRequest(_message.Message):
     LISTEN_ADDRESS_FIELD_NUMBER: _builtins.int
     AVAILABILITY_FIELD_NUMBER: _builtins.int
     DATA_PATH_ADDRESS_FIELD_NUMBER: _builtins.int
+    IGNORED_CHECKS_FIELD_NUMBER: _builtins.int
     token: _builtins.str
     advertise_address: _builtins.str
     """empty: the local address that reaches the remote one"""
@@ -146,6 +154,8 @@ class JoinRequest(_message.Message):
     data_path_address: _builtins.str
     @_builtins.property
     def remote_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def ignored_checks(self) -> _containers.RepeatedScalarFieldContainer[_doctor_pb2.Check.Subject.ValueType]: ...
     def __init__(
         self,
         *,
@@ -155,10 +165,11 @@ class JoinRequest(_message.Message):
         listen_address: _builtins.str = ...,
         availability: _types_pb2.NodeAvailability.ValueType = ...,
         data_path_address: _builtins.str = ...,
+        ignored_checks: _abc.Iterable[_doctor_pb2.Check.Subject.ValueType] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "availability", b"availability", "data_path_address", b"data_path_address", "listen_address", b"listen_address", "remote_addresses", b"remote_addresses", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "availability", b"availability", "data_path_address", b"data_path_address", "ignored_checks", b"ignored_checks", "listen_address", b"listen_address", "remote_addresses", b"remote_addresses", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -27,10 +27,14 @@ def main(arguments: list[str] | None = None) -> int:
     """Run the daemon until SIGTERM or SIGINT. Exit codes: 0 stopped, 1 failed, 2 usage."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # errors of calls are reported in our own words
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+    words = sys.argv[1:] if arguments is None else arguments
+    only_checks = words[-1:] == ["--check"]
     try:
-        settings = config.parse(sys.argv[1:] if arguments is None else arguments)
+        settings = config.parse(words[:-1] if only_checks else words)
     except ConfigError as error:
         return _fail(error, 2)
+    if only_checks:
+        return _check(settings)
     logs.configure(settings.log_level, settings.log_format)
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]  # containers take some each, also without systemd
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
@@ -44,6 +48,20 @@ def main(arguments: list[str] | None = None) -> int:
     sys.stdout.flush()
     sys.stderr.flush()
     os._exit(0)  # without waiting for threads: one may be pulling an image for minutes, which leaves nothing behind
+
+
+def _check(settings: Config) -> int:
+    """`--check`, for swarm-cli: a JoinRequest on standard input, a CheckList on standard output."""
+    from swarm_api.node_pb2 import JoinRequest
+
+    from swarm_worker.node.checkup import check_this_machine
+
+    try:
+        found = asyncio.run(check_this_machine(settings, JoinRequest.FromString(sys.stdin.buffer.read())))
+    except WorkerError as error:
+        return _fail(error, 1)
+    sys.stdout.buffer.write(found.SerializeToString())
+    return 0
 
 
 _importing_engine = threading.Lock()
@@ -84,6 +102,7 @@ def _import_engine() -> None:
 
 
 async def _serve(settings: Config) -> None:
+    from swarm_worker.doctor.catalogue import refuse_unfit
     from swarm_worker.node.control import serve
     from swarm_worker.node.lifecycle import NodeLifecycle
     from swarm_worker.node.systemd import Notifier
@@ -93,7 +112,7 @@ async def _serve(settings: Config) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
-    node = NodeLifecycle(settings, docker_engine)
+    node = NodeLifecycle(settings, docker_engine, refuse_unfit)
     node.start(may_wait=True)
     server = await serve(node, settings.node_socket)
     log.info("ready", socket=str(settings.node_socket), state_dir=str(settings.state_dir))

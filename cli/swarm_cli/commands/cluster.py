@@ -6,7 +6,9 @@ from collections.abc import Iterator
 import click
 from swarm_api import defaults
 from swarm_api.addresses import outgoing_address
-from swarm_api.enums import from_label
+from swarm_api.checks import ESSENTIAL
+from swarm_api.doctor_pb2 import Check
+from swarm_api.enums import from_label, label
 from swarm_api.node_pb2 import InitRequest, JoinRequest, JoinResponse, LeaveRequest, OverlayEncryption, StatusRequest
 from swarm_api.types_pb2 import NodeAvailability, NodeRole
 
@@ -42,6 +44,14 @@ listen_option = click.option(
     metavar="HOST[:PORT]",
     default="",
     help="Address the manager listens on. Default: all interfaces, at the advertised port.",
+)
+_ignore_option = click.option(
+    "--ignore-check",
+    "ignored",
+    multiple=True,
+    type=click.Choice([label(Check.Subject, subject) for subject in ESSENTIAL]),
+    metavar="CHECK",
+    help="Continue although this check of 'swarm-cli doctor' fails; repeatable.",
 )
 data_path_option = click.option(
     "--data-path-address",
@@ -102,6 +112,7 @@ data_path_option = click.option(
 )
 @click.option("--autolock", is_flag=True, help="Require the unlock key when a manager starts.")
 @availability_option
+@_ignore_option
 @config_option
 @format_option
 def init(
@@ -116,6 +127,7 @@ def init(
     ipv6: bool,
     autolock: bool,
     availability: str,
+    ignored: tuple[str, ...],
     config_file: str | None,
 ) -> None:
     """Create a cluster with this machine as its first manager.
@@ -140,6 +152,7 @@ def init(
         ipv6=ipv6,
         autolock=autolock,
         availability=from_label(NodeAvailability, availability),
+        ignored_checks=[from_label(Check.Subject, name) for name in ignored],
     )
     made = daemon.call(lambda stub: stub.Init, request, _INIT_S)
     if session.format != "table":
@@ -170,6 +183,7 @@ def refuse_second(node_id: str) -> None:
 @listen_option
 @data_path_option
 @availability_option
+@_ignore_option
 @config_option
 @format_option
 def join(
@@ -180,6 +194,7 @@ def join(
     listen_address: str,
     data_path_address: str,
     availability: str,
+    ignored: tuple[str, ...],
     config_file: str | None,
 ) -> None:
     """Join this machine to the cluster whose managers are at HOST:PORT.
@@ -201,6 +216,7 @@ def join(
         listen_address=with_port(listen_address) if listen_address else "",
         data_path_address=data_path_address,
         availability=from_label(NodeAvailability, availability),
+        ignored_checks=[from_label(Check.Subject, name) for name in ignored],
     )
     joined: JoinResponse = daemon.call(lambda stub: stub.Join, request, _JOIN_S)
     if session.format != "table":

@@ -15,12 +15,12 @@ _COLORS = {TraceStep.RESULT_WARNING: "yellow", TraceStep.RESULT_BROKEN: "red"}
 def print_step(step: TraceStep) -> None:
     """A line with the stage, its result and the finding; the remedy below."""
     head = f"{label(TraceStep.Stage, step.stage):<10}{label(TraceStep.Result, step.result):<9}"
-    echo(_fitted(head, step.finding), color=_COLORS.get(step.result))
+    echo(fitted(head, step.finding), color=_COLORS.get(step.result))
     if step.remedy:
-        echo(_fitted(" " * len(head), step.remedy))
+        echo(fitted(" " * len(head), step.remedy))
 
 
-def _fitted(head: str, text: str) -> str:
+def fitted(head: str, text: str) -> str:
     """On a terminal the text wraps in its column, unless it has a command, which must be copied in one piece."""
     if not sys.stdout.isatty() or "'swarm-cli " in text:
         return head + one_line(text)

@@ -7,11 +7,12 @@ worker.  The leader counts only what it has seen itself: a new one starts to cou
 import asyncio
 
 import structlog
+from swarm_api.durations import duration
 from swarm_api.objects_pb2 import Node
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.core.cluster.quorum import dead_to_remove
-from swarm_manager.core.cluster.warnings import duration, remove_dead_after_s
+from swarm_manager.core.cluster.warnings import remove_dead_after_s
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.pace import until_next
 from swarm_manager.store.change_sets import ChangeSetBuilder

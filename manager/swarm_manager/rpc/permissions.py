@@ -6,7 +6,17 @@ from dataclasses import dataclass
 from google.protobuf.descriptor import FileDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
-from swarm_api import audit_pb2, auth_pb2, ca_pb2, containers_pb2, control_pb2, dispatcher_pb2, images_pb2, raft_pb2
+from swarm_api import (
+    audit_pb2,
+    auth_pb2,
+    ca_pb2,
+    containers_pb2,
+    control_pb2,
+    dispatcher_pb2,
+    doctor_pb2,
+    images_pb2,
+    raft_pb2,
+)
 
 SERVED = (
     control_pb2.DESCRIPTOR,
@@ -15,6 +25,7 @@ SERVED = (
     raft_pb2.DESCRIPTOR,
     audit_pb2.DESCRIPTOR,
     containers_pb2.DESCRIPTOR,
+    doctor_pb2.DESCRIPTOR,
     images_pb2.DESCRIPTOR,
 )
 

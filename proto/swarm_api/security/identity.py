@@ -176,13 +176,16 @@ def joiner_anchor(secret: str, joiner_role: str, now: datetime) -> bytes:
     return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
 
 
-def joiner_leaf(secret: str, joiner_role: str, now: datetime) -> tuple[bytes, bytes]:
-    """(certificate PEM, key PEM) that a holder of the token presents as TLS client, valid for a day."""
+def joiner_leaf(secret: str, joiner_role: str, now: datetime, margin: timedelta = timedelta()) -> tuple[bytes, bytes]:
+    """(certificate PEM, key PEM) that a holder of the token presents as TLS client.
+
+    It is valid for a day, and for `margin` before and after.
+    """
     signer = joiner_key(secret, joiner_role)
     leaf_key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, joiner_role)])
     builder = certificate_builder(
-        subject, _joiner_name(joiner_role), leaf_key.public_key(), now, now + _JOINER_VALIDITY
+        subject, _joiner_name(joiner_role), leaf_key.public_key(), now - margin, now + _JOINER_VALIDITY + margin
     )
     builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
     builder = builder.add_extension(key_usage(signs_certificates=False), critical=True)

@@ -47,7 +47,8 @@ class FakeDaemon(NodeControlServicer):
         if self.refuses:
             context.abort(grpc.StatusCode.FAILED_PRECONDITION, self.refuses)
         self._file.parent.mkdir(parents=True, exist_ok=True)
-        NodeFile("n1", "c1", ROLE_MANAGER, "10.0.0.1:2377").save(self._file.parent)
+        address = getattr(request, "advertise_address", "") or "10.0.0.1:2377"
+        NodeFile("n1", "c1", ROLE_MANAGER, address).save(self._file.parent)
 
     def Init(self, request: Any, context: grpc.ServicerContext) -> api.InitResponse:  # noqa: N802 - the API's
         self._begin(request, context)

@@ -14,6 +14,7 @@ from swarm_api.security.identity import NodeCredentials
 from swarm_api.types_pb2 import NodeRole
 from swarm_manager.audit import confidential_reads
 from swarm_manager.ca import pki
+from swarm_manager.containers.doctor import DoctorRpcs
 from swarm_manager.containers.images import ImageRpcs
 from swarm_manager.containers.service import ContainerRpcs
 from swarm_manager.control.all_rpcs import ControlRpcs
@@ -101,6 +102,7 @@ def handlers_of(store: Store, sessions: Sessions, reports: Reports, nodes: NodeC
         "Control": ControlRpcs(store),
         "Containers": ContainerRpcs(store, nodes or tunnels, _no_records, _no_answer),
         "Ca": CaRpcs(store),
+        "Doctor": DoctorRpcs(store, nodes or tunnels),
         "Images": ImageRpcs(store, nodes or tunnels, _no_records),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),
         "RaftMembership": MembershipRpcs(store, _Members()),

@@ -95,9 +95,9 @@ async def test_an_rpc_admits_its_roles_and_no_others(path: str) -> None:
             assert answer.code == grpc.StatusCode.PERMISSION_DENIED, role
 
 
-def test_joiners_may_only_ask_for_a_certificate() -> None:
+def test_joiners_may_only_ask_what_joining_takes() -> None:
     admitted = {path for path, rule in RULES.items() if rule.roles & {"joiner-worker", "joiner-manager"}}
-    assert admitted == {JOINER_ONLY, "/swarm.v1.Ca/ReissueNodeCertificate"}
+    assert admitted == {JOINER_ONLY, "/swarm.v1.Ca/ReissueNodeCertificate", "/swarm.v1.Doctor/PrepareJoin"}
 
 
 async def test_an_rpc_without_a_rule_admits_no_one() -> None:

@@ -2,10 +2,8 @@
 
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
-from typing import Any
 
 import grpc
-from google.protobuf.message_factory import GetMessageClass
 from swarm_api import containers_pb2, images_pb2, trace_pb2
 from swarm_api.containers_pb2 import ReadLogsRequest, ReadLogsResponse
 from swarm_api.heap import reuse_large_buffers
@@ -25,6 +23,7 @@ from swarm_worker.containers.volumes import VolumeRpcs
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.errors import CallError
+from swarm_worker.manager_link.rpc_methods import call_method
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, UnavailableError
 
 _SERVICES = (
@@ -56,16 +55,9 @@ class ContainerService(
         rpc = _RPCS.get(name)
         if rpc is None:
             raise CallError(grpc.StatusCode.UNIMPLEMENTED, f"This node runs a version of Raftswarm without {name}.")
-        request_type = GetMessageClass(rpc.input_type)
-        messages = (request_type.FromString(raw) async for raw in requests)
-        request: Any = messages if rpc.client_streaming else await anext(messages)
-        method = getattr(self, name)
         try:
-            if rpc.server_streaming:
-                async with aclosing(method(request)) as answers:
-                    async for message in answers:
-                        yield message.SerializeToString()
-            else:
-                yield (await method(request)).SerializeToString()
+            async with aclosing(call_method(self, rpc, requests)) as answers:
+                async for answer in answers:
+                    yield answer
         except EngineError as error:
             raise CallError(_CODES.get(type(error), grpc.StatusCode.FAILED_PRECONDITION), str(error)) from error

@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 from collections.abc import Sequence
+from pathlib import Path
 
 from swarm_worker.net.errors import CommandError
 
@@ -42,3 +43,14 @@ def run(argv: Sequence[str], stdin: str = "", accept: Sequence[int] = (0,)) -> s
         reason = lines[0].rstrip(".") if lines else f"exit code {done.returncode}"
         raise CommandError(f"`{' '.join(argv)}` failed: {reason}.")
     return done.stdout
+
+
+def has_module(name: str) -> bool:
+    """Whether the kernel has a module, built in or to be loaded. Nothing is loaded."""
+    if Path("/sys/module", name).exists():
+        return True
+    try:
+        run(["modprobe", "--dry-run", "--quiet", name])
+    except CommandError:
+        return False
+    return True

@@ -9,7 +9,7 @@ So packets to this port are accepted only from nodes that share a network with t
                  Packets from nodes skip connection tracking, and with it NAT: no port published on this node takes them
                  Drops what comes through a WireGuard tunnel, but for overlay packets to this node: else tunnels would
                  lead containers and stolen nodes past the firewalls between the nodes
-    input        drops what others send
+    input        drops what others send, except probes, which no device takes
     postrouting  drops what containers send through this node, whose address NAT would give them
 
 Packets of an encrypted network are accepted only from the tunnel addresses of its nodes, and these only from the
@@ -35,6 +35,7 @@ from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_guard"
 _VXLAN_ID = "@th,96,24"  # in a packet: 24 bits after the UDP header and the first half of VXLAN's
+PROBE_BYTES = 12  # of a datagram of `swarm-cli doctor`, with its UDP header: too short for VXLAN's
 MAX_CONNECTIONS = 200  # to a node's manager, from one address
 
 
@@ -72,7 +73,7 @@ class Guard(Rules):
                 "  }",
                 "  chain input {",
                 "    type filter hook input priority -10;",
-                f"    udp dport {self.overlay_port} {ip} saddr != @nodes drop",
+                f"    udp dport {self.overlay_port} {ip} saddr != @nodes udp length != {PROBE_BYTES} drop",
                 *(f"    udp dport {self.overlay_port} {match} drop" for match in self._outside_of_tunnels()),
                 f'    iifname != "lo" {to_manager} {ip} saddr != @nodes {_refuse_more("clients", ip)}',
                 "  }",

@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from swarm_api.addresses import join_address
 from swarm_api.defaults import MAX_ROUTES, VXLAN_PORT
-from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX
+from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX, WIREGUARD_DEVICE
 
 from swarm_worker.net.commands import run
 from swarm_worker.net.families import family_of
@@ -82,6 +82,11 @@ def routed_subnets(proc_net: Path = PROC_NET) -> list[str]:
 def _largest(subnets: Iterable[_Subnet]) -> list[str]:
     largest = sorted(subnets, key=lambda subnet: (subnet.prefixlen, subnet))[:MAX_ROUTES]
     return [str(subnet) for subnet in sorted(largest)]
+
+
+def has_overlay_devices() -> bool:
+    """Whether the machine has a VXLAN or WireGuard device of ours."""
+    return any(name.startswith((VXLAN_PREFIX, WIREGUARD_DEVICE)) for _, name in socket.if_nameindex())
 
 
 def interface_addresses() -> dict[str, str]:

@@ -43,7 +43,7 @@ from swarm_worker.net.families import FAMILIES, Family, family_of
 from swarm_worker.net.faults import LastingFaults
 from swarm_worker.net.firewall import Firewall
 from swarm_worker.net.firewall_watch import FirewallWatch
-from swarm_worker.net.host import path_mtu
+from swarm_worker.net.host import has_overlay_devices, path_mtu
 from swarm_worker.net.impatient_driver import ImpatientDriver
 from swarm_worker.net.ipv6_transit import Ipv6Transit
 from swarm_worker.net.overlay_keys import OverlayKeys
@@ -185,7 +185,7 @@ class NodeNetwork:
                 for network_id in sorted(self._leaving):
                     steps.run(self._driver.disconnect_all, network_id)
                 steps.problems += self._carry_out(NetworkPlan(self._node_id), full=True)
-            if not _has_overlay_devices():
+            if not has_overlay_devices():
                 steps.run(self._firewall.leave)
                 steps.run(self._settings.restore)
         return steps.problems
@@ -234,7 +234,7 @@ class NodeNetwork:
         The daemon then runs without pyroute2, whose import takes as long as almost all other imports together.
         """
         if self._overlays is None:
-            if not plan.networks and not _has_overlay_devices():
+            if not plan.networks and not has_overlay_devices():
                 return contextlib.nullcontext()
             from swarm_worker.net.overlay import Overlays
             from swarm_worker.net.wireguard import WireGuard
@@ -391,8 +391,3 @@ def _without_range(plan: NetworkPlan) -> Iterator[str]:
                 f"Plain containers of this node cannot join the network {network.name}, because its subnet "
                 f"{network.subnet} has no part left for them: create it with a larger one."
             )
-
-
-def _has_overlay_devices() -> bool:
-    ours = (naming.VXLAN_PREFIX, naming.WIREGUARD_DEVICE)
-    return any(name.startswith(ours) for _, name in socket.if_nameindex())

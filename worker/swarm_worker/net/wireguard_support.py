@@ -1,11 +1,8 @@
 """Whether this machine can encrypt overlay networks, and with whom it does; nothing here makes a device."""
 
-from pathlib import Path
-
 from swarm_api.naming import WIREGUARD_DEVICE
 
-from swarm_worker.net.commands import is_installed, run
-from swarm_worker.net.errors import CommandError
+from swarm_worker.net.commands import has_module, is_installed, run
 
 PROGRAM = "wireguard-go"  # WireGuard for kernels that have none
 NEVER = "0"
@@ -22,13 +19,7 @@ def missing_support() -> str:
 
 def kernel_has_wireguard() -> bool:
     """Whether the kernel has WireGuard, as a module that can be loaded or built in."""
-    if Path("/sys/module/wireguard").exists():
-        return True
-    try:
-        run(["modprobe", "--dry-run", "--quiet", "wireguard"])
-    except CommandError:
-        return False
-    return True
+    return has_module("wireguard")
 
 
 def latest_handshakes() -> dict[str, str]:

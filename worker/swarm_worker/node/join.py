@@ -11,6 +11,8 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
+from typing import TypeVar
 
 import grpc
 from swarm_api.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
@@ -30,21 +32,26 @@ from swarm_api.security.identity import (
     ca_digest,
     identify,
     joiner_leaf,
+    load_certificate,
     new_key_and_csr,
     utc_now,
 )
 from swarm_api.security.join_token import JoinToken, TokenError
 from swarm_api.types_pb2 import NodeAvailability
 
+from swarm_worker.doctor.catalogue import in_a_refusal
+from swarm_worker.doctor.system import clock_before_certificate
 from swarm_worker.errors import JoinError, NodeStateError
 from swarm_worker.manager_link.channels import open_channel, reason_of
 
 CONNECT_S = 4.0
 ISSUE_S = 15.0  # long enough for an election
+_ANY_CLOCK = timedelta(days=365)  # a machine whose clock is wrong must get far enough to learn that
 
 
-#: A call of the Ca service on a channel.
-Call = Callable[[grpc.aio.Channel], Awaitable[IssueNodeCertificateResponse]]
+T = TypeVar("T")
+#: Calls to a manager on a channel.
+Call = Callable[[grpc.aio.Channel], Awaitable[T]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,21 +84,37 @@ class NotTriedError(JoinError):
     """This manager could not be asked; another one may answer."""
 
 
+class EarlyClockError(JoinError):
+    """By this machine's clock, the manager's certificate is not valid yet."""
+
+    def __init__(self, valid_in_s: float) -> None:
+        self.check = clock_before_certificate(valid_in_s)
+        super().__init__(in_a_refusal(self.check))
+
+
 async def join(
     token_text: str,
     addresses: Sequence[str],
     hostname: str,
     availability: "NodeAvailability.ValueType",
+    check: Call[None] | None = None,
 ) -> Issued:
-    """Become a node at the first of `addresses` (`host:port`) that can be reached. JoinError says why that failed."""
+    """Become a node at the first of `addresses` (`host:port`) that can be reached. JoinError says why that failed.
+
+    `check` may raise it, before the cluster knows of this machine.
+    """
     token = parse_token(token_text)
     key_pem, csr_pem = new_key_and_csr()
     request = IssueNodeCertificateRequest(
         csr_pem=csr_pem, availability=availability, hostname=hostname, request_id=new_id()
     )
-    manager, answer = await ask_with_token(
-        addresses, token, lambda channel: CaStub(channel).IssueNodeCertificate(request, timeout=ISSUE_S)
-    )
+
+    async def issue(channel: grpc.aio.Channel) -> IssueNodeCertificateResponse:
+        if check:
+            await check(channel)
+        return await CaStub(channel).IssueNodeCertificate(request, timeout=ISSUE_S)
+
+    manager, answer = await ask_with_token(addresses, token, issue)
     return Issued(answer, NodeCredentials(answer.ca_pem, answer.certificate_pem, key_pem), manager)
 
 
@@ -103,9 +126,7 @@ def parse_token(text: str) -> JoinToken:
         raise JoinError(error.sentence) from error
 
 
-async def ask_with_token(
-    addresses: Sequence[str], token: JoinToken, call: Call
-) -> tuple[str, IssueNodeCertificateResponse]:
+async def ask_with_token(addresses: Sequence[str], token: JoinToken, call: Call[T]) -> tuple[str, T]:
     """(address, response) of the first manager that answers; JoinError says why none does.
 
     The managers prove that they are of the token's cluster before they see anything that is derived from the token.
@@ -119,7 +140,7 @@ async def ask_with_token(
     raise JoinError(" ".join(dict.fromkeys(refusals)) or "No manager's address is known: give HOST:PORT.")
 
 
-async def _ask(address: str, token: JoinToken, call: Call) -> IssueNodeCertificateResponse:
+async def _ask(address: str, token: JoinToken, call: Call[T]) -> T:
     ca_pem = await asyncio.to_thread(read_ca, address, token)
     leaf = await asyncio.to_thread(_accepted_leaf, address, token, ca_pem)
     channel = open_channel(address, leaf)
@@ -132,13 +153,17 @@ async def _ask(address: str, token: JoinToken, call: Call) -> IssueNodeCertifica
         await channel.close(None)
 
 
-def read_ca(address: str, token: JoinToken) -> bytes:
-    """The CA (PEM) of the cluster at `address`; JoinError unless it is the token's. Blocks."""
+def read_ca(address: str, token: JoinToken | None) -> bytes:
+    """The CA (PEM) of the cluster at `address`; JoinError unless it is the token's, if there is one. Blocks."""
     chain = _read_chain(address)
     try:
         for ca_pem in chain[1:]:
             if identify(chain[0], ca_pem).role == ROLE_SERVER:
-                token.check_digest(ca_digest(ca_pem))
+                if token:
+                    token.check_digest(ca_digest(ca_pem))
+                begins = max(load_certificate(pem).not_valid_before_utc for pem in (chain[0], ca_pem))
+                if begins > utc_now():
+                    raise EarlyClockError((begins - utc_now()).total_seconds())
                 return ca_pem
     except TokenError as error:  # or this manager has not heard yet that the CA was replaced
         raise NotTriedError(error.sentence) from error
@@ -150,7 +175,7 @@ def read_ca(address: str, token: JoinToken) -> bytes:
 def _accepted_leaf(address: str, token: JoinToken, ca_pem: bytes) -> NodeCredentials:
     """The certificate, for the one role or the other, that the manager accepts."""
     for role in (JOINER_WORKER, JOINER_MANAGER):
-        certificate_pem, key_pem = joiner_leaf(token.secret, role, utc_now())
+        certificate_pem, key_pem = joiner_leaf(token.secret, role, utc_now(), _ANY_CLOCK)
         found = probe(Endpoint(address, Credentials(ca_pem, certificate_pem, key_pem)), CONNECT_S)
         if found.outcome is ProbeOutcome.ANSWERS:
             return NodeCredentials(ca_pem, certificate_pem, key_pem)
@@ -167,7 +192,10 @@ def _read_chain(address: str) -> list[bytes]:
     try:
         return read_chain(address, CONNECT_S)
     except TimeoutError:
-        raise NotTriedError(f"The manager at {address} does not answer: check the address and the firewall.") from None
+        raise NotTriedError(
+            f"The manager at {address} does not answer: check the address, the firewall and the MTU of the path "
+            "('swarm-cli doctor --before-join' measures it)."
+        ) from None
     except ConnectionRefusedError:
         raise NotTriedError(f"Nothing listens at {address}: is swarm-manager running there?") from None
     except socket.gaierror as error:

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import socket
 
+import grpc
 import structlog
 from swarm_api.node_pb2 import (
     InitRequest,
@@ -23,7 +24,7 @@ from swarm_api.node_pb2 import (
 from swarm_worker.config import Config
 from swarm_worker.errors import ManagerError, NodeStateError, StateError, WorkerError
 from swarm_worker.net.wireguard_support import kernel_has_wireguard, missing_support
-from swarm_worker.node import join, manager_command, rejoin
+from swarm_worker.node import join, manager_command, preflight, rejoin
 from swarm_worker.node.address_watch import AddressState, AddressWatch, address_towards, has_its_address, other_managers
 from swarm_worker.node.addresses import complete, complete_addresses, is_on_this_machine
 from swarm_worker.node.identity import NodeIdentity
@@ -45,7 +46,8 @@ log = structlog.get_logger(__name__)
 class NodeLifecycle:
     """Turns this machine into a node and back, and runs the node's services in between."""
 
-    def __init__(self, config: Config, engine: EngineFactory) -> None:
+    def __init__(self, config: Config, engine: EngineFactory, refuse_unfit: preflight.RefuseUnfit) -> None:
+        self._refuse_unfit = refuse_unfit
         self._config = config
         self._engine = engine
         self._store = NodeStore(config.state_dir)
@@ -100,6 +102,9 @@ class NodeLifecycle:
             self._refuse_if_node()
             await asyncio.to_thread(complete_addresses, request)
             request.overlay_encryption = await asyncio.to_thread(_decided, request.overlay_encryption)
+            await asyncio.to_thread(
+                self._refuse_unfit, preflight.first_manager(self._config, request), request.ignored_checks
+            )
             failure = "The cluster could not be made"
             made = await manager_command.run(self._config, "init", request, InitResponse, failure)
             self.start()
@@ -124,7 +129,12 @@ class NodeLifecycle:
             self._store.refuse_manager_data()
             managers = [complete(address, "manager address") for address in request.remote_addresses]
             await asyncio.to_thread(complete_addresses, request, managers[0] if managers else "")
-            issued = await join.join(request.token, managers, socket.gethostname(), request.availability)
+
+            async def check(channel: grpc.aio.Channel) -> None:
+                machine = await preflight.joiner(self._config, request, channel)
+                await asyncio.to_thread(self._refuse_unfit, machine, request.ignored_checks)
+
+            issued = await join.join(request.token, managers, socket.gethostname(), request.availability, check)
             node = issued.node_file(request.advertise_address, request.listen_address, request.data_path_address)
             await asyncio.to_thread(self._store.save_new_node, issued.credentials, node)
             self.start()

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 import structlog
+from swarm_api import node_doctor_pb2
 from swarm_api.node_file import NodeFile
 from swarm_api.raft_pb2 import RaftLeaveRequest
 from swarm_api.raft_pb2_grpc import RaftMembershipStub
@@ -23,6 +24,7 @@ from swarm_worker.config import Config, metrics_endpoint
 from swarm_worker.containers.hang_up import hang_up
 from swarm_worker.errors import ManagerError
 from swarm_worker.manager_link.channels import ChannelPool, open_channel, open_tunnel_channel
+from swarm_worker.manager_link.rpc_methods import call_method
 from swarm_worker.manager_link.session import SESSION_CONNECT_TIMEOUT_S, Session
 from swarm_worker.manager_link.tunnels import Tunnels
 from swarm_worker.net.reconciler import Network
@@ -43,6 +45,7 @@ if TYPE_CHECKING:
 LEAVE_RAFT_S = 10.0
 UNLOCK_S = 20.0
 LAST_REPORTS_S = 2.0
+_DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
 _FAST_RETRY = (("grpc.initial_reconnect_backoff_ms", 50), ("grpc.max_reconnect_backoff_ms", 100))
 
 #: Makes the container runtime and the networking of a node.
@@ -122,10 +125,16 @@ class NodeServices:
                 self._group.create_task(serving, name="metrics")
 
     async def _answer(self, rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
-        """This node's answers to an RPC of containers.proto."""
-        if self._containers is None:
-            self._containers = await asyncio.to_thread(self._load_containers)
-        async with aclosing(self._containers.answer(rpc, requests)) as answers:
+        """This node's answers to an RPC that came through a tunnel."""
+        if method := _DOCTOR.methods_by_name.get(rpc):
+            from swarm_worker.node.checkup import NodeDoctor  # most nodes are never asked
+
+            answers = call_method(NodeDoctor(self._config, self.identity), method, requests)
+        else:
+            if self._containers is None:
+                self._containers = await asyncio.to_thread(self._load_containers)
+            answers = self._containers.answer(rpc, requests)
+        async with aclosing(answers):
             async for message in answers:
                 yield message
 

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from swarm_api.defaults import CERTIFICATE_VALIDITY_S
+from swarm_api.durations import duration
 from swarm_api.naming import node_name
 from swarm_api.node_claims import own_hostname, unaccepted
 from swarm_api.objects_pb2 import Cluster, Node
@@ -186,11 +187,3 @@ def _about_autopilot(view: View, members: list[Health]) -> Iterator[str]:
     if after_s:
         for node_id, reason in dead_to_remove(members, after_s).kept:
             yield f"Manager {view.name_of_node(node_id)} is dead and is not removed: {reason}."
-
-
-def duration(seconds: float) -> str:
-    """A length of time for people, in its largest unit."""
-    for unit_s, unit in ((86400, "days"), (3600, "hours"), (60, "minutes")):
-        if seconds >= 2 * unit_s:
-            return f"{seconds / unit_s:.0f} {unit}"
-    return f"{seconds:.0f} s"

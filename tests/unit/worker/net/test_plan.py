@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 from swarm_api.dispatcher_pb2 import Assignment, NetworkAssignment
+from swarm_worker.net.families import IPV6
 from swarm_worker.net.overlay import OverlaySpec, Underlay
 from swarm_worker.net.plan import TaskView, mac_of, make_plan, reserved_range
 
@@ -148,3 +149,11 @@ def test_no_service_gets_the_clusters_own_ports() -> None:
 def test_the_path_that_one_node_reports_does_not_take_ipv6_from_the_others(ipv6_subnet: str, mtu: int) -> None:
     made = plan(network("red", 1, ipv6_subnet=ipv6_subnet, path_mtu=1200))
     assert OverlaySpec.of(made.networks["red"], made, Underlay("192.168.0.1", 2, 1500)).mtu == mtu
+
+
+def test_addresses_of_nodes_have_the_underlay_s_version_and_no_text() -> None:
+    other = gateway("red", "10.10.1.9")
+    other.gateway.node_address = "fd00:0::2%}; flush ruleset"
+    assert make_plan([network("red", 1), other], ME, underlay=IPV6).other_nodes == {"fd00::2"}
+    mixed = plan(network("red", 1), other)
+    assert not mixed.other_nodes and "another IP version" in mixed.refused[0]

@@ -1,4 +1,4 @@
-"""What a node finds out for `swarm-cli network trace`.  Nothing here changes anything, or reads the node's plan.
+"""What a node finds out for `swarm-cli network trace` and `doctor`, without changing anything or reading its plan.
 
 All functions block, and work in the network namespace of the calling thread.
 """

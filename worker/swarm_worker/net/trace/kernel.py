@@ -1,8 +1,6 @@
 """Compares what a path needs with what the kernel has: devices, entries, addresses, rules.  Raises NetworkError."""
 
-import json
 import socket
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -17,17 +15,18 @@ from swarm_worker.net.families import IPV4, family_of
 from swarm_worker.net.netlink import IPRoute, exists, kernel_errors
 from swarm_worker.net.overlay import Entry, Kind, Overlays
 from swarm_worker.net.plan import mac_of
+from swarm_worker.net.ruleset import Ruleset, words_in
 
 
 def virtual_ip_state(network_id: str, address: str) -> VirtualIpState:
     """Where this node sends connections to a virtual IP."""
     bridge, state = naming.bridge_name(network_id), VirtualIpState()
-    ruleset = _Ruleset()
+    ruleset = Ruleset()
     for services in ruleset.find("map", table=virtual_ips.TABLE, name="services"):
         for key, verdict in services.get("elem", ()):
             if key["concat"] == [bridge, address]:
                 rules = ruleset.find("rule", table=virtual_ips.TABLE, chain=verdict["jump"]["target"])
-                state.targets.extend(sorted(set(filter(is_ip, _words(rules)))))
+                state.targets.extend(sorted(set(filter(is_ip, words_in(rules)))))
     link = _link_with(address)
     if link is None or link.get_attr("IFLA_IFNAME") != bridge:
         state.missing.append(f"the address {address} on the bridge {bridge}")
@@ -39,7 +38,7 @@ def virtual_ip_state(network_id: str, address: str) -> VirtualIpState:
 
 def node_state(request: InspectPathEndRequest) -> PathEndState:
     """The node's part of a path's end: its tunnel and its rules."""
-    ruleset, peer = _Ruleset(), request.peer
+    ruleset, peer = Ruleset(), request.peer
     state = PathEndState(dropping_chains=ruleset.dropping_chains())
     traced = family_of(peer.address)
     for family, table in ((IPV4, guard.TABLE), (traced, forwarding.TABLE), (traced, virtual_ips.TABLE)):
@@ -48,7 +47,7 @@ def node_state(request: InspectPathEndRequest) -> PathEndState:
     if peer.gateway != request.own.gateway:
         remote = tunnel_address(peer.gateway) if request.encrypted else peer.node_address
         state.missing_in_tunnel.extend(_missing_devices(request) or _missing_entries(request, remote))
-        if remote not in _words(ruleset.find("set", table=guard.TABLE, name="nodes")):
+        if remote not in words_in(ruleset.find("set", table=guard.TABLE, name="nodes")):
             state.missing_in_rules.append(f"the other node in the table {guard.TABLE}")
     return state
 
@@ -92,33 +91,3 @@ def _missing_entries(request: InspectPathEndRequest, remote: str) -> list[str]:
     if request.encrypted and f"{remote}/32" not in run(["wg", "show", naming.WIREGUARD_DEVICE, "allowed-ips"]).split():
         missing.append("the other node's WireGuard key")
     return missing
-
-
-class _Ruleset:
-    """All of nftables at one moment, in the form of libnftables-json(5)."""
-
-    def __init__(self) -> None:
-        self._items: list[dict[str, Any]] = json.loads(run(["nft", "--json", "list", "ruleset"]))["nftables"]
-
-    def find(self, kind: str, **fields: str) -> list[dict[str, Any]]:
-        return [item[kind] for item in self._items if kind in item and fields.items() <= item[kind].items()]
-
-    def dropping_chains(self) -> list[str]:
-        """The chains that drop or reject some packets, and are neither ours nor the engine's."""
-        found = {(chain["family"], chain["table"], chain["name"]) for chain in self.find("chain", policy="drop")}
-        rules = (rule for rule in self.find("rule") if {"drop", "reject", "REJECT"} & set(_words(rule["expr"])))
-        found |= {(rule["family"], rule["table"], rule["chain"]) for rule in rules}
-        return [
-            f"{family} {table} {chain}"
-            for family, table, chain in sorted(found)
-            if not table.startswith("sw_") and (chain == "DOCKER-USER" or not chain.startswith("DOCKER"))
-        ]
-
-
-def _words(data: object) -> Iterator[str]:
-    """All strings in a JSON document, keys included."""
-    if isinstance(data, str):
-        yield data
-    elif isinstance(data, dict | list | tuple):
-        for item in data.items() if isinstance(data, dict) else data:
-            yield from _words(item)

@@ -1,0 +1,39 @@
+"""What the three programs share of `swarm-cli doctor`."""
+
+from collections.abc import Iterable
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from swarm_api.doctor_pb2 import Check, CheckList
+
+#: The checks that `init` and `join` run: they wait for nothing, and a failure means that the node would not work.
+ESSENTIAL = (
+    Check.SUBJECT_PROGRAMS,
+    Check.SUBJECT_MODULES,
+    Check.SUBJECT_SYSCTLS,
+    Check.SUBJECT_DISK,
+    Check.SUBJECT_CLOCK,
+    Check.SUBJECT_ADDRESS,
+    Check.SUBJECT_SUBNETS,
+    Check.SUBJECT_PORTS,
+    Check.SUBJECT_FIREWALL,
+)
+
+
+def check_list(node: str, checks: Iterable[Check]) -> CheckList:
+    """The checks of the node with this name, by subject. A subject that has a problem is not also ok."""
+    found = sorted(checks, key=lambda check: (check.subject, -check.result))
+    problems = {check.subject for check in found if check.result != Check.RESULT_OK}
+    listed = CheckList(checks=(one for one in found if one.result != Check.RESULT_OK or one.subject not in problems))
+    for check in listed.checks:
+        check.node = node
+    return listed
+
+
+def clock_ahead_s(asked_s: float, answer: Timestamp, answered_s: float) -> float:
+    """By how much another machine's clock is ahead at least; negative: behind. A slow answer does not add to it.
+
+    `asked_s` and `answered_s` are Unix times of this machine.
+    """
+    theirs_s = answer.seconds + answer.nanos / 1e9
+    return theirs_s - min(max(theirs_s, asked_s), answered_s)

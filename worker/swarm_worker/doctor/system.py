@@ -1,0 +1,183 @@
+"""Checks of programs, kernel, memory, disk and clock."""
+
+import contextlib
+import ctypes
+import os
+import platform
+import shlex
+import shutil
+import tempfile
+import time
+from pathlib import Path
+
+from swarm_api.doctor_pb2 import Check
+from swarm_api.durations import duration
+from swarm_api.machine_files import on_machine
+from swarm_api.releases import VERSION, Release, node_refusal
+
+from swarm_worker.doctor.findings import Findings, Machine, failure, install, listed, machine_has, ok, warning
+from swarm_worker.net.commands import has_module, is_installed, package_of
+from swarm_worker.net.host import has_overlay_devices
+from swarm_worker.net.wireguard_support import PROGRAM, missing_support
+
+_MIB = 2**20
+_PROC = Path("/proc")
+_PROGRAMS = ("nft", "iptables", "conntrack", "ip")
+_BRIDGE_FILTER = "net.bridge.bridge-nf-call-iptables"
+_FULL_SHARE = 0.8  # of the table of tracked connections
+_LOW_MEMORY_BYTES = 256 * _MIB
+_FULL_DISK_BYTES, _LOW_DISK_BYTES = 16 * _MIB, 1024 * _MIB
+_SYNCS = 5
+_SLOW_SYNC_S = 0.05
+_NOTABLE_SKEW_S, _MAX_SKEW_S = 2.0, 300.0
+_TIME_ERROR, _TIMEX_BYTES = 5, 512  # adjtimex(2): the clock is not synchronized; room for its argument
+
+
+def version(machine: Machine) -> Findings:
+    """Whether this machine has the managers' version."""
+    theirs = machine.cluster.version
+    if theirs and (refusal := node_refusal(VERSION, Release.of(machine.cluster.cluster_version))):
+        yield failure(refusal)
+    elif theirs and theirs != VERSION:
+        finding = f"This machine has Raftswarm {VERSION}, and the manager has {theirs}: finish the upgrade."
+        yield warning(finding, "swarm-cli cluster versions" if machine.is_node and machine.is_manager else "")
+    yield ok(f"Raftswarm {VERSION}.")
+
+
+def programs(machine: Machine) -> Findings:
+    """Whether the commands that the worker runs are installed. A manager without an engine needs only nft."""
+    if missing := [program for program in _PROGRAMS if not is_installed(program)]:
+        remedy = install(*map(package_of, missing))
+        yield failure(
+            f"This machine lacks {listed(missing)}.", remedy, only_if="nft" in missing or not machine.is_manager
+        )
+    if machine.cluster.uses_wireguard_port and (error := missing_support()):
+        remedy = install(PROGRAM if is_installed("wg") else package_of("wg"))
+        yield failure(
+            f"The cluster has encrypted networks. {error}", remedy, only_if=not machine.cluster.uses_vxlan_port
+        )
+    yield ok(f"{listed(_PROGRAMS)} are installed.")
+
+
+def modules(_: Machine) -> Findings:
+    """Whether the kernel can make overlay networks."""
+    needed = ["vxlan", "nf_conntrack", "br_netfilter"]
+    built_in = {"br_netfilter"} if _sysctl(_BRIDGE_FILTER) else set()  # which /sys/module does not show
+    release = platform.release()
+    if missing := [name for name in needed if name not in built_in and not has_module(name)]:
+        # A container sees only those of its host's modules that are loaded.
+        is_certain = is_installed("modprobe") and Path("/lib/modules", release).exists()
+        remedy = install(f"linux-modules-extra-{release}") if is_certain else f"modprobe -a {' '.join(missing)}"
+        yield failure(
+            f"Overlay networks need {listed(missing)}, which Linux {release} lacks here.", remedy, only_if=is_certain
+        )
+    yield ok(f"Linux {release} has {listed(needed)}.")
+
+
+def sysctls(_: Machine) -> Findings:
+    """Whether packets of containers are forwarded and tracked."""
+    off = [name for name in ("net.ipv4.ip_forward", _BRIDGE_FILTER) if _sysctl(name) != "1"]
+    if off and (has_overlay_devices() or not os.access(_PROC / "sys/net/ipv4/ip_forward", os.W_OK)):
+        remedy = f"sysctl -w {' '.join(f'{name}=1' for name in off)}"
+        yield failure(f"Virtual IPs and published ports do not work without {listed(off)}.", remedy)
+    count, most = (int(_sysctl(f"net.netfilter.nf_conntrack_{name}") or 0) for name in ("count", "max"))
+    if most and count > _FULL_SHARE * most:
+        yield warning(
+            f"The kernel tracks {count} connections, and drops new ones at {most}.",
+            f"sysctl -w net.netfilter.nf_conntrack_max={2 * most}",
+        )
+    yield ok(
+        f"The node turns on {listed(off)} with its first network." if off else "Forwarding and bridge filtering are on."
+    )
+
+
+def _sysctl(name: str) -> str:
+    with contextlib.suppress(FileNotFoundError):
+        return (_PROC / "sys" / name.replace(".", "/")).read_text().strip()
+    return ""
+
+
+def memory(_: Machine) -> Findings:
+    """Whether there is memory for the daemons."""
+    lines = map(str.split, (_PROC / "meminfo").read_text().splitlines())
+    sizes = {name: int(kib) * 1024 for name, kib, *_ in lines}
+    finding = f"{_size(sizes['MemAvailable:'])} of {_size(sizes['MemTotal:'])} are available"
+    if sizes["MemAvailable:"] < _LOW_MEMORY_BYTES:
+        yield warning(f"Only {finding}: add memory, or stop what uses it.", "ps -eo rss,pid,comm --sort=-rss | head")
+    yield ok(f"{finding}.")
+
+
+def disk(machine: Machine) -> Findings:
+    """Whether there is room for the node's data."""
+    folder = _data_folder(machine)
+    free_bytes = shutil.disk_usage(folder).free
+    finding = f"{_size(free_bytes)} are free for {machine.config.state_dir}"
+    if free_bytes < _LOW_DISK_BYTES:
+        mount = next(path for path in (folder, *folder.parents) if path.is_mount())
+        remedy = f"du -xh -d 3 {shlex.quote(str(mount))} | sort -h | tail"
+        yield failure(
+            f"Only {finding}: enlarge the disk, or remove what fills it.", remedy, only_if=free_bytes < _FULL_DISK_BYTES
+        )
+    yield ok(f"{finding}.")
+
+
+def fsync(machine: Machine) -> Findings:
+    """How long the disk takes for what Raft waits for before each commit: the median of a few appends."""
+    times_s = []
+    with tempfile.TemporaryFile(dir=_data_folder(machine), buffering=0) as file:
+        for _ in range(_SYNCS):
+            file.write(bytes(4096))
+            began = time.monotonic()
+            os.fdatasync(file.fileno())
+            times_s.append(time.monotonic() - began)
+    median_s = sorted(times_s)[_SYNCS // 2]
+    finding = f"A write takes {median_s * 1000:.1f} ms to reach the disk"
+    if machine.is_manager and median_s > _SLOW_SYNC_S:
+        yield warning(f"{finding}, and every change waits for that: put {machine.config.state_dir} on a faster one.")
+    yield ok(f"{finding}.")
+
+
+def _data_folder(machine: Machine) -> Path:
+    folder = machine.config.state_dir.resolve()
+    return next(path for path in (folder, *folder.parents) if path.exists())
+
+
+def _size(size_bytes: int) -> str:
+    return f"{size_bytes / 2**30:.1f} GiB" if size_bytes >= 2**30 else f"{size_bytes // _MIB} MiB"
+
+
+def clock(machine: Machine) -> Findings:
+    """Whether the clock agrees with a manager's."""
+    if machine.clock_ahead_s is not None:
+        yield clock_difference(machine.clock_ahead_s)
+
+
+def synchronization() -> Check:
+    """Whether something keeps the clock right. Not for the daemon, whose unit forbids this system call."""
+    if ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(_TIMEX_BYTES)) in (_TIME_ERROR, -1):  # zeros set nothing
+        return warning("No time server is known to keep this machine's clock right.", _synchronize())
+    return ok("The clock is synchronized.")
+
+
+def clock_difference(ahead_s: float) -> Check:
+    """What it means that the clock is at least so far ahead of a manager's."""
+    if abs(ahead_s) < _NOTABLE_SKEW_S:
+        return ok("The clock agrees with the manager's.")
+    return failure(
+        f"This machine's clock is {duration(abs(ahead_s))} {'ahead of' if ahead_s > 0 else 'behind'} the manager's, "
+        "and certificates depend on both: synchronize the one that is wrong.",
+        _synchronize(),
+        only_if=abs(ahead_s) > _MAX_SKEW_S,
+    )
+
+
+def clock_before_certificate(valid_in_s: float) -> Check:
+    """The clock is so far behind that no manager can be asked for the time."""
+    finding = f"This machine's clock is behind: the manager's certificate is valid only in {duration(valid_in_s)}."
+    return failure(finding, _synchronize())
+
+
+def _synchronize() -> str:
+    if machine_has("chronyc"):
+        return "chronyc makestep"
+    return "timedatectl set-ntp true" if on_machine("/lib/systemd/systemd-timesyncd").exists() else install("chrony")
