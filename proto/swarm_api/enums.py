@@ -18,9 +18,10 @@ _WORD_START = re.compile(r"(?<!^)(?=[A-Z])")
 def label(enum: Any, number: int) -> str:
     """The word for a value of a generated enum (`TaskState`, `PortConfig.Protocol`).
 
-    Raises ValueError for a number that the enum does not have.
+    A value of a later release is shown as its number.
     """
-    return label_of(enum.DESCRIPTOR, enum.Name(number))
+    known = enum.DESCRIPTOR.values_by_number.get(number)
+    return str(number) if known is None else label_of(enum.DESCRIPTOR, known.name)
 
 
 def from_label(enum: "_EnumTypeWrapper[V]", word: str) -> V:
