@@ -6,6 +6,7 @@ from swarm_api.releases import cluster_version, node_version
 from swarm_api.states import has_left
 
 from swarm_cli.flags.common import reading_options
+from swarm_cli.local import consent
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
@@ -25,9 +26,11 @@ def versions() -> None:
 
 
 @click.command()
-def finalize() -> None:
+@consent.yes_option
+def finalize(yes: bool) -> None:
     """End an upgrade: turn on the new release's features.
 
     All nodes must run the new release. Afterwards none can go back to the previous one.
     """
+    consent.ask("Afterwards no node can go back to the previous release.", yes=yes)
     echo(f"The cluster is at version {current().client.upgrade.finalize()}.")

@@ -52,27 +52,28 @@ def add_manager(cluster: ServedCluster, name: str, *, reachable: bool) -> None:
 
 def test_finalize_waits_for_every_node(cluster: ServedCluster, swarm: Run) -> None:
     assert swarm("cluster", "versions").out.split()[4:] == ["n1", VERSION, "0.1", "n2", "0.1.0", "0.1"]
-    assert "upgrade n2" in swarm("cluster", "finalize").err
+    assert "upgrade n2" in swarm("cluster", "finalize", "--yes").err
     assert "finalize" not in swarm("info").out
     report(cluster, "n2", is_running=True)
     assert "finalize" in swarm("info").out
     add_manager(cluster, "n2", reachable=False)
-    assert "bring back n2" in swarm("cluster", "finalize").err
+    assert "bring back n2" in swarm("cluster", "finalize", "--yes").err
     add_manager(cluster, "n2", reachable=True)
+    assert "confirm it with --yes" in swarm("cluster", "finalize").err
     assert "needs cluster version" in swarm("node", "update", "--availability", "maintenance", "n2").err
     for _ in range(2):
-        assert swarm("cluster", "finalize").out == f"The cluster is at version {RELEASE}.\n"
+        assert swarm("cluster", "finalize", "--yes").out == f"The cluster is at version {RELEASE}.\n"
     assert swarm("node", "update", "--availability", "maintenance", "n2").code == 0
     assert "finalize" not in swarm("info").out
 
 
 def test_a_node_that_is_down_counts_and_one_that_left_does_not(cluster: ServedCluster, swarm: Run) -> None:
     cluster.lose_node("n2")
-    assert "upgrade n2" in swarm("cluster", "finalize").err
+    assert "upgrade n2" in swarm("cluster", "finalize", "--yes").err
     node = copy_of(cluster.node("n2"))
     node.status.message = LEFT
     cluster.put(node)
-    assert swarm("cluster", "finalize").code == 0
+    assert swarm("cluster", "finalize", "--yes").code == 0
 
 
 def test_the_manager_refuses_features_to_a_client_that_does_not_ask_first(client: Client) -> None:
@@ -151,3 +152,10 @@ def test_silence_is_tolerated_only_meanwhile(cluster: ServedCluster, client: Cli
     with pytest.raises(KeyboardInterrupt), client.upgrade.tolerating_restarts():
         raise KeyboardInterrupt
     assert cluster.cluster.spec.node_down_after.seconds == 3
+
+
+def test_a_value_of_the_next_release_is_shown_as_its_number(cluster: ServedCluster, swarm: Run) -> None:
+    node = copy_of(cluster.node("n2"))
+    node.spec.availability = 77
+    cluster.put(node)
+    assert " 77 " in swarm("node", "ls").out
