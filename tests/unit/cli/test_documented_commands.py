@@ -19,7 +19,7 @@ def commands(page: str) -> list[list[str]]:
     return [words[1:] for words in lines if words[:1] == ["swarm-cli"]]
 
 
-@pytest.mark.parametrize("page", ["operating/policies.md", "services/nodes.md", "command-line.md"])
+@pytest.mark.parametrize("page", ["operating/policies.md", "services/nodes.md", "command-line.md", "upgrading.md"])
 def test_documented_commands_run(page: str, cluster: ServedCluster, swarm: Run) -> None:
     cluster.add_node("n4")
     swarm("service", "create", "-d", "--name", "web", "-p", "80:80", "nginx")
