@@ -156,13 +156,18 @@ class Host:
         join = ["sh", "-c", RUNS_SCRIPT, str(self.cgroup.procs_file)]
         return [*join, *enter, *(str(word) for word in argv)]
 
+    @property
+    def own_installation(self) -> Path:
+        """The virtual environment of a host that has another Raftswarm than the checkout's (releases.py)."""
+        return self.folder / "installation"
+
     def environment(self) -> dict[str, str]:
         """The environment of a root login in the host."""
         # PYTHONPATH: the code under test may be another checkout than the one that the virtual environment has.
         names = ("PYTHONPATH", "TERM", "COLUMNS", "LINES", "NO_COLOR")
         kept = {name: os.environ[name] for name in names if name in os.environ}
         fixed = {"LANG": "C.UTF-8", "USER": "root", "SHELL": "/bin/sh", "PYTHONUNBUFFERED": "1"}
-        path = f"{self.engine.programs}:{self._layout.engine_programs}:{tool_path()}"
+        path = f"{self.own_installation}/bin:{self.engine.programs}:{self._layout.engine_programs}:{tool_path()}"
         return kept | fixed | {"PATH": path, "HOME": str(self.folder / "home")}
 
     def run(

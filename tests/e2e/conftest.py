@@ -3,6 +3,7 @@
     testbed   the same for all modules, gone at the end
     hosts     five new hosts with the test images
     swarm     a cluster on them: n1, n2, n3 are managers and workers, n4 and n5 workers
+    old, new  builds of the previous release and of this one
 
 New hosts for each module take two seconds and leave nothing of the module before. A module may break its hosts as it
 likes; within a module tests share the cluster, so each uses names of its own and repairs what later ones need.
@@ -15,7 +16,9 @@ import os
 from collections.abc import Generator, Iterator
 
 import pytest
+from swarm_api.releases import VERSION
 
+from testbed import releases
 from testbed.cluster import Testbed
 from testbed.errors import TestbedError
 from testbed.host import Host
@@ -49,6 +52,16 @@ def swarm(hosts: list[Host]) -> Swarm:
         error.add_note(cluster.describe())
         raise
     return cluster
+
+
+@pytest.fixture(scope="session")
+def old(tmp_path_factory: pytest.TempPathFactory) -> releases.Build:
+    return releases.previous(tmp_path_factory.mktemp("old"))
+
+
+@pytest.fixture(scope="session")
+def new(tmp_path_factory: pytest.TempPathFactory) -> releases.Build:
+    return releases.relabelled(VERSION, tmp_path_factory.mktemp("new"))
 
 
 @pytest.hookimpl(wrapper=True)

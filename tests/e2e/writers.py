@@ -20,10 +20,18 @@ class Writer:
     answers_file: Path
 
     @staticmethod
-    def start(host: Host, name: str, context: str = "-", managers: Sequence[str] = ()) -> "Writer":
+    def start(
+        host: Host,
+        name: str,
+        context: str = "-",
+        managers: Sequence[str] = (),
+        *,
+        options: Sequence[str] = (),
+        python: Sequence[str] = (sys.executable,),
+    ) -> "Writer":
         """Begin to write on this host: through its own manager, or with a context, at the first of `managers`."""
         file = host.folder / "home" / f"{name}.answers"
-        words = [Path(sys.executable), _SCRIPT, file, name, context, *managers]
+        words = [*python, _SCRIPT, *options, file, name, context, *managers]
         host.spawn([str(word) for word in words], host.folder / f"{name}.log")
         writer = Writer(host, file)
         writer.wait_for(1)

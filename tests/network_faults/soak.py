@@ -4,6 +4,7 @@
   scripts/soak network --seed 7 --engine 28              another order and other victims, on Docker 28
   scripts/soak network --faults kill,power --seconds 60  only these
   scripts/soak streams                                   faults and loads in the middle of exec, cp, logs, ...
+  scripts/soak upgrade                                   from the previous release and back, under load
 
 The bounds are for a machine that has no other work. Exit code 0: all were kept.  1: not.  Needs root.
 """

@@ -40,6 +40,7 @@ def connect(cluster: Cluster, mine: NodeCredentials, folder: Path) -> ssl.SSLSoc
     """TLS to the leader with these credentials; raises when the handshake fails."""
     mine.save(folder)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.set_alpn_protocols(["raftswarm-raft/2", "raftswarm-raft/1"])
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     context.load_cert_chain(folder / "node.crt", folder / "node.key")
@@ -173,3 +174,8 @@ def test_a_renewed_certificate_is_used_while_links_and_writes_continue(cluster: 
     follower.kill()
     cluster.start(follower.spec["node_id"])
     wait_for("the follower to be back", lambda: len(leader.ask("status")["connected"]) == 2)
+
+
+def test_a_later_release_learns_which_protocol_this_one_speaks(cluster: Cluster, tmp_path: Path) -> None:
+    with connect(cluster, cluster.credentials("stranger"), tmp_path / "later") as connection:
+        assert connection.selected_alpn_protocol() == "raftswarm-raft/1"

@@ -20,6 +20,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.store.interface import MemberStatus
 
 from tests.unit.cli.conftest import Run
+from tests.unit.manager import stores
 from tests.unit.served_cluster import ServedCluster
 
 
@@ -155,7 +156,7 @@ def test_silence_is_tolerated_only_meanwhile(cluster: ServedCluster, client: Cli
 
 
 def test_a_value_of_the_next_release_is_shown_as_its_number(cluster: ServedCluster, swarm: Run) -> None:
-    node = copy_of(cluster.node("n2"))
+    node = stores.node("n3")
     node.spec.availability = 77
     cluster.put(node)
     assert " 77 " in swarm("node", "ls").out

@@ -1,0 +1,74 @@
+"""Other versions of Raftswarm on hosts: the previous release, built from git, and this code under any number.
+
+A host gets a virtual environment of its own, first on its PATH, that borrows the dependencies of the checkout's. An
+installation replaces the files in place, under a running daemon, as a package does.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sys
+import sysconfig
+import venv
+from dataclasses import dataclass
+from pathlib import Path
+
+from testbed.host import Host
+from testbed.layout import CHECKOUT
+from testbed.process import run
+
+PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.1.0", "dd7a2deba3bc4ee081de355e5a5abb1c40668863"
+_SOURCES = ("pyproject.toml", "README.md", "LICENSE", "proto", "manager", "worker", "cli")
+_GIT = ("git", "-C", str(CHECKOUT))
+
+
+@dataclass(frozen=True)
+class Build:
+    """A wheel, unpacked and compiled in `folder`."""
+
+    version: str
+    folder: Path
+
+    def install(self, host: Host) -> None:
+        """Make it the host's Raftswarm; nothing is restarted."""
+        home = host.own_installation
+        if not home.exists():
+            venv.create(home, symlinks=True)
+        (packages,) = home.glob("lib/python*/site-packages")
+        unpacked = shutil.copytree(self.folder, home / "unpacked")  # aside: what runs may write bytecode meanwhile
+        (unpacked / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
+        replaced = packages.rename(home / "replaced")
+        unpacked.rename(packages)
+        shutil.rmtree(replaced)
+        for script in (self.folder / "bin").iterdir():
+            target = Path(shutil.copy(script, home / "bin"))
+            target.write_text(f"#!{home}/bin/python\n{script.read_text()}")
+
+
+def has_previous() -> bool:
+    """Whether the checkout has the history; a shallow clone or an archive has not."""
+    return bool(shutil.which("git")) and not run([*_GIT, "cat-file", "-e", PREVIOUS_COMMIT], check=False).returncode
+
+
+def previous(folder: Path) -> Build:
+    """Build the previous release in an empty folder."""
+    archive = str(folder / "source.tar")
+    run([*_GIT, "archive", "-o", archive, PREVIOUS_COMMIT, *_SOURCES])
+    run(["tar", "-xf", archive, "-C", str(folder)])
+    return _built(PREVIOUS_VERSION, folder)
+
+
+def relabelled(version: str, folder: Path) -> Build:
+    """Build the checkout as this version, in an empty folder."""
+    run(["cp", "-r", *(str(CHECKOUT / name) for name in _SOURCES), str(folder)])
+    for file in (folder / "pyproject.toml", folder / "proto/swarm_api/releases.py"):
+        file.write_text(re.sub(r'(?im)^(version = )".*"', rf'\1"{version}"', file.read_text()))
+    return _built(version, folder)
+
+
+def _built(version: str, source: Path) -> Build:
+    target = source / "built"
+    flags = ("--no-deps", "--no-index", "--no-build-isolation", "--disable-pip-version-check")
+    run([sys.executable, "-m", "pip", "install", *flags, "--target", str(target), str(source)], timeout_s=300)
+    return Build(version, target)
