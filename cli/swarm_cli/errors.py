@@ -4,7 +4,13 @@ CliError(Exception)      any of the errors below; the text is one sentence; exit
   InputError             a given file or value is invalid; exit code 2
   IncompleteError        the output lacks something; exit code 4
   DaemonError            the node's daemon does not start, or refuses the request
+  MachineError           something failed on another machine; the text does not name it
+    LoginError             ssh or sudo needs an answer from the user
+    NotReadyError          the cluster did not get there in time; exit code 4
+  MachinesError          the errors of several machines
 """
+
+from collections.abc import Mapping
 
 from swarm_api.client.errors import ClientError, NoManagerError, NotConvergedError
 from swarm_api.compose import ComposeError
@@ -37,6 +43,35 @@ class IncompleteError(CliError):
 
 class DaemonError(CliError):
     """The node's daemon (swarm-worker) does not start, or refuses the request."""
+
+
+class MachineError(CliError):
+    """Something failed on another machine."""
+
+
+class LoginError(MachineError):
+    """ssh or sudo needs an answer from the user."""
+
+
+class NotReadyError(MachineError):
+    """The cluster did not reach a state in time."""
+
+    exit_code = EXIT_NOT_CONVERGED
+
+
+class MachinesError(CliError):
+    """The errors of several machines, by their names, and a last sentence about the whole command."""
+
+    def __init__(self, errors: Mapping[str, MachineError], outcome: str) -> None:
+        self.problems = (*(f"{name}: {error}" for name, error in errors.items()), outcome)
+        self.exit_code = min((error.exit_code for error in errors.values()), default=EXIT_FAILED)
+        super().__init__(" ".join(self.problems))
+
+    @classmethod
+    def check(cls, errors: Mapping[str, MachineError], outcome: str = "Nothing was changed.") -> None:
+        """Raise the errors, if there are any."""
+        if errors:
+            raise cls(errors, outcome)
 
 
 def exit_code(error: Exception) -> int:

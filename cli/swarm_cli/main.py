@@ -56,7 +56,7 @@ ENTRIES = {
     "unlock": Entry(f"{_COMMANDS}.unlocking:unlock", "Unlock this machine's manager.", "Cluster"),
     "unlock-key": Entry(f"{_COMMANDS}.unlocking:unlock_key", "Print or rotate the unlock key.", "Cluster"),
     "info": Entry(f"{_COMMANDS}.info:info", "Show information about the cluster.", "Cluster"),
-    "cluster": Entry(f"{_COMMANDS}.settings:cluster", "Manage the cluster's settings.", "Cluster"),
+    "cluster": Entry(f"{_COMMANDS}.settings:cluster", "Set up a cluster over ssh; manage its settings.", "Cluster"),
     "node": Entry(f"{_COMMANDS}.node:node", "Manage nodes.", "Cluster"),
     "rebalance": Entry(f"{_COMMANDS}.node:rebalance", "Rebalance tasks across the nodes.", "Cluster"),
     "events": Entry(f"{_COMMANDS}.events:events", "Stream events from the cluster.", "Cluster"),
@@ -172,7 +172,7 @@ def cli(
 ) -> None:
     """Manage a Raftswarm cluster.
 
-    Create a cluster with 'swarm-cli init', and add machines with the command that 'swarm-cli join-token worker' prints.
+    Create a cluster on this machine with 'swarm-cli init', or on others with 'swarm-cli cluster up USER@HOST...'.
     Then deploy a compose file with 'swarm-cli up' in its folder, or with 'swarm-cli stack deploy -c FILE NAME'.
     """
     ctx.obj = Session(managers, context, state_dir, run_dir, output_format)

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.control_pb2 import RebalanceResponse
@@ -14,6 +15,9 @@ from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table, print_table
 from swarm_cli.session import Session
+
+if TYPE_CHECKING:
+    from swarm_api.client.client import Client
 
 _POLL_INTERVAL_S = 0.2
 
@@ -52,22 +56,23 @@ def move_table(answer: RebalanceResponse, nodes: Mapping[str, Node]) -> Table:
 def wait_drained(session: Session, node: Node, wait: Wait) -> None:
     """Wait until no tasks are left on a node; NotConvergedError says which are, and why."""
 
-    def left() -> list[str]:
-        tasks = [task for task in session.client.tasks.list(node_ids=[node.id]) if not is_over(task)]
-        return [_describe(session, task) for task in tasks]
-
     def describe(tasks: list[str]) -> str:
         return f"{node_name(node)}: {len(tasks)} {'task' if len(tasks) == 1 else 'tasks'} left: {'; '.join(tasks)}"
 
-    _wait_until_none(left, wait, describe)
+    _wait_until_none(lambda: tasks_left(session.client, node), wait, describe)
 
 
-def _describe(session: Session, task: Task) -> str:
+def tasks_left(client: "Client", node: Node) -> list[str]:
+    """The tasks that a drained node still has, and why."""
+    return [_describe(client, task) for task in client.tasks.list(node_ids=[node.id]) if not is_over(task)]
+
+
+def _describe(client: "Client", task: Task) -> str:
     """`web.1`, and why its replacement is waiting."""
     name = f"{task.service_annotations.name}.{task.slot or task.node_id[:12]}"
     if not is_wanted(task):
         return f"{name} is being stopped"
-    others = session.client.tasks.list(service_ids=[task.service_id])
+    others = client.tasks.list(service_ids=[task.service_id])
     waiting = [other.status.err for other in others if other.replaces == task.id and other.status.err]
     return f"{name} ({waiting[0].rstrip('.')})" if waiting else name
 

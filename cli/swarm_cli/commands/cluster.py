@@ -45,7 +45,7 @@ listen_option = click.option(
     default="",
     help="Address the manager listens on. Default: all interfaces, at the advertised port.",
 )
-_ignore_option = click.option(
+ignore_option = click.option(
     "--ignore-check",
     "ignored",
     multiple=True,
@@ -112,7 +112,7 @@ data_path_option = click.option(
 )
 @click.option("--autolock", is_flag=True, help="Require the unlock key when a manager starts.")
 @availability_option
-@_ignore_option
+@ignore_option
 @config_option
 @format_option
 def init(
@@ -183,7 +183,7 @@ def refuse_second(node_id: str) -> None:
 @listen_option
 @data_path_option
 @availability_option
-@_ignore_option
+@ignore_option
 @config_option
 @format_option
 def join(

@@ -1,7 +1,6 @@
 """`swarm-cli context`: named connections to clusters, for machines outside of them."""
 
 import json
-import shutil
 from pathlib import Path
 
 import click
@@ -11,12 +10,12 @@ from swarm_api.client.access import context as find_context
 
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, quiet_option, wide_option
+from swarm_cli.local import contexts
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table, print_table
 from swarm_cli.session import current
 
-_FILES = ("ca.crt", "client.crt", "client.key")
 _EXPORTED_BYTES = 1024 * 1024
 
 
@@ -49,29 +48,15 @@ def create(name: str, user: str | None) -> None:
     session = current()
     issued = session.client.user_certificate(csr_pem, user or "", f"context {name}")
     addresses = parse_addresses(session.managers) or tuple(peer.address for peer in issued.managers)
-    store(made, addresses, {"ca.crt": issued.ca_pem, "client.crt": issued.certificate_pem, "client.key": key_pem})
+    contexts.store(
+        made, addresses, {"ca.crt": issued.ca_pem, "client.crt": issued.certificate_pem, "client.key": key_pem}
+    )
     echo(f"Context {name} created; use it with --context {name}, or 'swarm-cli context use {name}'.")
 
 
 def _refuse_existing(made: Context) -> None:
-    if made.folder.exists():
+    if made.exists():
         raise CliError(f"The context {made.name!r} exists already; remove it with 'swarm-cli context rm {made.name}'.")
-
-
-def store(made: Context, addresses: tuple[str, ...], files: dict[str, bytes]) -> None:
-    """Write a context's folder, 0700, its files 0600; of one that exists, replace the files."""
-    from swarm_api.atomic_file import write_private
-
-    is_new = not made.folder.exists()
-    try:
-        made.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for name in _FILES:
-            write_private(made.folder / name, files[name])
-        write_private(made.folder / "context.toml", f"managers = {json.dumps(list(addresses))}\n".encode())
-    except OSError as error:
-        if is_new:
-            shutil.rmtree(made.folder, ignore_errors=True)
-        raise CliError(f"The context cannot be written to {made.folder}: {error.strerror}.") from error
 
 
 @context.command("ls")
@@ -131,15 +116,14 @@ def show(name: str | None) -> None:
 @click.option("--none", is_flag=True, help="Unset the current context, and use this machine's own node.")
 def use(name: str | None, none: bool) -> None:
     """Set the current context."""
-    marker = contexts_folder().parent / "current-context"
     if none:
-        marker.unlink(missing_ok=True)
+        contexts.choose(None)
         echo("Current context unset.")
         return
     if name is None:
         raise click.UsageError("give a context's name, or --none")
     find_context(name).credentials()  # a context that cannot be used is not chosen
-    marker.write_text(f"{name}\n")
+    contexts.choose(find_context(name))
     echo(f"Current context is now {name}.")
     session = current()
     if find_access(state_dir=session.state_dir, run_dir=session.run_dir).endpoints[0].is_local:
@@ -157,9 +141,7 @@ def remove(names: tuple[str, ...]) -> None:
         one = find_context(name)
         if not one.folder.is_dir():
             raise one.missing()
-        shutil.rmtree(one.folder)
-        if current_context() == name:
-            (contexts_folder().parent / "current-context").unlink(missing_ok=True)
+        contexts.remove(one)
         echo(name)
 
 
@@ -176,7 +158,7 @@ def export(name: str, file: str) -> None:
     one = find_context(name)
     document: dict[str, object] = {"managers": list(one.managers)}
     try:
-        document |= {part: (one.folder / part).read_text() for part in _FILES}
+        document |= {part: (one.folder / part).read_text() for part in contexts.FILES}
         text = json.dumps(document, indent=2) + "\n"
         if file == "-":
             echo(text, nl=False)
@@ -198,11 +180,11 @@ def import_(name: str, file: str) -> None:
     _refuse_existing(made)
     try:
         document = json.loads(read_bounded(file, _EXPORTED_BYTES))
-        files = {part: str(document[part]).encode() for part in _FILES}
+        files = {part: str(document[part]).encode() for part in contexts.FILES}
         addresses = parse_addresses([str(address) for address in document["managers"]])
     except OSError as error:
         raise CliError(f"{file} cannot be read: {error.strerror}.") from error
     except (ValueError, KeyError, TypeError):
         raise CliError(f"{file} is not an exported context; 'swarm-cli context export NAME FILE' writes one.") from None
-    store(made, addresses, files)
+    contexts.store(made, addresses, files)
     echo(f"Context {name} created; use it with --context {name}, or 'swarm-cli context use {name}'.")

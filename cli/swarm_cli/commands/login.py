@@ -10,8 +10,8 @@ from swarm_api.client.access import context as find_context
 from swarm_api.ids import base36
 from swarm_api.security.join_token import DIGEST_DIGITS
 
-from swarm_cli.commands.context import store
 from swarm_cli.errors import CliError, InputError
+from swarm_cli.local.contexts import store
 from swarm_cli.local.password import read_password
 from swarm_cli.render.output import echo
 

@@ -9,6 +9,7 @@ from swarm_api.enums import from_label
 from swarm_api.specs_pb2 import ClusterSpec, NamespacePolicy, Placement, PrivilegePolicy
 from swarm_api.syntax.quantities import parse_duration
 
+from swarm_cli.commands import machines
 from swarm_cli.commands.cluster_version import finalize, versions
 from swarm_cli.commands.unlocking import unlock_text
 from swarm_cli.flags.common import reading_options
@@ -39,9 +40,9 @@ def parse_autopilot(text: str) -> Duration:
     return parse_duration(_AUTOPILOT_ON if text.strip().lower() == "on" else text)
 
 
-@click.group()
+@click.group(commands=[machines.up, machines.add, machines.remove, machines.down, machines.upgrade])
 def cluster() -> None:
-    """Manage the cluster's settings."""
+    """Set up a cluster over ssh, and manage its settings."""
 
 
 cluster.add_command(versions)

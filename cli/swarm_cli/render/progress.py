@@ -6,12 +6,15 @@ It goes to standard error; standard output has only the command's result.
 import sys
 from collections.abc import Callable, Sequence
 from types import TracebackType
-from typing import Any, Protocol, Self, cast
+from typing import TYPE_CHECKING, Any, Protocol, Self
 
 from swarm_api.client.convergence import Convergence
 
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Cell, Column, Table, rich_table
+
+if TYPE_CHECKING:
+    from rich.constrain import Constrain
 
 _BAR = 20
 _CTRL_C = "^C"  # what the terminal adds to the last line; in a full line it would shift what is redrawn
@@ -82,23 +85,32 @@ class _Live(_Silent):
         self._live.__exit__(*details)
 
     def show(self, services: Sequence[Convergence]) -> None:
-        from rich.constrain import Constrain
+        self._live.update(redrawable(progress_table(services), self._live.console.width))
 
-        width = self._live.console.width - len(_CTRL_C)
-        self._live.update(Constrain(cast("Any", rich_table(progress_table(services), width)), width))
+
+def redrawable(table: Table, terminal_width: int) -> "Constrain":
+    """The table for a live display."""
+    from rich.constrain import Constrain
+
+    width = terminal_width - len(_CTRL_C)
+    return Constrain(rich_table(table, width), width)
+
+
+def bar(done: int, total: int) -> str:
+    """A progress bar; it is full when there is nothing to do."""
+    filled = _BAR * min(done, total) // total if total else _BAR
+    return "━" * filled + "╌" * (_BAR - filled)
 
 
 def progress_table(services: Sequence[Convergence]) -> Table:
     """A line for each service: a progress bar, and why it is waiting."""
     table = Table((Column("SERVICE"), Column("", False), Column("TASKS"), Column("", may_wrap=True)))
     for one in services:
-        done = min(one.running, one.wanted)
-        filled = _BAR if not one.wanted else _BAR * done // one.wanted
         style = "green" if one.done else "yellow"
         note = Cell("converged", "green") if one.done else Cell(one.waiting_for or "starting", "yellow")
         table.add(
             one.name,
-            Cell("━" * filled + "╌" * (_BAR - filled), style),
+            Cell(bar(one.running, one.wanted), style),
             one.count,
             note,
         )

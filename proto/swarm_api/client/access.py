@@ -86,6 +86,10 @@ class Context:
             raise AccessError(f"In {path}, 'managers' must be a list of HOST:PORT.")
         return parse_addresses(str(address) for address in managers)
 
+    def exists(self) -> bool:
+        """Whether it was created."""
+        return (self.folder / "context.toml").exists()
+
     def credentials(self) -> Credentials:
         """The certificates in the folder; AccessError when one is missing."""
         if not self.folder.exists():

@@ -1,0 +1,326 @@
+"""`swarm-cli cluster up`, `add`, `remove`, `down` and `upgrade`: whole machines, over ssh."""
+
+import os
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+from swarm_api.addresses import complete_address, is_ip, split_address
+from swarm_api.client.access import CONTEXT_VARIABLE, current_context
+from swarm_api.releases import Release, cluster_version
+
+from swarm_cli.actions.quorum_warning import cost_of_demotion, warning_of_promotion
+from swarm_cli.commands.cluster import ignore_option
+from swarm_cli.errors import CliError, InputError, MachinesError
+from swarm_cli.flags.common import DEFAULT_TIMEOUT_S
+from swarm_cli.flags.param_type import Number, ParamType
+from swarm_cli.local import contexts
+from swarm_cli.local.consent import ask, yes_option
+from swarm_cli.local.password import read_password
+from swarm_cli.remote.grow import Growth, Settings, choose_cluster, choose_managers
+from swarm_cli.remote.inventory import Inventory
+from swarm_cli.remote.machine import Machine, Machines
+from swarm_cli.remote.manager import RemoteManager
+from swarm_cli.remote.own_context import context_commands, write_context
+from swarm_cli.remote.packages import Package, find_packages
+from swarm_cli.remote.plan import Plan
+from swarm_cli.remote.shrink import plan_down, plan_removal
+from swarm_cli.remote.ssh import parse_destination
+from swarm_cli.remote.upgrade import RollingUpgrade
+from swarm_cli.render.nodes import node_table
+from swarm_cli.render.output import echo, warn
+from swarm_cli.render.text import print_table
+from swarm_cli.session import current
+
+_Command = TypeVar("_Command", bound=Callable[..., Any])
+_MACHINE = ParamType("machine", parse_destination)
+_DEFAULT_NAME = "default"
+_NEXT = """
+The cluster is ready, and {name!r} is the current context. Next:
+
+    swarm-cli up                       # in a folder with a compose file
+    swarm-cli doctor                   # checks the machines and the network between them
+    swarm-cli cluster add USER@HOST    # one more machine"""
+
+_machines_argument = click.argument("names", nargs=-1, required=True, type=_MACHINE, metavar="[USER@]HOST...")
+_package_option = click.option(
+    "--package",
+    "paths",
+    multiple=True,
+    type=click.Path(exists=True, path_type=Path),
+    help="Debian package of Raftswarm, or a folder with some; repeatable. Default: those in this folder, in dist/, "
+    "and where the last ones were.",
+)
+_timeout_option = click.option(
+    "--timeout",
+    "timeout_s",
+    type=click.FloatRange(min=0),
+    default=DEFAULT_TIMEOUT_S,
+    show_default=True,
+    metavar="SECONDS",
+    help="Time to wait for each node before exiting with code 4; 0 for no limit.",
+)
+
+
+def _parse_ip(text: str) -> str:
+    """Not a name: the other machines are given the same text."""
+    address = complete_address(text)
+    if not is_ip(split_address(address)[0]):
+        raise ValueError(f"must be an IP address, not {text!r}")
+    return address
+
+
+def _ssh_options(command: _Command) -> _Command:
+    """`--print`, and `--sudo-password-stdin`, for which the command receives its `connections`."""
+
+    def connections(ctx: click.Context, param: click.Parameter, value: bool) -> Machines:
+        del param
+        is_given = value and not ctx.resilient_parsing
+        return ctx.with_resource(Machines(read_password(from_stdin=True) if is_given else None))
+
+    command = click.option(
+        "--sudo-password-stdin",
+        "connections",
+        is_flag=True,
+        callback=connections,
+        help="Read the password for sudo from standard input.",
+    )(command)
+    text = "Check the machines and print the commands, but change nothing."
+    return click.option("--print", "only_print", is_flag=True, help=text)(command)
+
+
+def _install_options(command: _Command) -> _Command:
+    """The options for `_settings`."""
+    command = ignore_option(_timeout_option(command))
+    return click.option(
+        "--engine",
+        type=click.Choice(["install", "present"]),
+        default="install",
+        show_default=True,
+        help="Install and start Docker where that is needed, or require that it runs.",
+    )(_package_option(command))
+
+
+@click.command()
+@_machines_argument
+@click.option(
+    "--managers",
+    type=Number(min=1),
+    help="How many managers the cluster has: an odd number. Default: 3, or 1 with fewer machines.",
+)
+@click.option("--name", metavar="NAME", help=f"Name of the cluster and of its context. Default: {_DEFAULT_NAME}.")
+@click.option(
+    "--advertise-address",
+    "--advertise-addr",
+    type=ParamType("address", _parse_ip),
+    metavar="IP[:PORT]",
+    help="Address of the first machine in the network that the nodes are to use. Default: the one that ssh reaches.",
+)
+@_install_options
+@_ssh_options
+def up(
+    names: tuple[str, ...],
+    managers: int | None,
+    name: str | None,
+    connections: Machines,
+    only_print: bool,
+    **given: Any,
+) -> None:
+    """Make machines a cluster, over ssh.
+
+    Installs Docker and Raftswarm where they are missing, creates the cluster on the first machine, joins the others,
+    and makes it the current context. The first machines become managers. It does only what is missing: run it again
+    after a failure, or with more machines.
+    """
+    if managers is not None and managers % 2 == 0:
+        raise click.UsageError(f"{managers} managers tolerate no more failures than {managers - 1}: use an odd number")
+    inventory = Inventory.load(name or _named_context() or Inventory.name_for(names) or _DEFAULT_NAME)
+    settings = _settings(inventory, **given)
+    machines = connections.reach_all(names)
+    choose_cluster(inventory, machines)
+    growth = Growth(connections, inventory, machines, settings)
+    plan = growth.plan(choose_managers(machines, growth.manager_ids, managers))
+    if only_print:
+        plan.print()
+        if not inventory.context.exists():
+            echo(f"\n# This machine: create the context\n{context_commands(inventory.name, growth.manager)}")
+        return
+    _grow(plan, inventory, machines, growth.manager)
+    contexts.choose(inventory.context)
+    echo(_NEXT.format(name=inventory.name))
+
+
+@click.command()
+@_machines_argument
+@click.option(
+    "--role", type=click.Choice(["worker", "manager"]), default="worker", show_default=True, help="Role of new nodes."
+)
+@_install_options
+@_ssh_options
+def add(names: tuple[str, ...], role: str, connections: Machines, only_print: bool, **given: Any) -> None:
+    """Add machines to the cluster, over ssh.
+
+    Installs Docker and Raftswarm where they are missing, joins the machines, and waits until they are ready.
+    """
+    inventory = _inventory()
+    if not inventory.cluster_id:
+        raise CliError(f"The cluster {inventory.name!r} is not complete; run 'swarm-cli cluster up' again first.")
+    settings = _settings(inventory, **given)
+    machines = connections.reach_all(names)
+    growth = Growth(connections, inventory, machines, settings)
+    managers = [one for one in machines if role == "manager" and one.facts.node_id not in growth.manager_ids]
+    plan = growth.plan(managers)
+    if managers and (warning := growth.manager.ask(lambda client: warning_of_promotion(client.info(), len(managers)))):
+        warn(warning)
+    if only_print:
+        plan.print()
+    else:
+        _grow(plan, inventory, machines, growth.manager)
+
+
+@click.command()
+@_machines_argument
+@click.option("--force", "-f", is_flag=True, help="Do not wait for tasks to move; also remove unreachable machines.")
+@yes_option
+@_timeout_option
+@_ssh_options
+def remove(
+    names: tuple[str, ...], force: bool, yes: bool, timeout_s: float, connections: Machines, only_print: bool
+) -> None:
+    """Remove machines from the cluster, over ssh.
+
+    Their tasks move to other nodes first. Docker, Raftswarm and volumes stay on them. Asks before a change after which
+    no other manager may fail.
+    """
+    inventory = _inventory()
+    _, unreachable = connections.reach(names)
+    if not force:
+        MachinesError.check(unreachable, "Nothing was changed; --force removes a machine that is gone.")
+    node_ids = inventory.node_ids([connections[name] for name in names])
+    manager = inventory.find_manager(connections, but=node_ids.values())
+    plan = plan_removal(inventory, manager, node_ids, timeout_s, force=force)
+    if only_print:
+        plan.print()
+        return
+    if cost := manager.ask(lambda client: cost_of_demotion(client.info(), node_ids.values())):
+        ask(cost, yes=yes)
+    plan.run()
+    inventory.forget(names, node_ids.values())
+    write_context(inventory, manager)
+    for name in unreachable:
+        warn(f"{name} was not reached; if it comes back, run 'swarm-cli leave --force' on it to stop its containers.")
+    _show_nodes(manager)
+
+
+@click.command()
+@yes_option
+@_ssh_options
+def down(yes: bool, connections: Machines, only_print: bool) -> None:
+    """Delete the cluster, over ssh.
+
+    All machines that 'up' or 'add' were given leave it: their containers stop, and the cluster's state and its context
+    are deleted. Docker, Raftswarm and volumes stay on them.
+    """
+    inventory = _inventory()
+    names = list(inventory.machines)
+    if not only_print:
+        ask(
+            f"This deletes the cluster {inventory.name!r} on {', '.join(names)} with its services and secrets.", yes=yes
+        )
+    machines, unreachable = connections.reach(names)
+    inventory.recognize(machines)
+    plan = plan_down([one for one in machines if inventory.has(one)])
+    forget = f"swarm-cli context rm {inventory.name}"
+    if only_print:
+        plan.print()
+        MachinesError.check(unreachable)
+        echo(f"\n{forget}")
+        return
+    plan.run()
+    MachinesError.check(
+        unreachable, f"All others left; run this again when these are back, or give up with '{forget}'."
+    )
+    contexts.remove(inventory.context)
+    echo(f"The cluster {inventory.name!r} is deleted.")
+
+
+@click.command()
+@click.argument("names", nargs=-1, type=_MACHINE, metavar="[[USER@]HOST...]")
+@_package_option
+@_timeout_option
+@_ssh_options
+def upgrade(
+    names: tuple[str, ...], paths: tuple[Path, ...], timeout_s: float, connections: Machines, only_print: bool
+) -> None:
+    """Install another version of Raftswarm, over ssh.
+
+    Takes the newest package to all machines, or to those that are named, one at a time: followers, the leader, then
+    workers. Containers keep running. It stops at a node that does not come back; run it again to continue, or with the
+    old package to go back.
+    """
+    inventory = _inventory()
+    if not (packages := _packages(inventory, paths)):
+        raise InputError("There is no raftswarm_VERSION_ARCH.deb in this folder or in dist/; name one with --package.")
+    rolling = RollingUpgrade(connections, inventory, packages, timeout_s)
+    plan = rolling.plan(names, may_downgrade=bool(paths))
+    if only_print:
+        plan.print()
+        return
+    if plan.stages:
+        inventory.save()
+        rolling.run(plan)
+    _show_nodes(rolling.manager)
+    echo(f"\n{'These' if names else 'All'} machines run Raftswarm {rolling.version}.")
+    if not names and cluster_version(rolling.manager.ask(lambda client: client.cluster())) < Release.of(
+        rolling.version
+    ):
+        echo("When you are sure that you will not go back, enable its new features with 'swarm-cli cluster finalize'.")
+
+
+def _named_context() -> str | None:
+    session = current()
+    if session.managers:
+        raise click.UsageError("--manager has no effect on commands that use ssh; choose a cluster with --context")
+    return session.context or os.environ.get(CONTEXT_VARIABLE)
+
+
+def _inventory() -> Inventory:
+    """The machines of the chosen context; CliError when none is known."""
+    inventory = Inventory.load(_named_context() or current_context() or _DEFAULT_NAME)
+    if not inventory.machines:
+        raise CliError(
+            f"No machines are known for the context {inventory.name!r}; name them once with 'swarm-cli cluster up "
+            "USER@HOST...', which changes nothing on machines that are nodes already."
+        )
+    return inventory
+
+
+def _packages(inventory: Inventory, paths: Sequence[Path]) -> list[Package]:
+    """The packages to choose from; the inventory notes where they are."""
+    packages = find_packages(paths, inventory.package_folders)
+    inventory.package_folders = sorted({str(one.path.absolute().parent) for one in packages})
+    return packages
+
+
+def _settings(
+    inventory: Inventory, paths: Sequence[Path], engine: str, ignored: Sequence[str], **others: Any
+) -> Settings:
+    return Settings(
+        _packages(inventory, paths), may_install_engine=engine == "install", ignored_checks=ignored, **others
+    )
+
+
+def _grow(plan: Plan, inventory: Inventory, machines: Sequence[Machine], manager: RemoteManager) -> None:
+    inventory.record(machines)  # first, so that a run after any failure takes the cluster for its own
+    try:
+        plan.run()
+    finally:
+        inventory.record(machines)
+    write_context(inventory, manager)
+    _show_nodes(manager)
+
+
+def _show_nodes(manager: RemoteManager) -> None:
+    listed = manager.ask(lambda client: client.nodes.list_with_warnings())
+    print_table(node_table(listed.nodes, warnings=listed.warnings), wide=True)

@@ -1,0 +1,185 @@
+"""`cluster up` and `cluster add`: the plan that makes machines nodes."""
+
+import shlex
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from swarm_api.client.access import parse_addresses
+from swarm_api.client.client import Client
+from swarm_api.enums import from_label
+from swarm_api.types_pb2 import NodeRole
+
+from swarm_cli.errors import CliError, InputError, MachineError, MachinesError
+from swarm_cli.remote.health import what_is_missing
+from swarm_cli.remote.inventory import Inventory
+from swarm_cli.remote.machine import Machine, Machines
+from swarm_cli.remote.manager import RemoteManager
+from swarm_cli.remote.packages import Package, provision
+from swarm_cli.remote.plan import Plan, Say, Step
+
+_USUAL_MANAGERS = 3
+_TOKEN_VALID_S = 600
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """How machines become nodes."""
+
+    packages: Sequence[Package]
+    may_install_engine: bool
+    timeout_s: float  #: for a node to become ready; 0: no limit
+    ignored_checks: Sequence[str] = ()
+    advertise_address: str | None = None  #: of the machine that creates the cluster
+
+
+def choose_cluster(inventory: Inventory, machines: Sequence[Machine]) -> None:
+    """Decide which cluster `up` is about, and set the inventory's id to it; empty for a new one.
+
+    Machines join only a cluster that is known here.  Another one becomes known when all machines are its nodes.
+    """
+    inventory.recognize(machines)
+    clusters = {machine.facts.cluster_id for machine in machines}
+    if inventory.cluster_id and inventory.cluster_id in clusters:
+        return
+    if inventory.cluster_id or inventory.context.exists():
+        raise CliError(
+            f"The context {inventory.name!r} exists, and is not known to have any of these machines; choose another "
+            f"--name, use 'swarm-cli cluster add', or forget it with 'swarm-cli context rm {inventory.name}'."
+        )
+    inventory.machines.clear()
+    if len(clusters) == 1:
+        inventory.cluster_id = clusters.pop()
+
+
+def choose_managers(machines: Sequence[Machine], existing: Collection[str], wanted: int | None) -> list[Machine]:
+    """The machines to become managers, next to the nodes `existing`; InputError when `wanted` cannot be reached.
+
+    Without `wanted`, no node changes its role: there are three managers if new machines suffice for that.
+    """
+    candidates = [one for one in machines if not one.facts.node_id]
+    if wanted is None:
+        wanted = _USUAL_MANAGERS if len(existing) + len(candidates) >= _USUAL_MANAGERS else 1
+        return candidates[: max(wanted - len(existing), 0)]
+    candidates = [one for one in machines if one.facts.node_id not in existing]
+    if wanted < len(existing):
+        raise InputError(f"The cluster has {len(existing)} managers already; 'swarm-cli node demote' makes them fewer.")
+    if wanted > len(existing) + len(candidates):
+        raise InputError(f"There are too few machines for {wanted} managers; name more, or lower --managers.")
+    return candidates[: wanted - len(existing)]
+
+
+class Growth:
+    """Machines on their way into the inventory's cluster, which the first one creates if there is none."""
+
+    def __init__(
+        self, connections: Machines, inventory: Inventory, machines: Sequence[Machine], settings: Settings
+    ) -> None:
+        self._inventory, self._machines, self._settings = inventory, machines, settings
+        self._is_new = not inventory.cluster_id
+        if self._is_new:
+            self.manager, nodes = RemoteManager(machines[0], connections.cleanup), []
+        else:
+            self.manager = inventory.find_manager(connections, machines)
+            nodes = list(self.manager.ask(lambda client: client.nodes.list()))
+            if settings.advertise_address not in (None, *(node.manager_address for node in nodes)):
+                raise InputError("The cluster exists already with other addresses; leave out --advertise-address.")
+        self._nodes = {node.id: node for node in nodes}
+        self.manager_ids = {node.id for node in nodes if node.spec.role == NodeRole.NODE_ROLE_MANAGER}
+
+    def plan(self, managers: Collection[Machine]) -> Plan:
+        """What is missing, with these machines as further managers; MachinesError when a machine cannot take part."""
+        version = self.manager.machine.facts.version
+        packages = sorted(self._settings.packages, key=lambda one: one.version != version)  # the cluster's first
+        prepare, errors = {}, {}
+        for machine in self._machines:
+            try:
+                self._check(machine)
+                prepare[machine] = provision(machine, packages, may_install_engine=self._settings.may_install_engine)
+            except MachineError as error:
+                errors[machine.name] = error
+        MachinesError.check(errors)
+        if self._is_new:
+            prepare[self.manager.machine].append(self._init())
+        enter = {one: [*self._enter(one, as_manager=one in managers), self._wait(one)] for one in self._machines}
+        return Plan([prepare, enter])
+
+    def _check(self, machine: Machine) -> None:
+        facts = machine.facts
+        same = next(one for one in self._machines if one.facts.identity == facts.identity)
+        if same is not machine:
+            raise MachineError(f"It is the same machine as {same.name}; name it once.")
+        if facts.node_id and not self._inventory.has(machine):
+            raise MachineError(
+                f"It is a node of another cluster ({facts.cluster_id}); leave it out, or run 'swarm-cli leave' on it."
+            )
+        if facts.node_id and facts.node_id not in self._nodes:
+            raise MachineError("Its node was removed from the cluster; run 'swarm-cli leave --force' on it first.")
+        if not facts.node_id and self._inventory.machines.get(machine.name) in self._nodes:
+            raise MachineError(
+                f"The cluster still has the node that it once was; run 'swarm-cli cluster remove {machine.name}' first."
+            )
+
+    def _command(self, *arguments: str) -> str:
+        ignored = (f"--ignore-check={subject}" for subject in self._settings.ignored_checks)
+        return shlex.join(["swarm-cli", *arguments, *ignored])
+
+    def _first_address(self) -> str:
+        return self._settings.advertise_address or self.manager.machine.facts.address
+
+    def _init(self) -> Step:
+        machine, address = self.manager.machine, self._first_address()
+        advertise = [f"--advertise-address={address}"] if address else []
+        script = self._command("init", f"--name={self._inventory.name}", *advertise) + " >/dev/null"  # prints a token
+
+        def run(_: Say) -> None:
+            machine.change(script)
+            machine.survey()
+
+        return Step("create the cluster", run, machine.connection.shown(script))
+
+    def _enter(self, machine: Machine, *, as_manager: bool) -> list[Step]:
+        if machine is self.manager.machine:
+            return []
+        if not machine.facts.node_id:
+            return [self._join(machine, "manager" if as_manager else "worker")]
+        return [self._promote(machine.facts.node_id)] if as_manager else []
+
+    def _join(self, machine: Machine, role: str) -> Step:
+        def script(addresses: Sequence[str]) -> str:
+            return f"{self._command('join', '--token-file=-')} -- {shlex.join(addresses)}"
+
+        def run(_: Say) -> None:
+            token = self.manager.ask(
+                lambda client: client.create_join_token(from_label(NodeRole, role), valid_for_s=_TOKEN_VALID_S, uses=1)
+            )
+            machine.change(script(addresses or token.manager_addresses), token.text)
+            machine.survey()
+
+        addresses = self._manager_addresses()
+        create = self.manager.shown(
+            "join-token", "create", "-q", f"--role={role}", f"--for={_TOKEN_VALID_S}s", "--uses=1"
+        )
+        join = machine.connection.shown(script(addresses or ["ADDRESS_OF_THE_FIRST_MACHINE"]), has_input=True)
+        return Step(f"join as a {role}", run, f"{create} | {join}")
+
+    def _manager_addresses(self) -> tuple[str, ...]:
+        """Where the manager that makes the tokens is; empty when its machine has yet to choose that."""
+        if self._is_new:
+            return parse_addresses([self._first_address()])
+        node = self._nodes.get(self.manager.machine.facts.node_id)
+        return parse_addresses([node.manager_address] if node else [])
+
+    def _promote(self, node_id: str) -> Step:
+        def promote(client: Client) -> None:
+            client.nodes.edit(node_id, lambda spec: setattr(spec, "role", NodeRole.NODE_ROLE_MANAGER))
+
+        command = self.manager.shown("node", "promote", node_id)
+        return Step("become a manager", lambda _: self.manager.ask(promote), command)
+
+    def _wait(self, machine: Machine) -> Step:
+        def missing(client: Client) -> str:
+            return what_is_missing(client, client.nodes.get(machine.facts.node_id))
+
+        return Step(
+            "become ready", lambda say: self.manager.wait(missing, self._settings.timeout_s, say), is_change=False
+        )

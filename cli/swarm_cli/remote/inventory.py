@@ -1,0 +1,130 @@
+"""Which machines a cluster has, by the names that ssh knows them by: machines.json in the folder of its context.
+
+It is kept here, not in the cluster, so that no one but the user decides where the user's ssh logs in.
+"""
+
+import json
+from collections.abc import Collection, Sequence
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from swarm_api.atomic_file import write_private
+from swarm_api.client.access import Context, context, contexts_folder
+from swarm_api.client.errors import AccessError
+from swarm_api.security.identity import identify
+from swarm_api.security.join_token import IdentityError
+
+from swarm_cli.errors import CliError, MachineError, MachinesError
+from swarm_cli.remote.machine import Machine, Machines
+from swarm_cli.remote.manager import RemoteManager
+from swarm_cli.remote.ssh import parse_destination
+
+_FILE = "machines.json"
+
+
+def _cluster_of(made_by_hand: Context) -> str:
+    """The cluster that the context's certificate names; empty when it has none."""
+    try:
+        found = made_by_hand.credentials()
+        return identify(found.certificate_pem, found.ca_pem).cluster_id
+    except (AccessError, IdentityError):
+        return ""
+
+
+@dataclass(slots=True)
+class Inventory:
+    """The machines of the cluster of one context."""
+
+    name: str
+    cluster_id: str = ""  #: empty until the first machine is known to have created it
+    machines: dict[str, str] = field(default_factory=dict)  #: destination: node id, empty until it is known
+    package_folders: list[str] = field(default_factory=list)
+
+    @property
+    def context(self) -> Context:
+        """The context, which need not exist yet."""
+        return context(self.name)
+
+    @property
+    def _path(self) -> Path:
+        return self.context.folder / _FILE
+
+    @staticmethod
+    def load(name: str) -> "Inventory":
+        """The inventory of a context, empty when it has none; CliError when it is damaged."""
+        path = Inventory(name)._path
+        try:
+            data = json.loads(path.read_text())
+            machines = {parse_destination(one): str(node_id) for one, node_id in data["machines"].items()}
+            return Inventory(name, str(data["cluster_id"]), machines, [str(one) for one in data["package_folders"]])
+        except FileNotFoundError:
+            return Inventory(name, _cluster_of(context(name)))
+        except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
+            raise CliError(
+                f"{path} cannot be read ({error}); run 'swarm-cli context rm {name}', then 'swarm-cli cluster up' with "
+                "the cluster's machines."
+            ) from error
+
+    @staticmethod
+    def name_for(destinations: Sequence[str]) -> str | None:
+        """The context that has any of these machines."""
+        names = sorted(path.parent.name for path in contexts_folder().glob(f"*/{_FILE}"))
+        return next((name for name in names if Inventory.load(name).machines.keys() & destinations), None)
+
+    def save(self) -> None:
+        """Write it; CliError when that fails."""
+        try:
+            self.context.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            write_private(self._path, json.dumps(asdict(self), indent=1).encode() + b"\n")
+        except OSError as error:
+            raise CliError(f"{self._path} cannot be written: {error.strerror}.") from error
+
+    def recognize(self, machines: Sequence[Machine]) -> None:
+        """Learn the cluster's id, if the command that created the cluster ended before it did."""
+        for machine in machines:
+            if not self.cluster_id and machine.name == next(iter(self.machines), None):
+                self.cluster_id = machine.facts.cluster_id
+
+    def has(self, machine: Machine) -> bool:
+        """Whether the machine is a node of this cluster."""
+        return bool(self.cluster_id) and machine.facts.cluster_id == self.cluster_id
+
+    def node_ids(self, machines: Sequence[Machine]) -> dict[Machine, str]:
+        """The node that each machine is or was, empty if it never joined; MachinesError for unknown machines."""
+        claimed = {one.name: one.facts.node_id for one in machines if self.has(one)}
+        unknown = MachineError(f"It is not a machine of {self.name!r}, which has {', '.join(self.machines)}.")
+        MachinesError.check({one.name: unknown for one in machines if one.name not in claimed | self.machines})
+        # What was recorded goes first: a machine could claim to be another node, to have that one removed.
+        return {one: self.machines.get(one.name) or claimed.get(one.name, "") for one in machines}
+
+    def record(self, machines: Sequence[Machine]) -> None:
+        """Add the machines, and save; a node that was known by another name keeps only this one."""
+        self.machines |= {machine.name: machine.facts.node_id for machine in machines}
+        names = {machine.facts.node_id: machine.name for machine in machines if machine.facts.node_id}
+        self.machines = {name: node for name, node in self.machines.items() if names.get(node, name) == name}
+        self.recognize(machines)
+        self.save()
+
+    def forget(self, names: Collection[str], node_ids: Collection[str]) -> None:
+        """Remove these machines, and these nodes by whichever name, and save."""
+        gone = set(node_ids) - {""}
+        self.machines = {name: node for name, node in self.machines.items() if name not in names and node not in gone}
+        self.save()
+
+    def find_manager(
+        self, connections: Machines, others: Sequence[Machine] = (), *, but: Collection[str] = ()
+    ) -> RemoteManager:
+        """The first running manager, of these machines or `others`, that is not one of the nodes `but`.
+
+        Raises MachinesError when there is none.
+        """
+        errors: dict[str, MachineError] = {}
+        for name in (*self.machines, *(one.name for one in others)):
+            reached, failed = connections.reach([name])
+            errors |= failed
+            self.recognize(reached)
+            for machine in filter(self.has, reached):
+                if machine.facts.manager_runs and machine.facts.node_id not in but:
+                    return RemoteManager(machine, connections.cleanup)
+        advice = "promote another node first, or use 'swarm-cli cluster down'" if but else "start, unlock or name one"
+        raise MachinesError(errors, f"No {'other ' if but else ''}manager of {self.name!r} can be reached; {advice}.")

@@ -1,0 +1,224 @@
+"""A machine: what a survey finds on it, and how it is changed."""
+
+import contextlib
+import json
+import re
+import shlex
+import sys
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Self
+
+import click
+from swarm_api.addresses import is_ip
+from swarm_api.naming import ROLE_MANAGER
+from swarm_api.node_paths import NodePaths
+
+from swarm_cli.errors import LoginError, MachineError, MachinesError
+from swarm_cli.remote.ssh import Connection, last_line
+from swarm_cli.render.output import echo
+
+CHANGE_TIMEOUT_S = 1800.0
+_AT_ONCE = 8  # a jump host's sshd drops connections when ten are logging in
+_LOCK = "/run/raftswarm-setup.lock"
+_SURVEY = f"""
+[ ! -e {_LOCK} ] || flock {_LOCK} true
+has() {{ command -v "$1" >/dev/null && echo yes; }}
+package() {{ dpkg-query -W -f "\\${{$2}}" "$1" 2>/dev/null; }}
+echo "kernel=$(uname -s)"
+echo "system=$(. /etc/os-release && echo "$PRETTY_NAME")"
+echo "identity=$(cat /proc/sys/kernel/random/boot_id) $(readlink /proc/self/ns/net)"
+echo "architecture=$(has apt-get >/dev/null && dpkg --print-architecture)"
+echo "systemd=$([ -d /run/systemd/system ] && echo yes)"
+echo "interrupted=$({{ ls /var/lib/dpkg/updates; dpkg -l | grep '^.[HUFWt] *R* '; }} 2>/dev/null | head -n 1)"
+echo "dockerd=$(has dockerd)"
+echo "engine_package=$(package docker.io db:Status-Status)"
+echo "engine_runs=$(grep -qs '/docker.sock$' /proc/net/unix && echo yes)"
+echo "cli=$(has swarm-cli)"
+echo "package=$(package raftswarm db:Status-Status)"
+echo "version=$(package raftswarm Version)"
+echo "manager_runs=$(grep -qs ' {NodePaths().manager_socket}$' /proc/net/unix && echo yes)"
+echo "locked=$(ls {NodePaths().locked_mark})"
+echo "node=$(tr -d '\\n' <{NodePaths().node_dir}/node.json)"
+"""
+#: Runs a script to its end even if the connection breaks: it neither reads from it nor writes to it meanwhile.  The
+#: lock has the next survey wait for that end.
+_UNINTERRUPTED = f"""input=$(cat)
+output=$(printf %s "$input" | flock -o {_LOCK} sh -ec {{script}} 2>&1)
+code=$?
+printf '%s\\n' "$output"
+exit $code"""
+_WHOLE_OR_ABSENT = ("installed", "", "not-installed", "config-files")
+_NO_ROOM = re.compile("No space left on device|enough free space|Disk quota exceeded")
+_NO_SOURCE = re.compile("Failed to fetch|Unable to locate package|no installation candidate|Depends: |broken packages")
+_ID = re.compile("[0-9a-z]{1,64}")
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What a machine says of itself."""
+
+    system: str = ""
+    identity: str = ""  #: the same by whichever name the machine is reached
+    address: str = ""  #: its own end of the ssh connection; empty if other machines cannot use it
+    architecture: str = ""  #: as Debian names it; empty without apt
+    has_systemd: bool = False
+    is_interrupted: bool = False  #: some package is half installed
+    has_engine: bool = False
+    engine_runs: bool = False
+    has_raftswarm: bool = False
+    version: str = ""  #: of the Debian package; empty when Raftswarm was installed in another way
+    node_id: str = ""
+    cluster_id: str = ""
+    is_manager: bool = False
+    manager_runs: bool = False  #: and is not locked
+
+    @staticmethod
+    def parse(survey: str, address: str) -> "Facts":
+        """The facts in the survey's output; MachineError when the machine cannot be a node."""
+        said = {name: value for name, _, value in (line.partition("=") for line in survey.splitlines())}
+        if said.get("kernel") != "Linux":
+            raise MachineError("It does not run Linux, which a node needs; leave it out.")
+        node_id, cluster_id, role = _parse_node(said.get("node", ""))
+        return Facts(
+            system=said.get("system", "")[:60] or "Linux",
+            identity=said.get("identity", ""),
+            address=address if is_ip(address) and not re.match(r"127\.|::1$|fe80:|.*%", address) else "",
+            architecture=said.get("architecture", "")[:20],
+            has_systemd=bool(said.get("systemd")),
+            is_interrupted=bool(said.get("interrupted")),
+            has_engine=bool(said.get("dockerd") or said.get("engine_runs"))
+            and said.get("engine_package") in _WHOLE_OR_ABSENT,
+            engine_runs=bool(said.get("engine_runs")),
+            has_raftswarm=bool(said.get("cli")) and said.get("package") in _WHOLE_OR_ABSENT,
+            version=said.get("version", "")[:60],
+            node_id=node_id,
+            cluster_id=cluster_id,
+            is_manager=role == ROLE_MANAGER,
+            manager_runs=bool(said.get("manager_runs")) and not said.get("locked"),
+        )
+
+
+def _parse_node(text: str) -> tuple[str, str, str]:
+    if not text:
+        return "", "", ""
+    with contextlib.suppress(ValueError, KeyError, TypeError, RecursionError):
+        node = json.loads(text)
+        if _ID.fullmatch(node["node_id"]) and _ID.fullmatch(node["cluster_id"]):
+            return node["node_id"], node["cluster_id"], node["role"]
+    raise MachineError("It has the damaged files of a node; remove them with 'swarm-cli leave --force' on it.")
+
+
+class Machine:
+    """A machine that the user named; `Machines.reach` connects to it."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.connection = Connection(name)
+        self.facts = Facts()
+
+    def survey(self) -> None:
+        """Read the facts, once no change is under way."""
+        found = self.connection.run(_SURVEY, timeout_s=CHANGE_TIMEOUT_S)
+        self.facts = Facts.parse(found.out, self.connection.address)
+
+    def change(self, script: str, secret: str = "") -> None:
+        """Run a script to its end, with `secret` as its input; MachineError says why it failed."""
+        wrapped = _UNINTERRUPTED.format(script=shlex.quote(script))
+        done = self.connection.run(wrapped, secret.encode(), CHANGE_TIMEOUT_S)
+        if done.code != 0:
+            raise explain(done.out + done.err)
+
+
+def explain(output: str) -> MachineError:
+    """The error for a script that failed with this output."""
+    if _NO_ROOM.search(output):
+        return MachineError("Its disk is full; 'df -h' on it shows where to make room.")
+    errors = re.findall("^(?:Error|E|dpkg(?:-deb)?: error):? (.*)", output, re.MULTILINE)
+    if any(map(_NO_SOURCE.search, errors)):  # a warning of `apt-get update` may have the cause
+        cause = last_line(next(filter(_NO_SOURCE.search, output.splitlines())))
+        return MachineError(f"apt cannot get packages ({cause}); check its network and apt's sources.")
+    return MachineError(f"{'. '.join(map(last_line, errors[:3] or [output])) or 'It failed without a message'}.")
+
+
+def on_each(machines: Iterable[Machine], work: Callable[[Machine], None]) -> dict[str, MachineError]:
+    """Do something on machines in parallel; returns the errors by the machines' names."""
+    pool, errors = ThreadPoolExecutor(_AT_ONCE), {}
+    try:
+        for name, future in {one.name: pool.submit(work, one) for one in machines}.items():
+            try:
+                future.result()
+            except MachineError as error:
+                errors[name] = error
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)  # after Ctrl-C, the work ends with its connection
+    return errors
+
+
+class Machines:
+    """The connections of one command; a context manager."""
+
+    def __init__(self, sudo_password: str | None = None) -> None:
+        self._sudo_password = sudo_password
+        self._typed_password: str | None = None
+        self._known: dict[str, Machine] = {}
+        self._errors: dict[str, MachineError] = {}
+        self.cleanup = contextlib.ExitStack()  #: what ends with the command
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.cleanup.close()
+
+    def __getitem__(self, name: str) -> Machine:
+        return self._known[name]
+
+    def reach(self, names: Sequence[str]) -> tuple[list[Machine], dict[str, MachineError]]:
+        """Log in and survey, once for each name; returns the machines where that worked, and the others' errors."""
+        new = [Machine(name) for name in dict.fromkeys(names) if name not in self._known]
+        for machine in new:
+            self._known[machine.name] = machine
+            self.cleanup.callback(machine.connection.close)
+        self._enter(new, lambda one: one.connection.log_in(), lambda one: one.connection.log_in(may_ask=True))
+        self._enter(new, self._become_root, self._ask_for_sudo)
+        self._errors |= on_each((one for one in new if one.name not in self._errors), Machine.survey)
+        if unknown := [one.name for one in new if one.connection.is_new]:
+            echo(f"ssh had not seen {', '.join(unknown)} before, and remembers the host keys.", err=True)
+        errors = {name: self._errors[name] for name in names if name in self._errors}
+        return [self._known[name] for name in dict.fromkeys(names) if name not in errors], errors
+
+    def reach_all(self, names: Sequence[str]) -> list[Machine]:
+        """`reach`; MachinesError unless it works for all."""
+        machines, errors = self.reach(names)
+        MachinesError.check(errors)
+        return machines
+
+    def _enter(
+        self, machines: list[Machine], silently: Callable[[Machine], None], asking: Callable[[Machine], None]
+    ) -> None:
+        """Try all machines in parallel, then one by one those that have a question."""
+        for name, error in on_each((one for one in machines if one.name not in self._errors), silently).items():
+            if not (isinstance(error, LoginError) and sys.stdin.isatty()):
+                self._errors[name] = error
+                continue
+            try:
+                asking(self._known[name])
+            except MachineError as final:
+                self._errors[name] = final
+
+    def _become_root(self, machine: Machine) -> None:
+        try:
+            machine.connection.become_root()
+        except LoginError:
+            if self._sudo_password is None:
+                raise
+            machine.connection.become_root(self._sudo_password)
+
+    def _ask_for_sudo(self, machine: Machine) -> None:
+        """Asks for each machine: none learns the password of another unless the user says that it is the same."""
+        previous = self._typed_password
+        question = f"Password for sudo on {machine.name}{' (Enter: the same)' if previous else ''}"
+        self._typed_password = click.prompt(question, previous, hide_input=True, show_default=False, err=True)
+        machine.connection.become_root(self._typed_password)

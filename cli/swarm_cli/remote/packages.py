@@ -1,0 +1,144 @@
+"""Debian packages of Raftswarm on this machine, and the steps that install them and Docker on others."""
+
+import hashlib
+import os
+import re
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+from swarm_cli.errors import InputError, MachineError
+from swarm_cli.remote.machine import CHANGE_TIMEOUT_S, Machine, explain
+from swarm_cli.remote.plan import Say, Step, script_step
+
+_FILE_NAME = re.compile(r"raftswarm_(?P<version>[0-9][0-9A-Za-z.+~-]*)_(?P<architecture>[a-z0-9]+)\.deb")
+_COPY = "/var/cache/raftswarm.deb"
+_RECEIVE = f"""set -e
+part=$(mktemp {_COPY}.XXXXXX)
+trap "rm -f $part" EXIT PIPE
+cat >$part
+echo "{{digest}}  $part" | sha256sum --check --quiet
+chmod 644 $part
+mv $part {_COPY}"""
+# A new machine may still be installing its updates, and one source that fails need not matter.  needrestart would
+# restart the engine.
+_PREPARE = """set -e
+export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
+get() { apt-get install -qy --no-install-recommends --no-remove -o DPkg::Lock::Timeout=300 \\
+    -o Dpkg::Options::=--force-confold "$@"; }
+offered() { for name; do apt-cache show $name 2>/dev/null | grep -q ^Package: && echo $name; done; }
+apt-get update -q || true"""
+_REPAIR = "dpkg --force-confold --configure -a || true\nget --fix-broken"
+# Of what docker.io only recommends: the command, what pulls need, and what a kernel with AppArmor needs.
+_ENGINE = (
+    "docker.io $(offered docker-cli ca-certificates "
+    "$(grep -qs Y /sys/module/apparmor/parameters/enabled && echo apparmor))"
+)
+_START_ENGINE = "systemctl enable --now docker"
+
+
+@dataclass(frozen=True)
+class Package:
+    """A file raftswarm_VERSION_ARCHITECTURE.deb."""
+
+    path: Path
+    version: str
+    architecture: str
+
+    @cached_property
+    def content(self) -> bytes:
+        """All of it; InputError when it cannot be read, or is not a package."""
+        try:
+            data = self.path.read_bytes()
+        except OSError as error:
+            raise InputError(f"The package {self.path} cannot be read: {error.strerror}.") from error
+        if not data.startswith(b"!<arch>\n"):
+            raise InputError(f"{self.path} is not a Debian package; build one with 'scripts/package deb'.")
+        return data
+
+
+def version_order(version: str) -> tuple[list[int], bool, str]:
+    """A key that sorts versions: 0.9.0, 0.10.0~rc1, 0.10.0."""
+    release, _, candidate = version.partition("~")
+    return [int(number) for number in re.findall("[0-9]+", release)], not candidate, candidate
+
+
+def find_packages(given: Sequence[Path], remembered: Sequence[str] = ()) -> list[Package]:
+    """The packages that are `given`, as files or folders, newest first; InputError for a path without any.
+
+    When none is given: those in this folder, in dist/, and in the `remembered` folders, unless another user owns them.
+    """
+    found = []
+    for path in given:
+        if not (packages := _packages_at(path)):
+            raise InputError(f"There is no raftswarm_VERSION_ARCH.deb at {path}; 'scripts/package deb' builds one.")
+        found += packages
+    if not given:
+        nearby = (one for folder in (".", "dist", *remembered) for one in _packages_at(Path(folder)))
+        found = [one for one in nearby if one.path.lstat().st_uid in (0, os.geteuid())]
+    return sorted(found, key=lambda one: version_order(one.version), reverse=True)
+
+
+def _packages_at(path: Path) -> list[Package]:
+    files = sorted(path.glob("*.deb")) if path.is_dir() else [path]
+    named = ((file, _FILE_NAME.fullmatch(file.name)) for file in files if file.is_file())
+    return [Package(file, name["version"], name["architecture"]) for file, name in named if name]
+
+
+def package_for(machine: Machine, packages: Sequence[Package]) -> Package:
+    """The first of the packages that fits the machine; MachineError when none does."""
+    architecture = machine.facts.architecture
+    if not architecture:
+        raise MachineError("It has no apt, so Raftswarm cannot be installed from here; install its wheel by hand.")
+    for package in packages:
+        if package.architecture == architecture:
+            return package
+    raise MachineError(
+        f"There is no package for it here (raftswarm_VERSION_{architecture}.deb); build one with 'scripts/package "
+        "deb', and name it with --package."
+    )
+
+
+def provision(machine: Machine, packages: Sequence[Package], *, may_install_engine: bool) -> list[Step]:
+    """The steps after which the machine has Raftswarm and a running engine; MachineError when there are none such."""
+    facts = machine.facts
+    if not (facts.engine_runs and facts.has_engine):
+        if not may_install_engine:
+            raise MachineError("Docker does not run on it; start it, or allow that with --engine install.")
+        if not (facts.has_systemd and (facts.has_engine or facts.architecture)):
+            raise MachineError("Docker does not run on it, and it lacks apt or systemd; install and start it by hand.")
+    package = None if facts.has_raftswarm else package_for(machine, packages)
+    steps = install(machine, package, with_engine=not facts.has_engine) if package or not facts.has_engine else []
+    return steps if facts.engine_runs else [*steps, script_step(machine, "start Docker", _START_ENGINE)]
+
+
+def install(machine: Machine, package: Package | None, *, with_engine: bool = False) -> list[Step]:
+    """The steps that install the package and the engine, after completing an installation that was interrupted."""
+    wanted = {"Docker": _ENGINE} if with_engine else {}
+    if package:
+        wanted[f"Raftswarm {package.version}"] = f"--allow-downgrades {_COPY} $(offered wireguard-tools)"
+    lines, title = [_PREPARE], f"install {' and '.join(wanted)}"
+    if machine.facts.is_interrupted:
+        # apt repairs nothing while a package is half installed that its sources do not have.
+        lines += [f"dpkg --unpack {_COPY} || true", _REPAIR] if package else [_REPAIR]
+        title = f"repair half-installed packages and {title}"
+    lines += [f"get {' '.join(wanted.values())}", f"rm -f {_COPY}"]
+    step = script_step(machine, title, "\n".join(lines))
+    return [_copy(machine, package), step] if package else [step]
+
+
+def _copy(machine: Machine, package: Package) -> Step:
+    script = _RECEIVE.format(digest=hashlib.sha256(package.content).hexdigest())
+
+    def run(_: Say) -> None:
+        done = machine.connection.run(script, package.content, CHANGE_TIMEOUT_S)
+        if done.code != 0:
+            raise explain(done.out + done.err)
+
+    return Step(
+        f"copy {package.path}",
+        run,
+        f"{machine.connection.shown(script, has_input=True)} <{shlex.quote(str(package.path))}",
+    )

@@ -1,0 +1,110 @@
+"""`cluster upgrade`: the plan that installs another version, node by node.
+
+Which versions the cluster admits, and whose turn it is, is decided in swarm_api.client.upgrade.
+"""
+
+import contextlib
+from collections.abc import Sequence
+
+from swarm_api.client.client import Client
+from swarm_api.client.errors import NotConvergedError, PreconditionError
+from swarm_api.defaults import SYSTEMD_UNIT
+from swarm_api.naming import node_name
+from swarm_api.objects_pb2 import Node
+from swarm_api.releases import node_version
+
+from swarm_cli.errors import CliError, MachineError, MachinesError
+from swarm_cli.remote.health import what_is_missing
+from swarm_cli.remote.inventory import Inventory
+from swarm_cli.remote.machine import Machine, Machines
+from swarm_cli.remote.manager import RemoteManager
+from swarm_cli.remote.packages import Package, install, package_for, version_order
+from swarm_cli.remote.plan import Plan, Say, Step, script_step
+
+
+class RollingUpgrade:
+    """The way of a cluster to the version of the first of `packages`."""
+
+    def __init__(
+        self, connections: Machines, inventory: Inventory, packages: Sequence[Package], timeout_s: float
+    ) -> None:
+        self.version = packages[0].version
+        self.manager = inventory.find_manager(connections)
+        self._connections, self._inventory, self._timeout_s = connections, inventory, timeout_s
+        self._packages = [one for one in packages if one.version == self.version]
+        self._unlock_key = ""
+
+    def plan(self, names: Sequence[str], *, may_downgrade: bool) -> Plan:
+        """A stage for each of these machines (none: all) that runs another version; CliError if one cannot change."""
+        due = self.manager.ask(lambda client: client.upgrade.plan(self.version))
+        plan, errors = Plan(), {}
+        for machine, node in self._machines_of(due, names).items():
+            try:
+                self._check(machine, node, may_downgrade=may_downgrade)
+                plan.stages.append({machine: [*self._install(machine), self._wait(machine)]})
+            except MachineError as error:
+                errors[machine.name] = error
+        MachinesError.check(errors)
+        return plan
+
+    def run(self, plan: Plan) -> None:
+        """Run the plan; it stops at the first node that does not come back."""
+        if self.manager.ask(lambda client: client.cluster().spec.autolock):
+            self._unlock_key = self.manager.ask(lambda client: client.unlock_key())
+        with self.manager.ask(lambda client: client.upgrade).tolerating_restarts():
+            plan.run()
+
+    def _machines_of(self, due: Sequence[Node], names: Sequence[str]) -> dict[Machine, Node]:
+        if names:
+            named = self._inventory.node_ids(self._connections.reach_all(names))
+            return {machine: node for node in due for machine, node_id in named.items() if node_id == node.id}
+        known = {node_id: name for name, node_id in self._inventory.machines.items()}
+        if unknown := [node_name(node) for node in due if node.id not in known]:
+            raise CliError(
+                f"It is not known how ssh reaches {', '.join(unknown)}; say that with 'swarm-cli cluster add "
+                "USER@HOST', or name the machines to upgrade."
+            )
+        return dict(zip(self._connections.reach_all([known[node.id] for node in due]), due, strict=True))
+
+    def _check(self, machine: Machine, node: Node, *, may_downgrade: bool) -> None:
+        if machine.facts.node_id != node.id:
+            raise MachineError(f"It is not node {node_name(node)} any more; use 'swarm-cli cluster remove' first.")
+        if not (machine.facts.version and machine.facts.has_systemd):
+            raise MachineError("It does not run the Debian package under systemd; upgrade it by hand.")
+        if not may_downgrade and version_order(node_version(node)) > version_order(self.version):
+            raise MachineError(
+                f"It runs {node_version(node)}, and the newest package here is {self.version}; to go back to that one, "
+                "name it with --package."
+            )
+
+    def _install(self, machine: Machine) -> list[Step]:
+        if machine.facts.has_raftswarm and machine.facts.version == self.version:
+            return [script_step(machine, "restart the daemon", f"systemctl restart {SYSTEMD_UNIT}")]
+        return install(machine, package_for(machine, self._packages))  # which restarts the daemon
+
+    def _wait(self, machine: Machine) -> Step:
+        node_id, is_manager = machine.facts.node_id, machine.facts.is_manager
+        # A manager is asked itself: only its own answer proves that it is back.
+        is_other = is_manager and machine is not self.manager.machine
+        manager = RemoteManager(machine, self._connections.cleanup) if is_other else self.manager
+
+        def missing(client: Client) -> str:
+            if is_manager and self._unlock_key:
+                with contextlib.suppress(PreconditionError):  # it is not locked
+                    client.unlock(self._unlock_key)
+            try:
+                client.upgrade.wait_for(node_id, self.version, timeout_s=0)
+            except PreconditionError:  # for a moment after it took the key
+                return "its manager is locked"
+            except NotConvergedError:
+                return f"it is not back with {self.version}"
+            return what_is_missing(client, client.nodes.get(node_id))
+
+        def run(say: Say) -> None:
+            manager.wait(missing, self._timeout_s, say)
+
+        return Step("become ready", run, is_change=False, command=self._wait_command(manager, node_id))
+
+    def _wait_command(self, manager: RemoteManager, node_id: str) -> str:
+        ask = manager.shown("node", "ls", f"--filter=id={node_id}")
+        return f"until {ask} | grep Ready | grep -v Unreachable | grep -Fw {self.version}; do sleep 1; done"

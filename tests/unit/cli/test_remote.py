@@ -1,0 +1,175 @@
+"""What `cluster up` decides, and what it makes of hostile names and machines; tests/e2e/test_over_ssh.py runs it."""
+
+import os
+import subprocess
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from swarm_cli.errors import CliError, InputError, MachineError, MachinesError
+from swarm_cli.remote.grow import Growth, Settings, choose_cluster, choose_managers
+from swarm_cli.remote.inventory import Inventory
+from swarm_cli.remote.machine import Facts, Machine, Machines, explain
+from swarm_cli.remote.packages import find_packages, package_for, provision
+from swarm_cli.remote.ssh import parse_destination
+
+from tests.unit.cli.conftest import Run
+
+Make = Callable[..., Machine]
+READY = Facts(architecture="amd64", has_systemd=True, has_engine=True, engine_runs=True, has_raftswarm=True)
+
+
+@pytest.fixture
+def machine() -> Iterator[Make]:
+    """Makes machines that have everything installed, unless the arguments say otherwise."""
+    made: list[Machine] = []
+
+    def make(name: str = "n1", **facts: Any) -> Machine:
+        made.append(Machine(name))
+        made[-1].facts = replace(READY, **{"identity": name} | facts)
+        return made[-1]
+
+    yield make
+    for one in made:
+        one.connection.close()
+
+
+@pytest.fixture
+def program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str, str], None]:
+    """Puts a script in the place of a program."""
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+
+    def write(name: str, script: str) -> None:
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+
+    return write
+
+
+@pytest.mark.parametrize("text", ["h", "a.b@h-1.example", "ann@corp@h", "u@fd00::1", "ssh://u@[::1]:22", "ssh://h:2"])
+def test_machines_are_named_as_ssh_names_them(text: str) -> None:
+    assert parse_destination(text) == text
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["-oProxyCommand=x", "u@-oX", "-l@h", "ssh://-oX", "h;id", "$(id)@h", "`id`", "a b", "h\n", "%d", "db:22", ""],
+)
+def test_a_name_is_neither_an_option_nor_a_command(text: str, swarm: Run) -> None:
+    done = swarm("cluster", "up", "--", text)
+    assert done.code == 2 and "is not a machine" in done.err
+
+
+@pytest.mark.parametrize(
+    ("line", "sentence"),
+    [
+        ("cluster up a b --managers 2", "use an odd number"),
+        ("cluster up a --name ../x", "cannot name a context"),
+        ("cluster up a --package /dev/null", "There is no raftswarm_VERSION_ARCH.deb"),
+        ("--manager a cluster down --yes", "--manager has no effect"),
+        ("cluster upgrade", "No machines are known"),
+    ],
+)
+def test_refusals_before_any_login(line: str, sentence: str, swarm: Run) -> None:
+    done = swarm(*line.split())
+    assert done.code != 0 and sentence in done.err
+
+
+def test_a_machine_can_neither_flood_nor_control_the_terminal(program: Callable[[str, str], None], swarm: Run) -> None:
+    program(
+        "ssh", r"""[ $1 = -G ] && exit; yes "$(printf '\033]0;x\377')" | tr -d '\n' | head -c 9000000 >&2; exit 255"""
+    )
+    done = swarm("cluster", "up", "n1")
+    assert done.code == 1 and len(done.err) < 2000
+    assert "\x1b" not in done.err and r"\x1b]0;x" in done.err
+
+
+@pytest.mark.parametrize(
+    "node", ["{", "[]", "[" * 99999, '{"node_id": "$(id)", "cluster_id": "c", "role": ""}'], ids=len
+)
+def test_a_node_file_of_another_form_is_refused(node: str) -> None:
+    with pytest.raises(MachineError, match="damaged files"):
+        Facts.parse(f"kernel=Linux\nnode={node}", "")
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "::1", "fe80::1", "fd00::1%$(id)", "--help"])
+def test_an_address_that_others_cannot_use_is_not_advertised(address: str) -> None:
+    assert Facts.parse("kernel=Linux", address).address == ""
+
+
+def test_a_printed_command_runs_exactly_its_script(program: Callable[[str, str], None], machine: Make) -> None:
+    program("ssh", 'exec sh -c "$3"')
+    program("sudo", 'exec "$@"')
+    line = machine().connection.shown("""printf %s '$(id) `id` " \\\n' "it's" """)
+    assert subprocess.check_output(["sh", "-c", line], text=True) == """$(id) `id` " \\\nit's"""
+
+
+def test_a_source_that_does_not_matter_is_not_blamed() -> None:
+    assert str(explain("W: Failed to fetch x\nE: Packages need to be removed.")) == "Packages need to be removed."
+
+
+@pytest.mark.parametrize(
+    ("roles", "wanted", "chosen"),  # m: a manager, w: a worker, -: not a node
+    [
+        ("--", None, [0]),
+        ("-----", None, [0, 1, 2]),
+        ("m-m-", None, [1]),
+        ("mw-", None, []),
+        ("mw-", 3, [1, 2]),
+        ("mmmmm-", None, []),
+        ("---", 1, [0]),
+        ("--", 3, "too few machines"),
+        ("mmm", 1, "3 managers already"),
+    ],
+)
+def test_who_becomes_a_manager(roles: str, wanted: int | None, chosen: list[int] | str, machine: Make) -> None:
+    machines = [machine(f"n{i}", node_id="" if role == "-" else f"{role}{i}") for i, role in enumerate(roles)]
+    existing = [one.facts.node_id for one in machines if one.facts.node_id.startswith("m")]
+    if isinstance(chosen, str):
+        with pytest.raises(InputError, match=chosen):
+            choose_managers(machines, existing, wanted)
+    else:
+        assert choose_managers(machines, existing, wanted) == [machines[i] for i in chosen]
+
+
+def test_machines_never_join_a_cluster_by_accident(machine: Make) -> None:
+    node, bare, again = machine("a", node_id="a", cluster_id="theirs"), machine("b"), machine("c", identity="b")
+    with pytest.raises(CliError, match="choose another --name"):
+        choose_cluster(Inventory("default", "production", {"x": "x"}), [bare])
+    inventory = Inventory("default")
+    choose_cluster(inventory, [node, bare])
+    with pytest.raises(MachinesError, match=r"a: It is a node of another cluster.* c: It is the same machine as b"):
+        Growth(Machines(), inventory, [node, bare, again], Settings([], True, 0)).plan([])
+    choose_cluster(inventory, [node])
+    assert inventory.cluster_id == "theirs"
+
+
+def test_a_machine_cannot_pass_for_another_node(machine: Make) -> None:
+    liar, inventory = machine("b", node_id="1", cluster_id="c"), Inventory("default", "c", {"a": "1", "b": "2"})
+    assert inventory.node_ids([liar]) == {liar: "2"}
+
+
+def test_the_newest_package_for_the_processor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machine: Make) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "dist").mkdir()
+    for name in ("0.9.0_amd64", "0.10.0_amd64", "0.10.0~rc1_amd64", "0.11.0_arm64"):
+        (tmp_path / "dist" / f"raftswarm_{name}.deb").touch()
+    assert package_for(machine(), find_packages([])).version == "0.10.0"
+    with pytest.raises(InputError, match="is not a Debian package"):
+        provision(machine(has_raftswarm=False), find_packages([]), may_install_engine=True)
+
+
+@pytest.mark.parametrize(
+    ("facts", "may_install", "sentence"),
+    [
+        ({"engine_runs": False}, False, "--engine install"),
+        ({"engine_runs": False, "has_systemd": False}, True, "lacks apt or systemd"),
+        ({"has_raftswarm": False, "architecture": ""}, True, "has no apt"),
+        ({"has_raftswarm": False, "architecture": "arm64"}, True, "raftswarm_VERSION_arm64.deb"),
+    ],
+)
+def test_what_cannot_be_installed(facts: dict[str, Any], may_install: bool, sentence: str, machine: Make) -> None:
+    with pytest.raises(MachineError, match=sentence):
+        provision(machine(**facts), [], may_install_engine=may_install)
