@@ -71,7 +71,7 @@ from swarm_manager.rpc.forward import Forwarder
 from swarm_manager.rpc.freshness import Freshness
 from swarm_manager.rpc.gate import Gate
 from swarm_manager.rpc.leadership import StoreLeadership
-from swarm_manager.rpc.listener import Listener, serve_on_socket
+from swarm_manager.rpc.listener import Listener, refuse_taken_port, serve_on_socket
 from swarm_manager.rpc.observers import Observers, RequestStats
 from swarm_manager.rpc.peer_channels import PeerChannels
 from swarm_manager.rpc.permissions import Rule, read_rules
@@ -179,6 +179,7 @@ class Manager:
             if self._key_file.is_locked:
                 bind = partial(serve_on_socket, path=settings.manager_socket)
                 unlock_key = await wait_for_unlock_key(self._key_file, settings.locked_mark, bind)
+        refuse_taken_port(self._listen)  # before it joins: a voter that cannot stay may cost the quorum
         members, joining = await self._admission.members()
         with _start_errors("Raft cannot start"):
             disk = await asyncio.to_thread(open_folder, settings.raft_dir, self._key_file, unlock_key)

@@ -13,11 +13,13 @@ Theory of operation
 
 import asyncio
 import os
+import socket
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import grpc
 import structlog
+from swarm_api.addresses import split_address
 from swarm_api.security.identity import NodeCredentials, utc_now
 
 from swarm_manager.ca.credentials import CredentialsFile
@@ -127,6 +129,18 @@ def _ages_s(own: NodeCredentials) -> tuple[float, float]:
 def _tls(own: ServerCertificate, trust: Trust) -> grpc.ServerCertificateConfiguration:
     chain = own.certificate_pem + own.ca_pem  # joiners compare the CA with their token
     return grpc.ssl_server_certificate_configuration([(own.key_pem, chain)], root_certificates=trust.roots)
+
+
+def refuse_taken_port(address: str) -> None:
+    """Raise StartError when a server could not listen on HOST:PORT."""
+    host, port = split_address(address)
+    try:
+        family, *_, target = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+        with socket.socket(family) as trial:
+            trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            trial.bind(target)
+    except OSError as error:
+        raise StartError(f"cannot listen on {address}: {error.strerror}") from error
 
 
 def bind(bind_port: Callable[[], int], address: str) -> None:

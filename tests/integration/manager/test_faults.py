@@ -3,6 +3,7 @@
 import contextlib
 import os
 import signal
+import socket
 import stat
 import subprocess
 import sys
@@ -213,6 +214,17 @@ def test_two_managers_do_not_share_a_port(manager: ManagerProcess, tmp_path: Pat
     other.init()
     done = run("run", "--state-dir", str(other.state_dir), "--run-dir", str(other.run_dir))
     assert_one_sentence(done, "cannot")
+
+
+def test_a_manager_whose_api_port_is_taken_does_not_become_a_member(manager: ManagerProcess, tmp_path: Path) -> None:
+    """It would get a vote and then end, and a cluster of one would have no quorum."""
+    (port,) = api_ports(1)
+    other = ManagerProcess(tmp_path / "other", port)
+    other.join(manager, manager.tokens()["manager"])
+    with socket.create_server(("127.0.0.1", port)):
+        done = run("run", "--state-dir", str(other.state_dir), "--run-dir", str(other.run_dir))
+    assert len(manager.info().managers) == 1
+    assert_one_sentence(done, "cannot listen", str(port))
 
 
 def test_damaged_raft_data_is_named_and_not_started_on(manager: ManagerProcess) -> None:
