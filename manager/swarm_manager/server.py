@@ -32,6 +32,7 @@ from swarm_manager.config import Settings, check_listen_address, metrics_endpoin
 from swarm_manager.containers.doctor import DoctorRpcs
 from swarm_manager.containers.images import ImageRpcs
 from swarm_manager.containers.service import ContainerRpcs
+from swarm_manager.containers.transfers import TransferRpcs
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.control.certificates import CaRpcs
@@ -219,6 +220,7 @@ class Manager:
             "Control": ControlRpcs(self._store),
             "Containers": ContainerRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "Images": ImageRpcs(self._store, self._tunnels, self._record_calls),
+            "Transfers": TransferRpcs(self._store, self._tunnels),
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
             "Ca": CaRpcs(self._store),

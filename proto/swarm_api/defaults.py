@@ -3,6 +3,7 @@
 API_PORT = 2377  # Docker Swarm's own, which we replace
 RAFT_PORT_OFFSET = 1  # the Raft transport listens on the API port plus this
 VXLAN_PORT = 4790  # 4789 is Docker Swarm's
+TRANSFER_PORT = 4790  # TCP: images and volumes from node to node; where it is closed, managers relay them
 WIREGUARD_PORT = 4792  # encrypted overlay traffic; network cards with RDMA keep 4791 for themselves
 
 STATE_DIR = "/var/lib/raftswarm"
@@ -42,6 +43,7 @@ PUBLISHED_PORTS = (30000, 32767)  # where unnamed published ports are taken from
 MAX_REPLICAS = 100_000  # of one service; more is a typing error
 MAX_OBJECT_SIZE_BYTES = 512 * 1024  # one Raft entry holds at least this
 MAX_DESCRIPTION_BYTES = 64 * 1024  # what a worker says of its machine
+MIN_FREE_DISK_BYTES = 100_000_000  # a disk with less is full
 MAX_LISTENING_PORTS = 256  # of each protocol, that a worker reports
 MAX_ROUTES = 64  # that a worker reports
 MAX_PLAIN_CONTAINERS = 64  # whose names a worker reports

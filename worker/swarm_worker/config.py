@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from swarm_api.daemon_settings import LOG_FORMATS, LOG_LEVELS, DaemonSettings, SettingsError, load_settings
 from swarm_api.defaults import CONFIG_FILE, RUN_DIR, STATE_DIR
 from swarm_api.metrics.endpoint import Endpoint, EndpointError, endpoint_at
+from swarm_api.syntax.quantities import parse_size
 
 from swarm_worker.errors import ConfigError
 
@@ -45,6 +46,12 @@ class Config(DaemonSettings):
 
     docker_host: str = DOCKER_HOST
     metrics_address: str = ""
+    transfer_rate: str = "0"
+
+    @property
+    def transfer_bytes_per_s(self) -> int:
+        """How fast this node may send images and volumes; 0: as fast as it can."""
+        return parse_size(self.transfer_rate)
 
 
 def parse(arguments: Sequence[str]) -> Config:

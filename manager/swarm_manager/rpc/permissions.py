@@ -16,6 +16,7 @@ from swarm_api import (
     doctor_pb2,
     images_pb2,
     raft_pb2,
+    transfers_pb2,
 )
 
 SERVED = (
@@ -27,6 +28,7 @@ SERVED = (
     containers_pb2.DESCRIPTOR,
     doctor_pb2.DESCRIPTOR,
     images_pb2.DESCRIPTOR,
+    transfers_pb2.DESCRIPTOR,
 )
 
 

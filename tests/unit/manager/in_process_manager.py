@@ -17,6 +17,7 @@ from swarm_manager.ca import pki
 from swarm_manager.containers.doctor import DoctorRpcs
 from swarm_manager.containers.images import ImageRpcs
 from swarm_manager.containers.service import ContainerRpcs
+from swarm_manager.containers.transfers import TransferRpcs
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.control.certificates import CaRpcs
@@ -103,6 +104,7 @@ def handlers_of(store: Store, sessions: Sessions, reports: Reports, nodes: NodeC
         "Containers": ContainerRpcs(store, nodes or tunnels, _no_records, _no_answer),
         "Ca": CaRpcs(store),
         "Doctor": DoctorRpcs(store, nodes or tunnels),
+        "Transfers": TransferRpcs(store, nodes or tunnels),
         "Images": ImageRpcs(store, nodes or tunnels, _no_records),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),
         "RaftMembership": MembershipRpcs(store, _Members()),

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 import structlog
-from swarm_api import node_doctor_pb2
+from swarm_api import node_doctor_pb2, transfers_pb2
 from swarm_api.node_file import NodeFile
 from swarm_api.raft_pb2 import RaftLeaveRequest
 from swarm_api.raft_pb2_grpc import RaftMembershipStub
@@ -38,6 +38,7 @@ from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import Runtime
+from swarm_worker.transfers.service import Transfers
 
 if TYPE_CHECKING:
     from swarm_worker.containers.service import ContainerService
@@ -46,6 +47,7 @@ LEAVE_RAFT_S = 10.0
 UNLOCK_S = 20.0
 LAST_REPORTS_S = 2.0
 _DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
+_TRANSFERS = transfers_pb2.DESCRIPTOR.services_by_name["Transfers"]
 _FAST_RETRY = (("grpc.initial_reconnect_backoff_ms", 50), ("grpc.max_reconnect_backoff_ms", 100))
 
 #: Makes the container runtime and the networking of a node.
@@ -70,6 +72,9 @@ class NodeServices:
             TaskFiles(config.run_dir),
             node_id=node.node_id,
             cluster_id=node.cluster_id,
+        )
+        self._transfers = Transfers(
+            lambda: identity.credentials, identity.manager_addresses, config.transfer_bytes_per_s
         )
         self._containers: ContainerService | None = None
         self._tunnels = Tunnels(lambda address: open_tunnel_channel(address, identity.credentials), self._answer)
@@ -130,6 +135,8 @@ class NodeServices:
             from swarm_worker.node.checkup import NodeDoctor  # most nodes are never asked
 
             answers = call_method(NodeDoctor(self._config, self.identity), method, requests)
+        elif method := _TRANSFERS.methods_by_name.get(rpc):
+            answers = call_method(self._transfers, method, requests)
         else:
             if self._containers is None:
                 self._containers = await asyncio.to_thread(self._load_containers)
@@ -142,7 +149,7 @@ class NodeServices:
         # Imported here, not above: aiohttp takes several megabytes.
         from swarm_worker.containers.service import container_service
 
-        return container_service(self._config.docker_host, self.agent, self._config)
+        return container_service(self._config.docker_host, self.agent, self._config, self._transfers)
 
     # --------------------------------------------------------------------------------------------- role
 
