@@ -20,6 +20,7 @@ NEW_FEATURES = {
     "ClusterSpec.restart_grace": "The setting --restart-grace",
     "ContainerSpec.clear_args": "An empty command",
     "ContainerSpec.clear_command": "An empty entrypoint",
+    "ContainerSpec.image_pin": "A built or pinned image",
     "ContainerSpec.post_start": "A post_start hook",
     "ContainerSpec.pre_stop": "A pre_stop hook",
     "DeployStackRequest.keep_services": "Pruning a stack while deploying only a part of it",
