@@ -4,10 +4,14 @@ On nodes a pinned image has the tag `REPOSITORY:sha256-HEX`.  Docker's own form,
 by a pull from that very registry: not by a build, a mirror, or a copy from another node.
 """
 
+import hashlib
 import re
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from swarm_api.specs_pb2 import ContainerSpec
+
+if TYPE_CHECKING:
+    from swarm_api.images_pb2 import Image
 
 DOCKER_HUB = "docker.io"
 DIGEST = re.compile("sha256:[0-9a-f]{64}")
@@ -74,3 +78,30 @@ def pinned_name(image: str, digest: str) -> str:
 def local_name(spec: ContainerSpec) -> str:
     """What nodes call the image of a container."""
     return pinned_name(spec.image, pinned_digest(spec.image, spec.image_pin)) if spec.image_pin else spec.image
+
+
+def listed_name(image: str) -> str:
+    """A name as engines list it: `nginx:latest` for `docker.io/library/nginx`, and no tag next to a digest."""
+    name = parse_image(image)
+    path = re.sub("^library/(?!.*/)", "", name.path) if name.registry == DOCKER_HUB else name.repository
+    return f"{path}@{name.version}" if "@" in image else f"{path}:{name.version.replace(':', '-')}"
+
+
+def all_names(image: "Image") -> list[str]:
+    """All by which a spec may name an image of a node."""
+    return [image.id, image.engine_id, *image.names, *image.digests]
+
+
+def digest_in(image: str) -> str:
+    """The digest in a name, which is an image's id or that of a registry's manifest; empty: it has none."""
+    return next(filter(is_digest, (image, parse_image(image).version)), "")
+
+
+def digest_of(data: bytes) -> str:
+    """`sha256:...`; of an image's config, this is the image's id."""
+    return f"sha256:{hashlib.sha256(data).hexdigest()}"
+
+
+def is_digest(text: object) -> bool:
+    """Whether this is `sha256:` and 64 digits, and so is safe as the name of a file."""
+    return isinstance(text, str) and DIGEST.fullmatch(text) is not None

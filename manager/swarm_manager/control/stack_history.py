@@ -42,7 +42,7 @@ def revisions_of(view: View, stack: Stack) -> list[StackRevision]:
 
 def next_revision(after: View, request: DeployStackRequest, earlier: Sequence[StackRevision]) -> StackRevision:
     """The stack in the state `after` the request, which may have named only some of its services."""
-    unnumbered = set(_request_of(earlier[0]).keep_replicas if earlier else ())
+    unnumbered = set(request_of(earlier[0]).keep_replicas if earlier else ())
     unnumbered -= {spec.annotations.name for spec in request.services}
     revision = _recorded(after, request.name, request.source, {*unnumbered, *request.keep_replicas})
     revision.number = earlier[0].number + 1 if earlier else 1
@@ -78,7 +78,7 @@ def find_revision(view: View, stack: Stack, number: int) -> StackRevision:
 
 def restoring(view: View, revision: StackRevision) -> DeployStackRequest:
     """The request that takes the stack from its present state to the revision."""
-    request = _request_of(revision)
+    request = request_of(revision)
     missing = [spec for spec in request.networks if view.named(NETWORK, spec.annotations.name) is None]
     del request.networks[:]  # one that exists cannot be changed back
     request.networks.extend(missing)
@@ -122,5 +122,6 @@ def _recorded(view: View, stack: str, source: str, keep_replicas: Collection[str
     )
 
 
-def _request_of(revision: StackRevision) -> DeployStackRequest:
+def request_of(revision: StackRevision) -> DeployStackRequest:
+    """What was recorded, without secrets and configs."""
     return DeployStackRequest.FromString(zlib.decompress(revision.request))

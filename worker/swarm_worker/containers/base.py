@@ -13,6 +13,7 @@ from swarm_worker.core.events import Container, Event, Phase, Step
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.engine.api import SHORT_TIMEOUT_S
 from swarm_worker.engine.http import EngineHttp
+from swarm_worker.images.service import ImageService
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 from swarm_worker.transfers.service import Transfers
 
@@ -41,7 +42,10 @@ class ContainerRpcs:
     an EngineError, whose text is a sentence for the caller.
     """
 
-    def __init__(self, engine: EngineHttp, tasks: Tasks, paths: NodePaths, transfers: Transfers) -> None:
+    def __init__(
+        self, engine: EngineHttp, tasks: Tasks, paths: NodePaths, transfers: Transfers, images: ImageService
+    ) -> None:
+        self._images = images
         self._transfers = transfers
         self._paths = paths
         self._engine = engine

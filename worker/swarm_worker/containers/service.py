@@ -23,6 +23,7 @@ from swarm_worker.containers.volumes import VolumeRpcs
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.errors import CallError
+from swarm_worker.images.service import ImageService
 from swarm_worker.manager_link.rpc_methods import call_method
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, UnavailableError
 from swarm_worker.transfers.service import Transfers
@@ -36,10 +37,12 @@ _RPCS = {method.name: method for service in _SERVICES for method in service.meth
 _CODES = {NotFoundError: grpc.StatusCode.NOT_FOUND, UnavailableError: grpc.StatusCode.UNAVAILABLE}
 
 
-def container_service(docker_host: str, tasks: Tasks, paths: NodePaths, transfers: Transfers) -> "ContainerService":
+def container_service(
+    docker_host: str, tasks: Tasks, paths: NodePaths, transfers: Transfers, images: ImageService
+) -> "ContainerService":
     """The service for the tasks on this engine."""
     reuse_large_buffers()
-    return ContainerService(EngineHttp(DockerApi(docker_host)), tasks, paths, transfers)
+    return ContainerService(EngineHttp(DockerApi(docker_host)), tasks, paths, transfers, images)
 
 
 class ContainerService(

@@ -43,6 +43,10 @@ def filters_for(
     """The filters a task needs, the cheapest first. Their answers follow the counts in `NodeInfo` and `gateways`."""
     placement = task.spec.placement
     filters = list(_resources(task))
+    if any(facts.has_full_disk for facts in view.facts.values()):
+        filters.append(
+            Filter(lambda info: not info.facts.has_full_disk, "has a full disk", "have full disks", is_static=True)
+        )
     if platforms := list(placement.platforms):
         names = " or ".join(f"{p.os or 'any'}/{p.architecture or 'any'}" for p in platforms)
         filters.append(
