@@ -1,32 +1,11 @@
-"""Images of random layers on single hosts, and what the nodes say about them."""
+"""Tasks that lack their image, and what the nodes say about it."""
 
-import io
 import json
-import random
-import tarfile
-import tempfile
 from pathlib import Path
 from typing import Any
 
 from testbed.host import Host
 from testbed.swarm import DAEMON, Swarm
-
-
-def make_image(host: Host, name: str, *sizes_mb: int, base: str = "busybox:local") -> None:
-    """Give one host an image with a new layer of each size. /name has its name and the host's."""
-    for size_mb in sizes_mb:
-        container = host.run(["docker", "create", base, "sleep", "3600"]).stdout.strip()
-        files = {"name": f"{name} of {host.name}".encode()}
-        files |= {f"{container[:8]}-{number}": random.randbytes(10**6) for number in range(size_mb)}
-        with tempfile.NamedTemporaryFile(dir=host.folder) as file:
-            with tarfile.open(file.name, "w") as archive:
-                for path, data in files.items():
-                    header = tarfile.TarInfo(path)
-                    header.size = len(data)
-                    archive.addfile(header, io.BytesIO(data))
-            host.run(["sh", "-c", f"docker cp - {container}:/ < {file.name}"])
-        host.run(["sh", "-c", f"docker commit {container} {name} && docker rm {container}"])
-        base = name
 
 
 def run_on(swarm: Swarm, host: Host, service: str, image: str) -> None:

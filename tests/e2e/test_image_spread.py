@@ -2,8 +2,9 @@
 
 from swarm_api.defaults import TRANSFER_PORT
 
+from testbed.images.random_layers import make_image
 from testbed.swarm import Swarm
-from tests.e2e.spreading import logged, make_image, outcome, run_on
+from tests.e2e.spreading import logged, outcome, run_on
 
 
 def test_a_task_gets_the_missing_layers_from_the_only_node_that_has_its_image(swarm: Swarm) -> None:
