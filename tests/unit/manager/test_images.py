@@ -126,7 +126,8 @@ async def test_an_image_is_spread_by_its_id_to_all_nodes_that_answer() -> None:
 
 
 async def test_images_of_earlier_versions_are_kept() -> None:
-    service = Service(id="s1", spec={"annotations": {"name": "web"}, "task": {"container": {"image": "web"}}})
-    service.history.add(spec={"task": {"container": {"image": "web:1", "image_pin": f"web:1@{GOOD}"}}})
-    kept = await Nodes(service).rpcs.ListKeptImages(ImageNames(names=["web:latest", "web:0", PINNED]))
+    nodes = Nodes()
+    for container in ({"image": "web:1", "image_pin": f"web:1@{GOOD}"}, {"image": "web:2"}, {"image": "web"}):
+        nodes.store.put(Service(id="s1", spec={"annotations": {"name": "web"}, "task": {"container": container}}))
+    kept = await nodes.rpcs.ListKeptImages(ImageNames(names=["web:latest", "web:0", PINNED]))
     assert kept.names == ["web:latest", PINNED]

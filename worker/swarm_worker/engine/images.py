@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import docker.utils
+from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.image_archive import PIECE_BYTES
 from swarm_api.images_pb2 import Image
 
@@ -56,7 +57,7 @@ class DockerImages:
                     names=parse.image_names(one, "RepoTags"),
                     digests=parse.image_names(one, "RepoDigests"),
                     size_bytes=max(one["Size"], 0),
-                    created_at={"seconds": max(one["Created"], 0)},
+                    created_at=Timestamp(seconds=max(one["Created"], 0)),
                     has_containers=one["Id"] in used,
                 )
                 for one in client.images()
