@@ -29,8 +29,10 @@ from swarm_manager.ca.credentials import CredentialsFile
 from swarm_manager.ca.server_certificate import ServerCertificates
 from swarm_manager.ca.trust import TrustSource
 from swarm_manager.config import Settings, check_listen_address, metrics_endpoint, read_node
+from swarm_manager.containers.builds import BuildRpcs
 from swarm_manager.containers.doctor import DoctorRpcs
 from swarm_manager.containers.images import ImageRpcs
+from swarm_manager.containers.registries import RegistryRpcs
 from swarm_manager.containers.service import ContainerRpcs
 from swarm_manager.containers.transfers import TransferRpcs
 from swarm_manager.control.all_rpcs import ControlRpcs
@@ -225,6 +227,8 @@ class Manager:
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
             "Ca": CaRpcs(self._store),
             "RaftMembership": MembershipRpcs(self._store, self._store),
+            "Builds": BuildRpcs(self._store, self._tunnels, self._record_calls),
+            "Registries": RegistryRpcs(self._store, self._tunnels, self._record_calls),
             "Audit": AuditRpcs(self._store),
         }
         served = checking_features(handlers(servicers), rules, self._store)

@@ -16,7 +16,11 @@ from swarm_api.releases import RELEASE, Release
 #: Requests, fields and enum values, and what people call them.
 NEW_FEATURES = {
     "AttachStart.detach": "A detached command",
+    "BuildImageRequest": "Building an image",
+    "CheckLoginRequest": "A login to a registry",
+    "ClusterSpec.insecure_registries": "An insecure registry",
     "ClusterSpec.maintenance_grace": "The setting --maintenance-grace",
+    "ClusterSpec.registry_mirrors": "A mirror of a registry",
     "ClusterSpec.restart_grace": "The setting --restart-grace",
     "ContainerSpec.clear_args": "An empty command",
     "ContainerSpec.clear_command": "An empty entrypoint",
@@ -30,9 +34,11 @@ NEW_FEATURES = {
     "GlobalService.stopped": "Stopping a global service",
     "NodeAvailability.NODE_AVAILABILITY_MAINTENANCE": "The availability 'maintenance'",
     "PauseTaskRequest": "Pausing a task",
+    "PublishImageRequest": "Pushing to a registry",
     "RemoveImageRequest": "Removing an image",
     "RemoveStackRequest.keep_services": "Removing only a part of a stack",
     "RemoveStackRequest.stop_grace_period": "A timeout for stopping",
+    "ResolveImageRequest": "Asking a registry",
     "RollbackStackRequest": "Rolling back a stack",
     "RunStart.detach": "A detached command",
     "UpdateServiceRequest.stop_grace_period": "A timeout for stopping",

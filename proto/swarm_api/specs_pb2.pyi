@@ -1296,6 +1296,32 @@ class NamespacePolicy(_message.Message):
 Global___NamespacePolicy: _TypeAlias = NamespacePolicy  # noqa: Y015
 
 @_typing.final
+class RegistryMirror(_message.Message):
+    """A registry that is asked before another one."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REGISTRY_FIELD_NUMBER: _builtins.int
+    MIRROR_FIELD_NUMBER: _builtins.int
+    registry: _builtins.str
+    """HOST[:PORT]"""
+    mirror: _builtins.str
+    """HOST[:PORT]"""
+    def __init__(
+        self,
+        *,
+        registry: _builtins.str = ...,
+        mirror: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["mirror", b"mirror", "registry", b"registry"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RegistryMirror: _TypeAlias = RegistryMirror  # noqa: Y015
+
+@_typing.final
 class ClusterSpec(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1314,6 +1340,8 @@ class ClusterSpec(_message.Message):
     REMOVE_DEAD_MANAGERS_AFTER_FIELD_NUMBER: _builtins.int
     RESTART_GRACE_FIELD_NUMBER: _builtins.int
     MAINTENANCE_GRACE_FIELD_NUMBER: _builtins.int
+    REGISTRY_MIRRORS_FIELD_NUMBER: _builtins.int
+    INSECURE_REGISTRIES_FIELD_NUMBER: _builtins.int
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
     NAMESPACE_POLICIES_FIELD_NUMBER: _builtins.int
     ENCRYPTED_OVERLAYS_FIELD_NUMBER: _builtins.int
@@ -1365,6 +1393,12 @@ class ClusterSpec(_message.Message):
         """for how long tasks wait for a node in maintenance; unset: 10 min"""
 
     @_builtins.property
+    def registry_mirrors(self) -> _containers.RepeatedCompositeFieldContainer[Global___RegistryMirror]: ...
+    @_builtins.property
+    def insecure_registries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """HOST[:PORT] of those that may speak plain HTTP, or have any certificate"""
+
+    @_builtins.property
     def bind_roots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """with the policy `restricted`: the only folders of nodes that services may mount"""
 
@@ -1388,13 +1422,15 @@ class ClusterSpec(_message.Message):
         remove_dead_managers_after: _duration_pb2.Duration | None = ...,
         restart_grace: _duration_pb2.Duration | None = ...,
         maintenance_grace: _duration_pb2.Duration | None = ...,
+        registry_mirrors: _abc.Iterable[Global___RegistryMirror] | None = ...,
+        insecure_registries: _abc.Iterable[_builtins.str] | None = ...,
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
         namespace_policies: _abc.Iterable[Global___NamespacePolicy] | None = ...,
         encrypted_overlays: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,16 +1,13 @@
 """Images from this machine's engine to the nodes: for `image push`, and for compose files with `build`."""
 
 import tempfile
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from pathlib import Path
 
 from swarm_api.client.errors import NotFoundError
-from swarm_api.client.resources import make_filter
-from swarm_api.compose.convert_build import Build
-from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.image_names import digest_of
 from swarm_api.images_pb2 import ImageOnNode
-from swarm_api.naming import IMAGE_ID_LABEL, STACK_LABEL, node_name
+from swarm_api.naming import node_name
 from swarm_api.types_pb2 import NodeState
 
 from swarm_cli.errors import CliError
@@ -70,34 +67,3 @@ def _upload(session: Session, name: str) -> str:
         raise CliError(f"The image {name} cannot be exported to {tempfile.gettempdir()}: {error}.") from error
     echo(f"{name}: sent {sent_bytes / 1e6:.0f} MB to {node_name(node)}", err=True)
     return digest_of(saved.config)
-
-
-def make_images(session: Session, builds: Sequence[Build], *, always: bool) -> None:
-    """Build the images that services need, and put them on the nodes.
-
-    An image that its service names may be in a registry, so it is built only with `always`; others when this machine
-    does not have them, too.
-    """
-    wanted = [one for one in builds if always or not one.is_named]
-    for one in wanted:
-        if always or not docker.image_id(one.image):
-            docker.build(one.image, one.arguments, one.dockerfile)
-    if wanted:
-        push_images(session, dict.fromkeys(one.image for one in wanted))
-
-
-def note_images(session: Session, builds: Sequence[Build], request: DeployStackRequest, *, built: bool) -> None:
-    """Label the containers with the ids of their images, so that a new build replaces the tasks.
-
-    An image that is not from this machine keeps the label that its service has.  `built`: all are from here.
-    """
-    services = {spec.annotations.name: spec for spec in request.services}
-    deployed = session.client.services.list(make_filter(labels={STACK_LABEL: request.name}))
-    known = {one.spec.annotations.name: one.spec.task.container for one in deployed}
-    for one in builds:
-        found = docker.image_id(one.image) if built or not one.is_named else ""
-        before = known.get(one.service)
-        if not found and before is not None and before.image == one.image:
-            found = before.labels.get(IMAGE_ID_LABEL, "")
-        if found:
-            services[one.service].task.container.labels[IMAGE_ID_LABEL] = found

@@ -26,6 +26,7 @@ from swarm_api.defaults import (
     MAX_SECRET_SIZE_BYTES,
 )
 from swarm_api.enums import label
+from swarm_api.image_names import is_registry
 from swarm_api.naming import MAX_NAME_LENGTH, name_error
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.spec.host_paths import trespass
@@ -308,6 +309,10 @@ def _cluster(spec: ClusterSpec) -> Iterator[str]:
             yield f"--node-down-after must be longer than the {period.total_seconds():g}s between two heartbeats."
     yield from cluster_network_problems(spec)
     yield from _policies(spec)
+    mirrored = (host for one in spec.registry_mirrors for host in (one.registry, one.mirror))
+    for host in (*spec.insecure_registries, *mirrored):
+        if not is_registry(host):
+            yield f"{host!r} is not a registry: write HOST[:PORT], such as registry.example.com."
 
 
 def _policies(spec: ClusterSpec) -> Iterator[str]:

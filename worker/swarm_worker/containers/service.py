@@ -4,19 +4,21 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 
 import grpc
-from swarm_api import containers_pb2, images_pb2, trace_pb2
+from swarm_api import builds_pb2, containers_pb2, images_pb2, registries_pb2, trace_pb2
 from swarm_api.containers_pb2 import ReadLogsRequest, ReadLogsResponse
 from swarm_api.heap import reuse_large_buffers
 from swarm_api.node_paths import NodePaths
 
 from swarm_worker.containers.archives import ArchiveRpcs
 from swarm_worker.containers.base import Tasks
+from swarm_worker.containers.builds import BuildRpcs
 from swarm_worker.containers.commands import CommandRpcs
 from swarm_worker.containers.images import ImageRpcs
 from swarm_worker.containers.logs import LogRpcs
 from swarm_worker.containers.node_logs import read_node_log
 from swarm_worker.containers.ports import PortRpcs
 from swarm_worker.containers.processes import ProcessRpcs
+from swarm_worker.containers.registries import RegistryRpcs
 from swarm_worker.containers.trace import TraceRpcs
 from swarm_worker.containers.usage import UsageRpcs
 from swarm_worker.containers.volumes import VolumeRpcs
@@ -29,6 +31,8 @@ from swarm_worker.tasks.runtime import EngineError, NotFoundError, UnavailableEr
 from swarm_worker.transfers.service import Transfers
 
 _SERVICES = (
+    builds_pb2.DESCRIPTOR.services_by_name["Builds"],
+    registries_pb2.DESCRIPTOR.services_by_name["Registries"],
     containers_pb2.DESCRIPTOR.services_by_name["Containers"],
     images_pb2.DESCRIPTOR.services_by_name["Images"],
     trace_pb2.DESCRIPTOR.services_by_name["NetworkProbes"],
@@ -46,9 +50,19 @@ def container_service(
 
 
 class ContainerService(
-    ArchiveRpcs, CommandRpcs, ImageRpcs, LogRpcs, PortRpcs, ProcessRpcs, TraceRpcs, UsageRpcs, VolumeRpcs
+    ArchiveRpcs,
+    BuildRpcs,
+    CommandRpcs,
+    ImageRpcs,
+    LogRpcs,
+    PortRpcs,
+    ProcessRpcs,
+    RegistryRpcs,
+    TraceRpcs,
+    UsageRpcs,
+    VolumeRpcs,
 ):
-    """Every RPC of containers.proto, images.proto and trace.proto that a node answers."""
+    """Every RPC of these services that a node answers."""
 
     def ReadNodeLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse]:
         """What Raftswarm's own programs log on this node."""

@@ -71,6 +71,7 @@ class Agent:
             network,
             files,
             self._file_content,
+            self.assignments.registry_sources,
             self._own_description,
             self.post,
             node_id=node_id,

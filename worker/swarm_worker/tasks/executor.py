@@ -15,6 +15,7 @@ from swarm_api.image_names import local_name
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
 from swarm_api.specs_pb2 import ContainerSpec, Hook
+from swarm_api.types_pb2 import RegistrySource
 
 from swarm_worker.core import effects
 from swarm_worker.core.events import (
@@ -86,6 +87,7 @@ class TaskExecutor:
         addressing: Addressing,
         files: TaskFiles,
         content: Callable[[str], FileContent],
+        sources: Callable[[str], Sequence[RegistrySource]],
         node: Callable[[], Awaitable[NodeDescription]],
         post: Callable[[Event], None],
         *,
@@ -98,6 +100,7 @@ class TaskExecutor:
         self._addressing = addressing
         self._files = files
         self._content = content
+        self._sources = sources  # of a task's image, by the task's id
         self._node = node
         self._post = post
         self._node_id, self._cluster_id = node_id, cluster_id
@@ -164,7 +167,7 @@ class TaskExecutor:
         await self._run_in(self._starts, refuse_detours, assigned, task)
         await self._run_in(self._starts, provide_sources, task, node.hostname)
         spec = task.spec.container
-        if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS:
+        if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS and local_name(spec) == spec.image:  # not pinned
             await self._pull(task.id, spec.image)
         try:
             return await self._run_in(self._starts, self._create, task, values)
@@ -239,7 +242,7 @@ class TaskExecutor:
         pull = self._pulling.get(image)
         if pull is None:
             log.info("pulling image", image=image)
-            pull = asyncio.ensure_future(self._run_in(self._pulls, self._runtime.pull, image))
+            pull = asyncio.ensure_future(self._run_in(self._pulls, self._runtime.pull, image, self._sources(task_id)))
             self._pulling[image] = pull
             pull.add_done_callback(lambda _: self._pulling.pop(image, None))
         try:
