@@ -60,8 +60,12 @@ def _must_build(pins: Pins, wanted: Build, spec: ServiceSpec, *, may: bool) -> b
     if not pins.are_supported:
         return may and not wanted.is_named  # the refusal of the build says what to do
     is_there = pins.is_on_nodes(local_name(container))
-    if wanted.is_named and (container.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS or not is_there):
-        is_there |= container.pull_policy != ContainerSpec.PULL_POLICY_NEVER and not pins.resolve(spec)
+    if wanted.is_named and container.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS:
+        is_there |= not pins.resolve(spec)
+    elif wanted.is_named and container.pull_policy == ContainerSpec.PULL_POLICY_MISSING and not is_there:
+        lost = container.image_pin  # what the registry has instead may be older
+        is_there = not pins.resolve(spec) and lost in ("", container.image_pin)
+        container.image_pin = lost or container.image_pin
     if is_there or not may:
         return False
     if wanted.is_named and not (wanted.inline or is_remote(wanted.context) or Path(wanted.dockerfile).exists()):

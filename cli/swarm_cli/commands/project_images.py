@@ -19,7 +19,7 @@ from swarm_cli.actions.build_images import Builder, build_all
 from swarm_cli.actions.pin_images import Pins
 from swarm_cli.commands.project import deployed_services, local_option, some_services
 from swarm_cli.errors import CliError
-from swarm_cli.flags.common import each, reading_options
+from swarm_cli.flags.common import each, reading_options, wide_option
 from swarm_cli.flags.param_type import DURATION
 from swarm_cli.flags.project import ProjectChoice, project_options
 from swarm_cli.render.output import echo, warn
@@ -149,6 +149,7 @@ def _push(conversion: Conversion) -> None:
 @some_services
 @project_options
 @reading_options
+@wide_option
 def images(services: tuple[str, ...], project: ProjectChoice) -> None:
     """List the images that the services of this folder's compose project run, and the nodes that have them."""
     pins, rows = Pins(current()), []

@@ -9,7 +9,7 @@ from swarm_api.objects_pb2 import Secret
 from swarm_api.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name, login_namespace, login_secret
 
 from swarm_cli.errors import CliError, InputError
-from swarm_cli.flags.common import reading_options
+from swarm_cli.flags.common import quiet_option, reading_options, wide_option
 from swarm_cli.local.password import read_password
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
@@ -67,6 +67,8 @@ def logout(host: str, namespace: str) -> None:
 
 @registry.command("ls")
 @reading_options
+@quiet_option
+@wide_option
 def list_() -> None:
     """List registries with their logins and mirrors."""
     settings = current().client.cluster().spec

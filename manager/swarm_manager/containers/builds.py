@@ -104,8 +104,8 @@ def _builder(view: View, start: BuildStart) -> Node:
     system, architecture, *_ = f"{start.options.platform}/".split("/")
     platforms = [Platform(os=system, architecture=architecture)]
 
-    def rank(node: Node) -> tuple[bool, bool, bytes]:
+    def rank(node: Node) -> tuple[bool, bool, bool, bytes]:
         lot = hashlib.sha256(f"{namespace_of(start.service)}/{node.id}".encode()).digest()
-        return not platform_fits(node, platforms), node.role == NODE_ROLE_MANAGER, lot
+        return not platform_fits(node, platforms), node.description.disk.is_full, node.role == NODE_ROLE_MANAGER, lot
 
     return min(able, key=rank)

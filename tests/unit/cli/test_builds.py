@@ -139,3 +139,16 @@ def test_a_node_cannot_change_the_users_ssh_agent() -> None:
         assert ask(AgentRequest(agent="git", message=remove_all)) == failure
         assert ask(AgentRequest(agent="default", message=list_keys)) == failure
         assert b"ssh-ed25519" in ask(AgentRequest(agent="git", message=list_keys))
+
+
+def test_a_lost_build_is_not_replaced_by_the_registrys_image(
+    cluster: ServedCluster, engines: EnginesWithImages, swarm: Run
+) -> None:
+    write("web: {image: app, build: .}")
+    engines.registry = {"app": OLD}
+    swarm("up", "--build")
+    built = runs(cluster)
+    engines.names.clear()
+    for flags, builds in ((["--no-build"], 1), ([], 2)):
+        swarm("up", *flags)
+        assert (runs(cluster), len(engines.builds)) == (built, builds)

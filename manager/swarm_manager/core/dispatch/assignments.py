@@ -77,7 +77,8 @@ class Assignments:
             key: before.own[key] if before.tasks.get(key) is task else Assignment(key=key, task=as_sent(task))
             for key, task in keyed_tasks.items()
         }
-        own.update((item.key, item) for item in (*_files(view, tasks), *_registries(view, tasks)))
+        own.update((item.key, item) for item in _files(view, tasks))
+        own.update((item.key, item) for item in _registries(view, tasks))
         network_ids = {attachment.network_id for task in tasks for attachment in task.networks} | self._on_every_node
         shared = {}
         for network_id in sorted(network_ids):
