@@ -41,6 +41,7 @@ NEW_FEATURES = {
     "ResolveImageRequest": "Asking a registry",
     "RollbackStackRequest": "Rolling back a stack",
     "RunStart.detach": "A detached command",
+    "SpreadImageRequest": "Pushing an image",
     "UpdateServiceRequest.stop_grace_period": "A timeout for stopping",
 }
 

@@ -73,7 +73,7 @@ def test_a_registry_sends_an_image_once_and_beats_a_workers_copy(
     own = testbed.host("n6")
     registry = Registry(own, 5000, tmp_path)
     registry.start(tls=True)
-    registry.be_trusted_by(testbed.hosts())
+    registry.be_trusted_by(testbed.hosts)
     once, forged = f"{registry.address}/once:1", f"{registry.address}/forged:1"
     for name in (once, forged):
         make_image(own, name, 10)

@@ -64,7 +64,7 @@ async def survey(nodes: NodeCalls, node_ids: Iterable[str], name: str) -> Claims
 def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> FindImageResponse:
     """The id that a name stands for, and how sure that is. `others` are all nodes that could have it."""
     ids = Counter(filter(None, claims.values()))
-    of_managers = {found for node_id, found in claims.items() if found and is_manager(view.nodes[node_id])}
+    of_managers = {found for node_id, found in claims.items() if found and is_manager(view.nodes.get(node_id, Node()))}
     if "@" not in name:  # only a pull gives an image such a name
         if digest_in(name) in ids:
             return FindImageResponse(id=digest_in(name), trust=FindImageResponse.TRUST_FULL)
@@ -72,7 +72,7 @@ def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> Fin
             return FindImageResponse(id=of_managers.pop(), trust=FindImageResponse.TRUST_FULL)
     silent = [node_id for node_id in others if node_id not in claims]
     answer = FindImageResponse(id=max(ids, key=ids.__getitem__, default=""), summary=_summary(view, claims, silent))
-    all_answered = not any(has_engine(view.nodes[node_id]) for node_id in silent)
+    all_answered = not any(has_engine(view.nodes.get(node_id, Node())) for node_id in silent)
     if len(ids) == 1 and all_answered and not digest_in(name) and parse_image(name).registry == DOCKER_HUB:
         answer.trust = FindImageResponse.TRUST_WORKERS
     return answer

@@ -39,6 +39,7 @@ from swarm_manager.store.lookup import shown_name
 
 FIRST_READERS = 4  # of an image that is spread; each that has it makes room for one more
 PULL_TIMEOUT_S = 300.0  # for how long nodes wait for another one's pull
+_REPORT_DELAY_S = 5.0  # until the state says that a node has pulled an image
 _POLL_INTERVAL_S = 5.0
 _NO_ANSWER = "The node did not answer in time."
 
@@ -156,6 +157,7 @@ class ImageRpcs:
             asked = [node for node in others if sources.has_engine(node)]
             node_ids = [node.id for node in asked] if request.everywhere else _likely(view, asked, name, first)
             claims = await sources.survey(self._nodes, node_ids, name)
+            view = self._store.snapshot  # a node that did not answer may be down by now
             found = sources.judge(view, name, claims, [node.id for node in others])
             if found.id:
                 let_others_go.set()
@@ -189,7 +191,7 @@ class ImageRpcs:
         finally:
             done.set()
             if is_first:
-                del self._pulls[name]
+                asyncio.get_running_loop().call_later(_REPORT_DELAY_S, self._pulls.pop, name)
 
     @asynccontextmanager
     async def _recorded_node(self, image: ImageOnNode, verb: str) -> AsyncIterator[Node]:

@@ -53,7 +53,9 @@ class Images:
 
     def spread(self, name: str, image_id: str = "") -> Iterator[ImageProgress]:
         """Put an image that a node has on all that are ready, under this name; NotFoundError when none has it."""
-        yield from answers_of(self._stub().SpreadImage(SpreadImageRequest(name=name, id=image_id)))
+        request = SpreadImageRequest(name=name, id=image_id)
+        self._connection.refuse_new_feature(request)
+        yield from answers_of(self._stub().SpreadImage(request))
 
     def remove(self, image: ImageOnNode) -> None:
         """Remove an image from a node, if it is there; PreconditionError when a service or a container uses it."""

@@ -10,7 +10,13 @@ from swarm_api.images_pb2 import FindImageRequest, FindImageResponse, ImageOnNod
 from swarm_api.node_images_pb2 import FetchImageRequest
 from swarm_api.objects_pb2 import ImageNames, Service, Task
 from swarm_api.transfers_pb2 import ReadTransferRequest, TransferSource
-from swarm_api.types_pb2 import NODE_ROLE_MANAGER, TASK_STATE_PREPARING, TASK_STATE_REJECTED, TASK_STATE_RUNNING
+from swarm_api.types_pb2 import (
+    NODE_ROLE_MANAGER,
+    NODE_STATE_DOWN,
+    TASK_STATE_PREPARING,
+    TASK_STATE_REJECTED,
+    TASK_STATE_RUNNING,
+)
 from swarm_manager.containers.images import ImageRpcs
 from swarm_manager.containers.transfers import TransferRpcs
 from swarm_manager.errors import DeniedError, NotFoundError, UnavailableError
@@ -19,6 +25,7 @@ from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller, set_caller
 from tests.unit.manager.stores import cluster, furnished, node
 
 GOOD, EVIL, SILENT = f"sha256:{'a' * 64}", f"sha256:{'e' * 64}", "silent"
+DIES = "dies"
 PINNED = f"web:sha256-{'a' * 64}"
 
 
@@ -38,7 +45,11 @@ class Nodes:
         self, node_id: str, method: str, requests: AsyncIterator[bytes], over: asyncio.Event | None = None
     ) -> AsyncGenerator[bytes, None]:
         request = await anext(requests)
-        if self.images.get(node_id) == SILENT:
+        if self.images.get(node_id) == DIES:
+            down = node(node_id)
+            down.status.state = NODE_STATE_DOWN
+            self.store.put(down)
+        if self.images.get(node_id) in (SILENT, DIES):
             raise UnavailableError("Lost it.")
         if method == "LookUpImage":
             yield ImageOnNode(id=self.images.get(node_id)).SerializeToString()
@@ -72,6 +83,7 @@ def task(node_id: str, image: str, state: int = TASK_STATE_PREPARING) -> Task:
         (f"web@{GOOD}", {"w1": EVIL}, "NONE", []),
         ("web", {"w1": EVIL, "w2": GOOD}, "NONE", []),
         ("web", {"w1": EVIL, "m1": SILENT}, "NONE", []),
+        ("web", {"w1": GOOD, "w2": DIES}, "WORKERS", ["w1"]),
         ("registry.example/web", {"w1": EVIL}, "NONE", []),
         ("web", {"w1": "../../etc"}, "NONE", []),
     ],
@@ -112,6 +124,7 @@ async def test_one_node_pulls_and_the_others_wait_for_its_layers() -> None:
         assert not (await asyncio.wait([waiting], timeout=0.05))[0]
         nodes.images["w1"] = GOOD
     assert [source.node_id for source in (await waiting).sources] == ["w1"]
+    assert (await second()).sources, "also for a node that asks before the first has reported its images"
 
 
 async def test_an_image_is_spread_by_its_id_to_all_nodes_that_answer() -> None:

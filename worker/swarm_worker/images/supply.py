@@ -21,7 +21,7 @@ from swarm_worker.images.store import in_thread
 from swarm_worker.manager_link.channels import reason_of
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
 
-_SEARCHES = 2  # of all nodes: offers end with the manager that arranged them
+_SEARCHES = 2  # of all nodes: offers end with the manager that arranged them, and a lost node is not down at once
 
 
 class Supply:
@@ -53,9 +53,9 @@ class Supply:
         enough = FindImageResponse.TRUST_WORKERS if trusts_workers else FindImageResponse.TRUST_FULL
         for _ in range(_SEARCHES):
             async with self._found(everywhere=True) as found:
-                if found.trust < enough:
+                if not found.id:
                     break
-                if await self._take(found, enough):
+                if found.trust >= enough and await self._take(found, enough):
                     return
         raise RefusedError(f"{refusal}; {self._outcome}")
 
