@@ -93,7 +93,7 @@ def poisoned(cluster: ServedCluster) -> ServedCluster:
         if isinstance(obj, Stack):
             obj.history[0].request = zlib.compress(b"")
         cluster.put(obj)
-    poison(cluster.nodes.images).images[0].names.append("imagex1:latest")
+    cluster.nodes.engines.names = [POISON, "imagex1:latest"]
     return cluster
 
 
