@@ -93,7 +93,7 @@ def test_a_taken_port_a_firewall_and_a_subnet_keep_a_machine_out(swarm: Swarm, h
 
 def test_a_narrow_path_is_measured_without_a_token(testbed: Testbed, swarm: Swarm, hosts: list[Host]) -> None:
     testbed.switch.set_mtu("n3", 1400)
-    assert failures(doctor(hosts[2], "--before-join n1"))["n3 mtu"]["remedy"] == "ip link set dev eth0 mtu 1400"
+    assert failures(doctor(hosts[2], "--before-join n1"))["n3 mtu"]["remedy"].endswith(" mtu 1400")
 
 
 def test_a_narrow_path_and_a_port_that_is_closed_on_the_way(testbed: Testbed, swarm: Swarm) -> None:
@@ -112,6 +112,14 @@ def test_a_narrow_path_and_a_port_that_is_closed_on_the_way(testbed: Testbed, sw
     wait_for_traffic(swarm, "web")
     wait_for_port(swarm, swarm.hosts[0], "n2:8080")
 
+    # One packet of the containers' full size: bridges pass the larger ones of TCP whatever their MTU.
+    n1, n2 = swarm.hosts
+    address = sh(n2, "docker exec $(docker ps -q) ip -o -4 address | grep -o '10[.0-9]*/24' | cut -d/ -f1")
+    ping = f"docker exec $(docker ps -q) ping -c 1 -W 1 -s 1422 {address}"
+    swarm.wait(lambda: bool(sh(n1, ping)), "an answer to a large ping", 60)
+    sh(n1, "ip link set eth0 mtu 1400; for one in $(ls /sys/class/net | grep swx); do ip link set $one mtu 1350; done")
+    assert "raise it by 100" in failures(doctor(n1, "--node n1"))["n1 mtu"]["finding"]
+
 
 def test_a_broken_node_is_checked_on_its_machine(swarm: Swarm) -> None:
     manager, worker = swarm.hosts
@@ -124,4 +132,4 @@ def test_a_broken_node_is_checked_on_its_machine(swarm: Swarm) -> None:
     warnings = failures(checks, "warning")
     assert "k3s-agent" in warnings["n2 orchestrators"]["remedy"] and "127.0.0.9" in warnings["n2 dns"]["finding"]
     swarm.wait_ready(1)
-    assert failures(doctor(manager)).keys() == {"n2 node"}
+    assert failures(doctor(manager, "--node n2")).keys() == {"n2 node"}

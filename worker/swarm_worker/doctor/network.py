@@ -2,6 +2,7 @@
 
 import contextlib
 import errno
+import json
 import re
 import socket
 from base64 import b64encode
@@ -9,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 
-from swarm_api.addresses import is_ip, is_ipv6, outgoing_address, split_address
+from swarm_api.addresses import is_ip, is_ipv6, split_address
+from swarm_api.naming import VXLAN_PREFIX
 from swarm_api.node_doctor_pb2 import Prober
 from swarm_api.trace_pb2 import Probe
 
@@ -89,6 +91,8 @@ def ports(machine: Machine) -> Findings:
         if machine.is_node and port.protocol == "tcp" and (not holder or holder[2] == _manager_pid(machine)):
             continue
         who = f"{holder[1]} (process {holder[2]})" if holder else "another program"
+        if holder and holder[1] == "dockerd":
+            who = "Docker Swarm, whose services on this machine end with it"
         other = ", or choose another port with --advertise-address HOST:PORT" if port.protocol == "tcp" else ""
         remedy = _stop(holder[1], holder[2]) if holder else f"ss -lnp --{port.protocol} sport = {port.number}"
         yield failure(f"Port {port} is taken by {who}: stop it{other}.", remedy, only_if=port.is_needed)
@@ -176,6 +180,7 @@ def _show_suspects() -> str:
 
 def mtu(machine: Machine) -> Findings:
     """Whether the largest packets that this machine sends reach other nodes."""
+    yield from _oversized_containers()
     others = {prober.data_path_address: prober.name for prober in machine.probers}
     if not others:  # on such a path a TLS handshake hangs, too, so this must work without any answer of a manager
         others = {str(socket.getaddrinfo(*at)[0][4][0]): at[0] for at in map(split_address, machine.managers)}
@@ -186,11 +191,30 @@ def mtu(machine: Machine) -> Findings:
     if silent := [others[one] for one, probe in found.items() if not probe.largest_ping_bytes]:
         yield warning(f"The path MTU to {listed(silent)} is not known, because no ping is answered: let ICMP pass.")
     if narrow := {one: probe for one, probe in found.items() if 0 < probe.largest_ping_bytes < probe.mtu}:
-        worst, probe = min(narrow.items(), key=lambda item: item[1].largest_ping_bytes)
-        interface = interface_addresses().get(outgoing_address(worst), "INTERFACE")
+        probe = min(narrow.values(), key=lambda one: one.largest_ping_bytes)
+        routes = dict.fromkeys(map(_route_to, narrow))
         yield failure(
             f"The path to {listed(others[one] for one in narrow)} carries packets of {probe.largest_ping_bytes} bytes, "
-            f"but loses those of {probe.mtu}: lower the MTU, also in the machine's network configuration.",
-            f"ip link set dev {interface} mtu {probe.largest_ping_bytes}",
+            f"but loses those of {probe.mtu}: lower the MTU of the route, also in the network configuration.",
+            " && ".join(f"ip route replace {route} mtu {probe.largest_ping_bytes}" for route in routes),
         )
     yield ok(f"Packets of {min(probe.mtu for probe in found.values())} bytes reach {listed(others.values())}.")
+
+
+def _route_to(address: str) -> str:
+    """The route that leads there, as `ip route` takes it."""
+    route = json.loads(run(["ip", "-json", "route", "get", "fibmatch", address]))[0]
+    words = {"gateway": "via", "dev": "dev", "prefsrc": "src", "metric": "metric"}
+    destination = "::/0" if route["dst"] == "default" and is_ipv6(address) else route["dst"]
+    return " ".join([destination, *(f"{word} {route[key]}" for key, word in words.items() if key in route)])
+
+
+def _oversized_containers() -> Findings:
+    """The engine keeps a network's MTU, and a bridge silently drops what is too large for its VXLAN device."""
+    links = [link for link in json.loads(run(["ip", "-json", "link", "show"])) if "master" in link]
+    fits = {link["master"]: link["mtu"] for link in links if link["ifname"].startswith(VXLAN_PREFIX)}
+    if (excess := max((link["mtu"] - fits.get(link["master"], link["mtu"]) for link in links), default=0)) > 0:
+        yield failure(
+            f"The node's interface has a smaller MTU than its networks were made for, so they lose large packets: "
+            f"raise it by {excess} and limit its routes instead, or have the node leave and join again."
+        )
