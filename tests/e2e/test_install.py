@@ -10,6 +10,7 @@ import pytest
 from testbed.cluster import Testbed
 from testbed.roots import ENGINE_AND_DEPENDENCIES
 from testbed.swarm import Swarm
+from tests.e2e.checkup import doctor, failures
 from tests.e2e.installing import Node, documented, run_the_example
 
 pytestmark = pytest.mark.timeout(900)  # the first test may have to make roots, package and image
@@ -71,6 +72,10 @@ def await_answers(swarm: Swarm) -> None:
 
 def test_the_example_answers_across_all_nodes(swarm: Swarm) -> None:
     await_answers(swarm)
+
+
+def test_each_form_can_make_all_checks(swarm: Swarm) -> None:
+    assert not failures(doctor(swarm.hosts[0]))
 
 
 def test_a_confined_daemon_gives_tasks_their_files_and_enters_them(nodes: list[Node], swarm: Swarm) -> None:
