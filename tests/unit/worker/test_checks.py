@@ -13,7 +13,8 @@ from swarm_api.releases import RELEASE, VERSION
 from swarm_worker.config import Config
 from swarm_worker.doctor.catalogue import examine
 from swarm_worker.doctor.engine import engine_findings
-from swarm_worker.doctor.findings import Machine
+from swarm_worker.doctor.findings import Machine, Port
+from swarm_worker.doctor.network import about_holder
 from swarm_worker.doctor.system import clock_difference
 from swarm_worker.errors import JoinError
 from swarm_worker.node.addresses import complete_addresses
@@ -81,3 +82,8 @@ def test_a_disk_without_room_fails_and_what_cannot_be_checked_warns() -> None:
 def test_useless_data_path_addresses(given: str, words: str) -> None:
     with pytest.raises(JoinError, match=words):
         complete_addresses(InitRequest(advertise_address="127.0.0.1", data_path_address=given))
+
+
+@pytest.mark.parametrize("holder", [("systemd", "1"), ("systemd", "812"), ("init", "1"), ("dockerd", "400"), ("", "")])
+def test_no_remedy_kills_init_or_the_engine(holder: tuple[str, str]) -> None:
+    assert "kill" not in about_holder(Port(2377, "tcp"), *holder)[1]

@@ -90,11 +90,8 @@ def ports(machine: Machine) -> Findings:
         holder = _holder(port)
         if machine.is_node and port.protocol == "tcp" and (not holder or holder[2] == _manager_pid(machine)):
             continue
-        who = f"{holder[1]} (process {holder[2]})" if holder else "another program"
-        if holder and holder[1] == "dockerd":
-            who = "Docker Swarm, whose services on this machine end with it"
+        who, remedy = about_holder(port, *(holder.groups() if holder else ("", "")))
         other = ", or choose another port with --advertise-address HOST:PORT" if port.protocol == "tcp" else ""
-        remedy = _stop(holder[1], holder[2]) if holder else f"ss -lnp --{port.protocol} sport = {port.number}"
         yield failure(f"Port {port} is taken by {who}: stop it{other}.", remedy, only_if=port.is_needed)
     yield ok(f"No other program has {listed(machine.ports)}.")
 
@@ -124,8 +121,15 @@ def _manager_pid(machine: Machine) -> str:
     return file.read_text().strip() if file.exists() else ""
 
 
-def _stop(program: str, pid: str) -> str:
-    return "docker swarm leave --force" if program == "dockerd" else f"kill {pid}"
+def about_holder(port: Port, program: str, pid: str) -> tuple[str, str]:
+    """What to call the process that has a port, and the remedy. Name and id are empty if it is not known."""
+    if program == "dockerd":
+        return "Docker Swarm, whose services on this machine end with it", "docker swarm leave --force"
+    if program == "systemd":
+        return "a socket unit of systemd", f"systemctl list-sockets | grep :{port.number}"
+    if pid in ("", "1"):
+        return "another program", f"ss -lnp --{port.protocol} sport = {port.number}"
+    return f"{program} (process {pid})", f"kill {pid}"
 
 
 def reachable(machine: Machine) -> Findings:
