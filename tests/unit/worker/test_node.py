@@ -6,7 +6,7 @@ import stat
 import subprocess
 import sys
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import grpc
@@ -19,6 +19,7 @@ from swarm_api.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, JoinRequest, LeaveRequest, StatusRequest, StatusResponse
 from swarm_api.node_pb2_grpc import NodeControlStub
+from swarm_api.raft_pb2_grpc import RaftMembershipServicer, add_RaftMembershipServicer_to_server
 from swarm_api.security.identity import ROLE_MANAGER, ROLE_SERVER, ROLE_WORKER
 from swarm_api.types_pb2 import NodeRole, TaskState
 from swarm_worker.config import Config
@@ -180,6 +181,30 @@ async def test_a_manager_that_cannot_leave_raft_says_why_and_stays(tmp_path: Pat
         assert (code, why.endswith("Use --force to leave all the same.")) == (grpc.StatusCode.FAILED_PRECONDITION, True)
         assert (await this.status()).node_id == "node7"
         await this.control.Leave(LeaveRequest(force=True), timeout=30)
+        assert await this.status() == StatusResponse()
+
+
+async def test_a_manager_leaves_though_its_demotion_stops_it_before_it_answers(tmp_path: Path) -> None:
+    class Demoted(RaftMembershipServicer):
+        async def Leave(self, request: object, context: grpc.aio.ServicerContext) -> None:  # noqa: N802
+            identity = this.node.services.identity
+            identity.node = replace(identity.node, role=ROLE_WORKER)
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "Cancelling all calls")
+
+    store = NodeStore(tmp_path / "state")
+    FakeCa().credentials("node7", ROLE_MANAGER).save(store.node_dir)
+    store.save_node(NodeFile("node7", "cluster1", ROLE_MANAGER, "127.0.0.1:1", "", ()))
+    async with machine(tmp_path) as this:
+        await until(lambda: this.node.services.supervisor)
+        await this.node.services.stop_manager()  # the real one would take the socket
+        manager = grpc.aio.server()
+        add_RaftMembershipServicer_to_server(Demoted(), manager)
+        manager.add_insecure_port(f"unix:{this.config.manager_socket}")
+        await manager.start()
+        try:
+            await this.control.Leave(LeaveRequest(), timeout=60)
+        finally:
+            await manager.stop(None)
         assert await this.status() == StatusResponse()
 
 

@@ -216,7 +216,8 @@ class NodeServices:
             try:
                 await RaftMembershipStub(channel).Leave(request, timeout=LEAVE_RAFT_S)
             except grpc.aio.AioRpcError as error:
-                raise ManagerError(error.details() or error.code().name) from error
+                if self.identity.node.is_manager:  # else the demotion has stopped the manager before its answer
+                    raise ManagerError(error.details() or error.code().name) from error
 
     async def unlock_manager(self, unlock_key: str) -> None:
         """Unlock this node's manager as soon as it listens; no error when it turns out not to be locked.
