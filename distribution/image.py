@@ -36,7 +36,6 @@ def build(wheel: Wheel, architecture: str, work: Path) -> Path:
     config = {
         "Entrypoint": [f"/{_ENTRYPOINT}"],
         "Env": [f"PATH={SYSTEM_PATH}", "LANG=C.UTF-8", f"{ROOT_VARIABLE}=/proc/1/root", f"XDG_CONFIG_HOME={STATE_DIR}"],
-        "Volumes": {STATE_DIR: {}},
         "Labels": {"org.opencontainers.image.title": "Raftswarm", "org.opencontainers.image.version": wheel.version},
     }
     tags = [archive.image(f"raftswarm:{tag}", config, list(layers), architecture) for tag in (wheel.version, "latest")]
