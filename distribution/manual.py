@@ -33,7 +33,8 @@ class _Roff(click.HelpFormatter):
 
     def write_dl(self, rows: Iterable[tuple[str, str]], col_max: int = 0, col_spacing: int = 0) -> None:
         for term, meaning in rows:
-            self.write(f".TP\n\\fB{_escaped(term)}\\fR\n{_escaped(meaning)}\n")
+            breakable = _escaped(term).replace("|", "|\\:")  # a list of choices may be longer than a line
+            self.write(f".TP\n\\fB{breakable}\\fR\n{_escaped(meaning)}\n")
 
 
 def write_all(folder: Path, version: str) -> None:

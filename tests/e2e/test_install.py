@@ -32,8 +32,8 @@ def swarm(nodes: list[Node]) -> Swarm:
 
 
 def one_of_each(nodes: list[Node], *forms: str) -> list[Node]:
-    """The last node of each of these forms, or of all."""
-    return list({node.form: node for node in nodes if not forms or node.form in forms}.values())
+    """The last node of each of these forms; in a cluster of the soak that has none, the test is skipped."""
+    return list({node.form: node for node in nodes if node.form in forms}.values()) or pytest.skip("for other forms")
 
 
 def without(node: Node, swarm: Swarm) -> Swarm:
@@ -94,12 +94,15 @@ def test_a_confined_daemon_gives_tasks_their_files_and_enters_them(nodes: list[N
     assert swarm.cli("stats", "--no-stream", "files").stdout.count("files.") == len(nodes)
 
 
-def test_the_package_has_help_and_its_unit_confines_the_daemon(nodes: list[Node], swarm: Swarm) -> None:
+def test_the_package_has_man_pages_completion_and_a_valid_unit(nodes: list[Node], swarm: Swarm) -> None:
     for node in one_of_each(nodes, "package"):
         shell = node.machine.shell
         assert "\\-\\-replicas" in shell("zcat /usr/share/man/man1/swarm-cli-service-create.1.gz").stdout
         assert shell(". /usr/share/bash-completion/completions/swarm-cli; complete -p swarm-cli").stdout
         assert shell("dpkg --verify raftswarm; systemd-analyze verify --man=no raftswarm.service 2>&1").stdout == ""
+
+
+def test_the_unit_confines_the_daemon(nodes: list[Node], swarm: Swarm) -> None:
     for node in one_of_each(nodes, "package", "wheel"):
         lines = node.machine.shell("cat /proc/$(cat /run/raftswarm/worker.pid)/status").stdout.splitlines()
         status = dict(line.split(":", 1) for line in lines)
@@ -109,7 +112,8 @@ def test_the_package_has_help_and_its_unit_confines_the_daemon(nodes: list[Node]
 def test_the_container_names_the_option_that_it_lacks(nodes: list[Node], swarm: Swarm) -> None:
     for node in one_of_each(nodes, "image"):
         command = node.docker_run().replace("-d --name raftswarm --restart always", "--rm")
-        for option in ("--pid host", "--network host", "--cgroupns host", "-v /run:/run:rshared"):
+        volumes = ("-v /run:/run:rshared", "-v /var/lib/raftswarm:/var/lib/raftswarm")
+        for option in ("--pid host", "--network host", "--cgroupns host", *volumes):
             done = node.machine.shell(command.replace(option, ""), check=False)
             assert (done.returncode, option in done.stderr) == (2, True), done.stderr
 
@@ -157,8 +161,13 @@ def test_removal_leaves_nothing(nodes: list[Node], swarm: Swarm) -> None:
         shell = node.machine.shell
         if node.form == "package":
             assert "run 'swarm-cli leave' first" in shell("apt-get remove -y raftswarm 2>&1", check=False).stdout
-        commands = documented(f"Remove the {node.form}")
-        shell(commands.replace("leave", "leave --force") if node is nodes[0] else commands)
+        leave, remove = documented(f"Remove the {node.form}").split("\n", 1)
+        shell(f"{leave} --force" if node is nodes[0] else leave)
+        if node.form == "package":  # nor does a daemon that cannot start leave its unit enabled
+            failed = shell("echo wrong >/etc/raftswarm/raftswarm.toml; swarm-cli init", check=False)
+            assert "raftswarm.toml cannot be read" in failed.stderr
+            assert shell("systemctl is-enabled raftswarm", check=False).stdout == "disabled\n"
+        shell(remove)
         left = shell("find /etc /usr /opt /run /var/lib -xdev -name '*raftswarm*' -o -name 'swarm-*'", check=False)
         assert (left.stdout, shell("pgrep -af 'swarm[-_][wm]'", check=False).stdout) == ("", "")
         assert node.machine.engine.containers() == []

@@ -1,6 +1,7 @@
 """The command `swarm-worker`, the node's daemon."""
 
 import asyncio
+import faulthandler
 import fcntl
 import os
 import resource
@@ -108,6 +109,7 @@ async def _serve(settings: Config) -> None:
     from swarm_worker.node.systemd import Notifier
 
     notifier = Notifier()
+    faulthandler.enable()  # the SIGABRT of systemd's watchdog then logs where each thread hangs
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):

@@ -1,7 +1,6 @@
 """What the daemon asks of systemd and reports to it, where the machine has it."""
 
 import asyncio
-import faulthandler
 import os
 import re
 import socket
@@ -40,7 +39,6 @@ class Notifier:
         """Report until cancelled; return at once when systemd asks for no report."""
         if not self._address:
             return
-        faulthandler.enable()  # the watchdog's SIGABRT then logs where each thread hangs
         self._send(b"READY=1")
         while self._watchdog_s:
             await asyncio.sleep(self._watchdog_s / _REPORTS_PER_TIMEOUT)
