@@ -61,7 +61,7 @@ def test_what_a_new_user_tries(nodes: list[Node], swarm: Swarm, testbed: Testbed
     first, laptop = nodes[0].machine, testbed.add_laptop()
     assert "of a cluster already" in first.shell("swarm-cli init", check=False).stderr
     assert swarm.cli("node", "ls").stdout.count(swarm.cli("--version").stdout.split()[1]) == len(nodes)
-    print(swarm.cli("doctor").stdout)
+    assert "failure: 0" in swarm.cli("doctor").stdout
     recipe = "ssh " + swarm.cli("context", "--help").stdout.partition("ssh ")[2].partition("\n\n")[0]
     assert "n3" in laptop.run(["bash", "-eo", "pipefail", "-c", recipe.replace("@manager", "@n1")]).stdout
     if nodes[0].form == "package":

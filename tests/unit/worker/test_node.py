@@ -6,7 +6,7 @@ import stat
 import subprocess
 import sys
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 import grpc
@@ -21,6 +21,7 @@ from swarm_api.node_pb2 import InitRequest, JoinRequest, LeaveRequest, StatusReq
 from swarm_api.node_pb2_grpc import NodeControlStub
 from swarm_api.raft_pb2_grpc import RaftMembershipServicer, add_RaftMembershipServicer_to_server
 from swarm_api.security.identity import ROLE_MANAGER, ROLE_SERVER, ROLE_WORKER
+from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import NodeRole, TaskState
 from swarm_worker.config import Config
 from swarm_worker.node.control import serve
@@ -184,18 +185,23 @@ async def test_a_manager_that_cannot_leave_raft_says_why_and_stays(tmp_path: Pat
         assert await this.status() == StatusResponse()
 
 
-async def test_a_manager_leaves_though_its_demotion_stops_it_before_it_answers(tmp_path: Path) -> None:
+async def test_a_manager_leaves_though_its_demotion_stops_it_before_it_answers(
+    tmp_path: Path, cluster: Cluster
+) -> None:
     class Demoted(RaftMembershipServicer):
         async def Leave(self, request: object, context: grpc.aio.ServicerContext) -> None:  # noqa: N802
-            identity = this.node.services.identity
-            identity.node = replace(identity.node, role=ROLE_WORKER)
+            cluster.ca.wanted_role = ROLE_MANAGER  # its new certificate comes only after the call has failed
+            demoted = NodeSpec(role=NodeRole.NODE_ROLE_WORKER)
+            cluster.leader.messages.put_nowait(SessionMessage(sequence=2, node=demoted))
+            await until(lambda: cluster.ca.renewals)
+            cluster.ca.wanted_role = ROLE_WORKER
             await context.abort(grpc.StatusCode.UNAVAILABLE, "Cancelling all calls")
 
     store = NodeStore(tmp_path / "state")
-    FakeCa().credentials("node7", ROLE_MANAGER).save(store.node_dir)
-    store.save_node(NodeFile("node7", "cluster1", ROLE_MANAGER, "127.0.0.1:1", "", ()))
+    cluster.ca.credentials("node7", ROLE_MANAGER).save(store.node_dir)
+    store.save_node(NodeFile("node7", "cluster1", ROLE_MANAGER, "127.0.0.1:1", "", (cluster.address,)))
     async with machine(tmp_path) as this:
-        await until(lambda: this.node.services.supervisor)
+        await until(lambda: this.node.status().connected)
         await this.node.services.stop_manager()  # the real one would take the socket
         manager = grpc.aio.server()
         add_RaftMembershipServicer_to_server(Demoted(), manager)

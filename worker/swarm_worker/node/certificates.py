@@ -4,6 +4,7 @@ A renewed certificate is on disk before it is used. Open connections stay open; 
 """
 
 import asyncio
+import contextlib
 import random
 from collections.abc import Callable
 
@@ -40,6 +41,7 @@ class Certificates:
         self._renewed = renewed
         self._wanted_role = identity.node.role
         self._wake = asyncio.Event()
+        self._has_renewed = asyncio.Event()
         self._is_asked = False
 
     def want_role(self, role: "NodeRole.ValueType") -> None:
@@ -47,6 +49,14 @@ class Certificates:
         self._wanted_role = role_name(role)
         if self._wanted_role != self._identity.node.role:
             self._wake.set()
+
+    async def await_wanted_role(self, timeout_s: float) -> None:
+        """Return when the node has a certificate for the role that the leader last sent, or after this time."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while self._wanted_role != self._identity.node.role:
+                    self._has_renewed.clear()
+                    await self._has_renewed.wait()
 
     def renew_now(self) -> None:
         """Renew the certificate within SPREAD_S, without waiting until it is due."""
@@ -66,6 +76,7 @@ class Certificates:
                 self._log_failure(error, backoff_s)
             else:
                 self._renewed()
+                self._has_renewed.set()
                 if self._wanted_role == self._identity.node.role:
                     backoff_s = BACKOFF_S[0]
                     continue

@@ -216,7 +216,9 @@ class NodeServices:
             try:
                 await RaftMembershipStub(channel).Leave(request, timeout=LEAVE_RAFT_S)
             except grpc.aio.AioRpcError as error:
-                if self.identity.node.is_manager:  # else the demotion has stopped the manager before its answer
+                # The removal cuts our manager off from the leader, often before the answer has passed through it.
+                await self._certificates.await_wanted_role(LEAVE_RAFT_S)
+                if self.identity.node.is_manager:
                     raise ManagerError(error.details() or error.code().name) from error
 
     async def unlock_manager(self, unlock_key: str) -> None:
