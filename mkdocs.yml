@@ -1,0 +1,70 @@
+# `.venv/bin/mkdocs build` makes the site in dist/site.
+site_name: Raftswarm
+site_dir: dist/site
+strict: true
+hooks: [scripts/mkdocs_hooks.py]
+theme:
+  name: material
+  font: false
+  features: [navigation.tabs, navigation.footer, content.code.copy]
+markdown_extensions: [pymdownx.superfences, toc: {permalink: true}]
+validation: {omitted_files: warn, unrecognized_links: warn, anchors: warn}
+not_in_nav: decisions/0*
+nav:
+  - Start:
+      - index.md
+      - install.md
+      - tutorial.md
+      - coming-from/compose.md
+      - coming-from/swarm.md
+      - coming-from/kubernetes.md
+      - faq.md
+      - limits.md
+  - Use:
+      - command-line.md
+      - compose.md
+      - services/stacks.md
+      - services/images.md
+      - services/volumes.md
+      - secrets.md
+      - container-options.md
+      - services/placing.md
+      - services/updates.md
+      - services/healing.md
+      - services/moving.md
+      - services/jobs.md
+      - services/networks.md
+      - services/names.md
+      - networking.md
+      - services/logs.md
+      - services/containers.md
+  - Operate:
+      - operating/README.md
+      - operating/machines.md
+      - operating/doctor.md
+      - services/nodes.md
+      - operating/membership.md
+      - upgrading.md
+      - operating/disaster.md
+      - operating/events.md
+      - operating/metrics.md
+      - operating/node-networks.md
+      - operating/clocks.md
+      - engines.md
+  - Secure:
+      - security.md
+      - operating/users.md
+      - operating/policies.md
+      - operating/audit.md
+      - operating/certificates.md
+      - operating/encryption.md
+      - operating/network-encryption.md
+      - operating/firewall.md
+  - Understand:
+      - architecture.md
+      - raft.md
+      - proofs.md
+      - performance.md
+      - performance-raft.md
+      - nomenclature.md
+      - decisions/index.md
