@@ -5,10 +5,12 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from swarm_api.client.errors import NotConvergedError
+from swarm_api.client.errors import DeniedError, NotConvergedError
+from swarm_api.naming import node_name
 from swarm_api.states import is_over
+from swarm_api.types_pb2 import NodeState
 
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.render.progress import progress
 from swarm_cli.session import Session
 
@@ -49,15 +51,32 @@ def goes_on_when_interrupted() -> Iterator[None]:
 
 
 def wait_until_stopped(session: Session, service_ids: Sequence[str], wait: Wait) -> None:
-    """Wait until no containers of the services' tasks are left running; NotConvergedError after the timeout."""
+    """Wait until no containers of the services' tasks are left running; NotConvergedError after the timeout.
+
+    A node that is down cannot be waited for; a warning names it.
+    """
     if wait.detach or not service_ids:
         return
     deadline = time.monotonic() + wait.timeout_s if wait.timeout_s else None
     with goes_on_when_interrupted():
         while left := [task for task in session.client.tasks.list(service_ids=service_ids) if not is_over(task)]:
+            down = _nodes_down(session)
+            if all(task.node_id in down for task in left):
+                for name in sorted({down[task.node_id] for task in left}):
+                    warn(f"Node {name} is down; containers that still run there are stopped when it returns.")
+                return
             if deadline is not None and time.monotonic() > deadline:
                 raise NotConvergedError(
                     f"{len(left)} containers still run after {wait.timeout_s:g} s; they are being stopped in the "
                     "background."
                 )
             time.sleep(_POLL_INTERVAL_S)
+
+
+def _nodes_down(session: Session) -> dict[str, str]:
+    """The names of the nodes that are down, by id; none for a user who may not list nodes."""
+    try:
+        nodes = session.client.nodes.list()
+    except DeniedError:
+        return {}
+    return {node.id: node_name(node) for node in nodes if node.status.state == NodeState.NODE_STATE_DOWN}

@@ -179,6 +179,14 @@ def test_down_removes_orphans_on_request(cluster: ServedCluster, swarm: Run) -> 
     assert not cluster.snapshot.services and not cluster.snapshot.stacks
 
 
+@pytest.mark.parametrize("command", ["down", "stop"])
+def test_a_node_that_is_down_is_named_and_not_waited_for(command: str, cluster: ServedCluster, swarm: Run) -> None:
+    cluster.lose_node("n2")
+    done = swarm(command, "--wait-timeout", "20")
+    assert done.code == 0
+    assert "n2 is down" in done.err
+
+
 def test_no_build_builds_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, swarm: Run) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     edit("image: web:1", "build: .")
