@@ -1,13 +1,13 @@
 """Secrets and configs of a compose file, and the references of a service."""
 
 import re
-from pathlib import Path
 from typing import Any
 
 from swarm_api import defaults
 from swarm_api.bounded_file import read_bounded
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
+from swarm_api.compose.paths import with_home
 from swarm_api.compose.section import Section, texts_by_key
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 from swarm_api.syntax.quantities import parse_mode
@@ -52,7 +52,7 @@ def _data(project: Project, section: Section, what: str) -> bytes:
     source, value = sources[0], str(section.take(sources[0]))
     data = value.encode()
     if source == "file":
-        path = project.folder / Path(value).expanduser()
+        path = project.folder / with_home(value)
         try:
             data = read_bounded(path, defaults.MAX_SECRET_SIZE_BYTES)
         except OSError as error:

@@ -13,6 +13,7 @@ from swarm_api.compose.convert_mounts import add_mounts
 from swarm_api.compose.convert_networks import attachments, reachable_ports
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
+from swarm_api.compose.paths import with_home
 from swarm_api.compose.reader import Position
 from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key, words
 from swarm_api.compose.validate import dependencies
@@ -198,7 +199,7 @@ def _read(
 
 
 def _full(project: Project, path: object) -> Path:
-    return project.folder / Path(str(path)).expanduser()
+    return project.folder / with_home(path)
 
 
 def _health(check: HealthConfig, section: Section) -> None:

@@ -12,23 +12,29 @@ from typing import Any
 from swarm_api.compose import ComposeError
 from swarm_api.compose.merge import merge
 from swarm_api.compose.paths import build_context
-from swarm_api.compose.reader import MAX_PARTS, Document, Override
+from swarm_api.compose.reader import MAX_PARTS, Document, Override, untagged, without_tags
 
 #: Reads another file: its document, with all variables substituted.
 ReadOther = Callable[[Path], Document]
 _Key = tuple[Path, str]
+_MAX_DEPTH = 300
 
 
 def resolve_extends(document: Document, read_other: ReadOther) -> list[str]:
     """Resolve each `extends` in the document's data.  One that cannot be is removed; returns a sentence for each."""
-    services = document.data.get("services") or {}
-    if not any(isinstance(service, dict) and service.get("extends") for service in services.values()):
-        return []
+    services = untagged(document.data.get("services")) or {}
     resolver = _Resolver(read_other)
     own = Path(document.path).absolute()
     resolver.files[own] = (document, services)
-    document.data["services"] = {name: resolver.service(own, name, ()) for name in services}
+    resolved = {name: resolver.service(own, name, ()) for name in services if _extends(services[name])}
+    for name, service in resolved.items():
+        services[name] = Override(service) if isinstance(services[name], Override) else service
     return resolver.problems
+
+
+def _extends(service: Any) -> Any:
+    keys = untagged(service)
+    return without_tags(untagged(keys.get("extends"))) if isinstance(keys, dict) else None
 
 
 class _Resolver:
@@ -36,6 +42,7 @@ class _Resolver:
         self.problems: list[str] = []
         self._read_other = read_other
         self.files: dict[Path, tuple[Document, dict[str, Any]]] = {}
+        self._unreadable: dict[Path, str] = {}
         self._resolved: dict[_Key, Any] = {}
         self._parts = 0  # of all services that extend others: a chain of them can grow with each link
 
@@ -44,11 +51,13 @@ class _Resolver:
         if (path, name) in self._resolved:
             return self._resolved[path, name]
         document, services = self.files[path]
-        service = services[name]
-        extends = service.get("extends") if isinstance(service, dict) else None
+        service = untagged(services[name])
+        extends = _extends(service)
         if not extends:
             return service
         where = document.where(("services", name, "extends"))
+        if len(trail) > _MAX_DEPTH:
+            raise ComposeError(f"{where}: services extend each other more than {_MAX_DEPTH} deep.")
         merged = {key: value for key, value in service.items() if key != "extends"}
         try:
             other, base_name = self._base(path, name, extends, trail)
@@ -78,9 +87,15 @@ class _Resolver:
         if not file:
             return path
         other = Path(os.path.normpath(path.parent / str(file)))
+        if other in self._unreadable:
+            raise ComposeError(self._unreadable[other])
         if other not in self.files:
-            document = self._read_other(other)
-            services = document.data.get("services") if isinstance(document.data, dict) else None
+            try:
+                document = self._read_other(other)
+            except ComposeError as error:
+                self._unreadable[other] = error.problems[0]
+                raise
+            services = untagged(document.data.get("services")) if isinstance(document.data, dict) else None
             self.files[other] = (document, services if isinstance(services, dict) else {})
         return other
 

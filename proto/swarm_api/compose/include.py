@@ -13,7 +13,7 @@ from typing import Any
 
 from swarm_api.compose import ComposeError
 from swarm_api.compose.extends import rebased
-from swarm_api.compose.reader import Document
+from swarm_api.compose.reader import Document, Override, untagged, without_tags
 
 _KINDS = ("services", "networks", "volumes", "secrets", "configs")
 _MAX_DEPTH = 10
@@ -36,17 +36,18 @@ def with_included(document: Document, folder: Path, read: ReadProject, depth: in
     """The document's data with everything that it includes."""
     data = {key: value for key, value in document.data.items() if key != "include"}
     problems = []
-    for number, entry in enumerate(document.data.get("include") or ()):
+    for number, entry in enumerate(without_tags(untagged(document.data.get("include"))) or ()):
         where = document.where(("include", number))
         if depth > _MAX_DEPTH:
             raise ComposeError(f"{where}: files include each other more than {_MAX_DEPTH} deep; is there a circle?")
         inclusion = _inclusion(entry, folder, where)
-        if missing := [path for path in inclusion.paths if not Path(path).is_file()]:
+        if missing := [path for path in inclusion.paths if not os.path.isfile(path)]:  # noqa: PTH113 - never raises
             problems += [f"{where}: the included file {path} does not exist." for path in missing]
             continue
         other = read(inclusion)
         for kind, name, value in _parts(other.data, inclusion.folder, folder):
-            section = data[kind] = dict(data.get(kind) or {})
+            section = dict(untagged(data.get(kind)) or {})
+            data[kind] = Override(section) if isinstance(data.get(kind), Override) else section
             if section.setdefault(name, value) != value:
                 problems.append(f"{where}: {kind}.{name} of the included file is defined here, too; rename one.")
             document.included[kind, name] = other

@@ -12,9 +12,11 @@ from swarm_api.compose import ComposeError
 from swarm_api.compose.reader import MAX_CHARACTERS, Document, Octal, Override, Position
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_BRACE = re.compile(r"\$\{|\}")
 _OPERATORS = (":-", ":?", ":+", "-", "?", "+")
 _MAX_DEPTH = 20  # of variables in the defaults of others
 _MAX_PROBLEMS = 100  # aliases can repeat a wrong value without end
+_MAX_VARIABLES = 100_000
 _TOO_MUCH = f"its variables make more than {MAX_CHARACTERS // 2**20} MiB of text"
 
 Lookup = Callable[[str], str | None]
@@ -54,15 +56,15 @@ class Template:
 
     def _closing_brace(self, at: int) -> int:
         depth = 0
-        for index in range(at, len(self._text)):
-            if self._text[index] == "{" and (index == at or self._text[index - 1] == "$"):
+        for brace in _BRACE.finditer(self._text, at - 1):
+            if brace[0] == "${":
                 depth += 1
                 if depth > _MAX_DEPTH:
                     raise ValueError(f"variables are nested more than {_MAX_DEPTH} deep")
-            elif self._text[index] == "}":
+            else:
                 depth -= 1
                 if depth == 0:
-                    return index
+                    return brace.start()
         raise ValueError(f"'{self._text[at - 1 :][:40]}' has no closing brace (write $$ for a plain $)")
 
     @staticmethod
@@ -106,10 +108,10 @@ def interpolate(document: Document, lookup: Lookup, on_unset: Callable[[str], No
     Returns a sentence for each value that stays as it is, with its position.  ComposeError for too much text.
     """
     wrong: dict[str, Position] = {}
-    made = 0
+    made = variables = 0
 
     def walk(value: Any, position: Position) -> Any:
-        nonlocal made
+        nonlocal made, variables
         if isinstance(value, dict):
             return {key: walk(inner, (*position, key)) for key, inner in value.items()}
         if isinstance(value, list):
@@ -118,6 +120,9 @@ def interpolate(document: Document, lookup: Lookup, on_unset: Callable[[str], No
             return Override(walk(value.value, position))
         if not isinstance(value, str):
             return value
+        variables += value.count("$")
+        if variables > _MAX_VARIABLES:
+            raise ComposeError(f"{document.where(position)}: the file uses more than {_MAX_VARIABLES} variables.")
         try:
             if "$" not in value:
                 return _boolean(value) if _type_at(position) == "boolean" else value
@@ -192,7 +197,7 @@ _SPELLINGS = {"true": True, "yes": True, "y": True, "on": True, "false": False, 
 
 
 def _type_at(position: Position) -> str | None:
-    path = "\0".join(map(str, position))
+    path = "\0".join(str(part)[:40] for part in position[:8])  # no pattern has a longer word, or as many
     return next((kind for pattern, kind in _CASTS if pattern.fullmatch(path)), None)
 
 

@@ -12,7 +12,7 @@ from swarm_api.compose.extends import resolve_extends
 from swarm_api.compose.include import Inclusion, with_included
 from swarm_api.compose.interpolate import Template, interpolate
 from swarm_api.compose.merge import in_mergeable_form, merge
-from swarm_api.compose.reader import Document, Override, Reset, parse, read_file
+from swarm_api.compose.reader import Document, OtherFiles, parse, read_file, without_tags
 from swarm_api.compose.validate import (
     Problem,
     declare_volumes,
@@ -110,13 +110,13 @@ def load(
     def lookup(variable: str) -> str | None:
         return project_name if variable == "COMPOSE_PROJECT_NAME" else variables(variable)
 
-    unset: dict[str, None] = {}
-    malformed: list[Problem] = []
+    reading = _Reading()
+    unset, malformed = reading.unset, reading.malformed
     try:
-        merged = _merged(documents, folder, lookup, unset, malformed)
+        merged = _merged(documents, folder, lookup, reading)
     except ComposeError as error:
         raise ComposeError(*(one.sentence for one in malformed), *error.problems) from error
-    data = merged.data = _without_tags(merged.data)
+    data = merged.data = without_tags(merged.data)
     defined, warnings = data.get("services") or {}, declare_volumes(merged, data)
     _apply_profiles(data, profiles or re.findall(r"[^,\s]+", lookup("COMPOSE_PROFILES") or ""), enabled)
     source = "\n---\n".join(text for text, _ in read)
@@ -130,28 +130,31 @@ def load(
     return project
 
 
-def _merged(
-    documents: Sequence[Document],
-    folder: Path,
-    lookup: Lookup,
-    unset: dict[str, None],
-    malformed: list[Problem],
-    depth: int = 1,
-) -> Document:
+@dataclass(slots=True)
+class _Reading:
+    """What all files of a project share."""
+
+    unset: dict[str, None] = field(default_factory=dict)
+    malformed: list[Problem] = field(default_factory=list)
+    others: OtherFiles = field(default_factory=OtherFiles)
+
+
+def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading: _Reading, depth: int = 1) -> Document:
     """The documents as one, with their variables, and with what they extend and include."""
+    unset, malformed = reading.unset, reading.malformed
 
     def read_project(wanted: Inclusion) -> Document:
-        parts = [document for path in wanted.paths for document in parse(*read_file(path))]
+        parts = [document for path in wanted.paths for document in reading.others.read(path)]
         own = layered(lookup, wanted.folder, wanted.env_files)
-        included = _merged(parts, wanted.folder, own, unset, malformed, depth + 1)
-        included.data = _without_tags(included.data)
+        included = _merged(parts, wanted.folder, own, reading, depth + 1)
+        included.data = without_tags(included.data)
         return included
 
     for document in documents:
         malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault)))
         document.data = in_mergeable_form(document.data)
-        malformed.extend(remove_malformed(document, _without_tags(document.data)))
-        malformed.extend(map(Problem, resolve_extends(document, _reader_of_others(lookup, unset, malformed))))
+        malformed.extend(remove_malformed(document, without_tags(document.data)))
+        malformed.extend(map(Problem, resolve_extends(document, _reader_of_others(lookup, reading))))
         document.data = with_included(document, folder, read_project, depth)
     merged, *others = documents
     for document in others:
@@ -160,30 +163,20 @@ def _merged(
     return merged
 
 
-def _reader_of_others(lookup: Lookup, unset: dict[str, None], malformed: list[Problem]) -> Callable[[Path], Document]:
+def _reader_of_others(lookup: Lookup, reading: _Reading) -> Callable[[Path], Document]:
     """Reads the other files of `extends` in the same way."""
+    unset, malformed = reading.unset, reading.malformed
 
     def read(path: Path) -> Document:
-        text, label = read_file(str(path))
-        document, *_ = parse(text, label)
+        document, *_ = reading.others.read(str(path))
         malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault)))
         document.data = in_mergeable_form(document.data)
         if isinstance(document.data, dict) and isinstance(services := document.data.get("services"), dict):
             services.update({name: {} for name, service in services.items() if service is None})  # a base may be empty
-        malformed.extend(remove_malformed(document, _without_tags(document.data)))
+        malformed.extend(remove_malformed(document, without_tags(document.data)))
         return document
 
     return read
-
-
-def _without_tags(value: Any) -> Any:
-    if isinstance(value, Override):
-        return _without_tags(value.value)
-    if isinstance(value, dict):
-        return {key: _without_tags(inner) for key, inner in value.items() if not isinstance(inner, Reset)}
-    if isinstance(value, list):
-        return [_without_tags(inner) for inner in value if not isinstance(inner, Reset)]
-    return value
 
 
 def _apply_profiles(data: dict[str, Any], profiles: Sequence[str], enabled: Sequence[str]) -> None:

@@ -4,9 +4,15 @@ import os
 from pathlib import Path
 
 
+def with_home(path: object) -> str:
+    """The path with `~` or `~USER` replaced; as in a shell, that of an unknown user stays."""
+    text = str(path)
+    return text if "\0" in text else os.path.expanduser(text)  # noqa: PTH111 - pathlib raises for an unknown user
+
+
 def absolute(folder: Path, path: object) -> str:
     """The path without `~` and `..`; links are kept, so that names do not depend on where a folder really is."""
-    return os.path.normpath(folder / Path(str(path)).expanduser())
+    return os.path.normpath(folder / with_home(path))
 
 
 def is_remote(context: str) -> bool:

@@ -32,6 +32,8 @@ MAX_SIZE_BYTES = 1024 * 1024  # the managers store half of it
 #: Aliases of aliases of aliases make a large document of a small file; so both are bounded before any is unfolded.
 MAX_PARTS = 20_000
 MAX_CHARACTERS = 4 * 1024 * 1024
+_MAX_KEY_CHARACTERS = 1024  # as YAML has it for keys without `?`
+_MAX_READS = 500
 
 
 class Reset:
@@ -43,6 +45,24 @@ class Override:
 
     def __init__(self, value: Any) -> None:
         self.value = value
+
+
+def without_tags(value: Any) -> Any:
+    """A copy with the values of `!override`, and without those of `!reset`."""
+    if isinstance(value, Override):
+        return without_tags(value.value)
+    if isinstance(value, dict):
+        return {key: without_tags(inner) for key, inner in value.items() if not isinstance(inner, Reset)}
+    if isinstance(value, list):
+        return [without_tags(inner) for inner in value if not isinstance(inner, Reset)]
+    return value
+
+
+def untagged(value: Any) -> Any:
+    """A value without its own tag, None for `!reset`; its parts keep theirs."""
+    if isinstance(value, Override):
+        return value.value
+    return None if isinstance(value, Reset) else value
 
 
 @dataclass(slots=True)
@@ -69,6 +89,8 @@ class Document:
 
 def read_file(path: str) -> tuple[str, str]:
     """(text, the name to call the file by); `-` is standard input.  ComposeError when it cannot be read."""
+    if "\0" in path:
+        raise ComposeError(f"{path!r} cannot name a compose file: it has a NUL character.")
     try:
         raw = read_bounded(path, MAX_SIZE_BYTES)
     except FileNotFoundError:
@@ -100,6 +122,26 @@ def parse(text: str, name: str) -> list[Document]:
     except RecursionError:
         raise ComposeError(f"{name} is nested too deeply to be a compose file.") from None
     return documents or [Document(name, None)]
+
+
+class OtherFiles:
+    """Reads what `include` and `extends` name. Files that name each other unfold as aliases do, so it has bounds."""
+
+    def __init__(self) -> None:
+        self._reads = self._parts = self._characters = 0
+
+    def read(self, path: str) -> list[Document]:
+        """The file's documents; ComposeError when it has none, or too much was read before."""
+        self._reads += 1
+        if self._reads > _MAX_READS:
+            raise ComposeError(f"{path}: included and extended files are read more than {_MAX_READS} times; use fewer.")
+        if self._parts > 2 * MAX_PARTS or self._characters > MAX_CHARACTERS:
+            raise ComposeError(f"{path}: included and extended files are too large together; split the project.")
+        text, name = read_file(path)
+        self._characters += len(text)
+        documents = parse(text, name)
+        self._parts += sum(len(document.lines) for document in documents)
+        return documents
 
 
 def _syntax_sentence(name: str, error: yaml.MarkedYAMLError) -> str:
@@ -196,6 +238,8 @@ class _Builder:
     def _key(self, node: yaml.Node) -> str:
         if not isinstance(node, yaml.ScalarNode):
             raise self._error(node, "a key must be a string")
+        if len(node.value) > _MAX_KEY_CHARACTERS:
+            raise self._error(node, f"a key is longer than {_MAX_KEY_CHARACTERS} characters")
         value = resolve_scalar(node)
         if not isinstance(value, str):
             raise self._error(node, f"the key {node.value} must be a string: write it in quotes")
