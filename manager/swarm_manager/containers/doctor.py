@@ -10,6 +10,7 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from ipaddress import ip_address
 
+from google.protobuf.message import DecodeError
 from swarm_api.addresses import is_ip, join_address
 from swarm_api.background_tasks import BackgroundTasks
 from swarm_api.checks import check_list, clock_ahead_s
@@ -51,7 +52,7 @@ _NODES_AT_ONCE = 8
 _NEIGHBOURS = 8  # that probe a node; in a cluster of up to nine, all others do
 _PROBE_TIMEOUT_S, _NODE_TIMEOUT_S = 15.0, 120.0
 _JOINERS_PROBED, _JOINER_INTERVAL_S = 16, 5.0  # at most so many in this time
-_NO_ANSWER = (ManagerError, StatusError, TimeoutError)
+_NO_ANSWER = (ManagerError, StatusError, TimeoutError, DecodeError)
 
 
 class DoctorRpcs:

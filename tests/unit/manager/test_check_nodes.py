@@ -32,7 +32,7 @@ class Nodes:
         rpcs = DoctorRpcs(self.store, self)
         self.door = door_to({CHECK: rpcs.CheckNodes, PREPARE: rpcs.PrepareJoin})
         self.probes: list[tuple[str, str, str]] = []
-        self.silent = ""
+        self.silent = self.garbled = ""
 
     async def call(self, node_id: str, method: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes]:
         if node_id == self.silent:
@@ -41,7 +41,7 @@ class Nodes:
             if method == "SendProbes":
                 request = SendProbesRequest.FromString(raw)
                 self.probes.append((node_id, request.data_path_address, request.manager_address))
-            yield b""
+            yield b"\xff" if node_id == self.garbled else b""
 
     async def check(self, who: str, *names: str) -> list[Check]:
         caller = Caller(USER, who, fingerprint=f"of {who}", proof=b"x")
@@ -67,9 +67,10 @@ async def test_only_operators_have_only_nodes_probed(who: str, name: str) -> Non
     assert await nodes.check("eve") == nodes.probes == []
 
 
-async def test_a_silent_node_fails_alone() -> None:
+@pytest.mark.parametrize("fault", ["silent", "garbled"])
+async def test_a_faulty_node_fails_alone(fault: str) -> None:
     nodes = Nodes()
-    nodes.silent = "n03"
+    setattr(nodes, fault, "n03")
     checks = await nodes.check("alice")
     assert len({one.node for one in checks}) == 20
     assert [one.node for one in checks if one.result == Check.RESULT_FAILURE] == ["host-n03"]
