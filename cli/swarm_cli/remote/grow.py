@@ -12,13 +12,14 @@ from swarm_api.types_pb2 import NodeRole
 from swarm_cli.errors import CliError, InputError, MachineError, MachinesError
 from swarm_cli.remote.health import what_is_missing
 from swarm_cli.remote.inventory import Inventory
-from swarm_cli.remote.machine import Machine, Machines
+from swarm_cli.remote.machine import CREATOR_FILE, Machine, Machines
 from swarm_cli.remote.manager import RemoteManager
 from swarm_cli.remote.packages import Package, provision
 from swarm_cli.remote.plan import Plan, Say, Step
 
 _USUAL_MANAGERS = 3
 _TOKEN_VALID_S = 600
+_IS_NODE = f"[ -e {CREATOR_FILE.with_name('node.json')} ]"
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +133,9 @@ class Growth:
         script = self._command("init", f"--name={self._inventory.name}", *advertise) + " >/dev/null"  # prints a token
 
         def run(_: Say) -> None:
-            machine.change(script)
+            # Also after a failure: `init` may give up waiting for a cluster that it has created.
+            sign = f"! {_IS_NODE} || echo {shlex.quote(self._inventory.id)} >{CREATOR_FILE}"
+            machine.change(f"{_IS_NODE} || trap {shlex.quote(sign)} EXIT\n{script}")
             machine.survey()
 
         return Step("create the cluster", run, machine.connection.shown(script))

@@ -11,6 +11,7 @@ from pathlib import Path
 from swarm_api.atomic_file import write_private
 from swarm_api.client.access import Context, context, contexts_folder
 from swarm_api.client.errors import AccessError
+from swarm_api.ids import new_id
 from swarm_api.security.identity import identify
 from swarm_api.security.join_token import IdentityError
 
@@ -39,6 +40,7 @@ class Inventory:
     cluster_id: str = ""  #: empty until the first machine is known to have created it
     machines: dict[str, str] = field(default_factory=dict)  #: destination: node id, empty until it is known
     package_folders: list[str] = field(default_factory=list)
+    id: str = field(default_factory=new_id)  #: tells its own cluster from one that others made on the same machine
 
     @property
     def context(self) -> Context:
@@ -56,7 +58,8 @@ class Inventory:
         try:
             data = json.loads(path.read_text())
             machines = {parse_destination(one): str(node_id) for one, node_id in data["machines"].items()}
-            return Inventory(name, str(data["cluster_id"]), machines, [str(one) for one in data["package_folders"]])
+            folders = [str(one) for one in data["package_folders"]]
+            return Inventory(name, str(data["cluster_id"]), machines, folders, str(data["id"]))
         except FileNotFoundError:
             return Inventory(name, _cluster_of(context(name)))
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
@@ -82,7 +85,7 @@ class Inventory:
     def recognize(self, machines: Sequence[Machine]) -> None:
         """Learn the cluster's id, if the command that created the cluster ended before it did."""
         for machine in machines:
-            if not self.cluster_id and machine.name == next(iter(self.machines), None):
+            if not self.cluster_id and machine.facts.creator == self.id:
                 self.cluster_id = machine.facts.cluster_id
 
     def has(self, machine: Machine) -> bool:
@@ -95,13 +98,26 @@ class Inventory:
         unknown = MachineError(f"It is not a machine of {self.name!r}, which has {', '.join(self.machines)}.")
         MachinesError.check({one.name: unknown for one in machines if one.name not in claimed | self.machines})
         # What was recorded goes first: a machine could claim to be another node, to have that one removed.
-        return {one: self.machines.get(one.name) or claimed.get(one.name, "") for one in machines}
+        taken = self.machines.values()
+        believed = {name: node for name, node in claimed.items() if name not in self.machines or node not in taken}
+        return {one: self.machines.get(one.name) or believed.get(one.name, "") for one in machines}
 
     def record(self, machines: Sequence[Machine]) -> None:
-        """Add the machines, and save; a node that was known by another name keeps only this one."""
-        self.machines |= {machine.name: machine.facts.node_id for machine in machines}
-        names = {machine.facts.node_id: machine.name for machine in machines if machine.facts.node_id}
-        self.machines = {name: node for name, node in self.machines.items() if names.get(node, name) == name}
+        """Add the machines, and save.
+
+        A node that was known by another name keeps only the new one. A machine that is known already, or named along
+        with that node's, cannot take its place.
+        """
+        claims = {machine.name: machine.facts.node_id for machine in machines}
+        for name, node_id in claims.items():
+            holders = (one for one, held in self.machines.items() if held == claims.get(one, held) == node_id)
+            holder = next(holders, name) if node_id else name
+            if holder == name:
+                self.machines[name] = node_id
+            elif name in self.machines or holder in claims:
+                self.machines.setdefault(name, "")
+            else:
+                self.machines = {name if one == holder else one: held for one, held in self.machines.items()}
         self.recognize(machines)
         self.save()
 

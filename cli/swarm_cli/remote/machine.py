@@ -12,7 +12,6 @@ from typing import Self
 
 import click
 from swarm_api.addresses import is_ip
-from swarm_api.naming import ROLE_MANAGER
 from swarm_api.node_paths import NodePaths
 
 from swarm_cli.errors import LoginError, MachineError, MachinesError
@@ -20,6 +19,7 @@ from swarm_cli.remote.ssh import Connection, last_line
 from swarm_cli.render.output import echo
 
 CHANGE_TIMEOUT_S = 1800.0
+CREATOR_FILE = NodePaths().node_dir / "creator"
 _AT_ONCE = 8  # a jump host's sshd drops connections when ten are logging in
 _LOCK = "/run/raftswarm-setup.lock"
 _SURVEY = f"""
@@ -40,6 +40,7 @@ echo "package=$(package raftswarm db:Status-Status)"
 echo "version=$(package raftswarm Version)"
 echo "manager_runs=$(grep -qs ' {NodePaths().manager_socket}$' /proc/net/unix && echo yes)"
 echo "locked=$(ls {NodePaths().locked_mark})"
+echo "creator=$(cat {CREATOR_FILE})"
 echo "node=$(tr -d '\\n' <{NodePaths().node_dir}/node.json)"
 """
 #: Runs a script to its end even if the connection breaks: it neither reads from it nor writes to it meanwhile.  The
@@ -71,7 +72,7 @@ class Facts:
     version: str = ""  #: of the Debian package; empty when Raftswarm was installed in another way
     node_id: str = ""
     cluster_id: str = ""
-    is_manager: bool = False
+    creator: str = ""  #: the id of the inventory for which this machine created its cluster
     manager_runs: bool = False  #: and is not locked
 
     @staticmethod
@@ -80,7 +81,7 @@ class Facts:
         said = {name: value for name, _, value in (line.partition("=") for line in survey.splitlines())}
         if said.get("kernel") != "Linux":
             raise MachineError("It does not run Linux, which a node needs; leave it out.")
-        node_id, cluster_id, role = _parse_node(said.get("node", ""))
+        node_id, cluster_id = _parse_node(said.get("node", ""))
         return Facts(
             system=said.get("system", "")[:60] or "Linux",
             identity=said.get("identity", ""),
@@ -95,18 +96,18 @@ class Facts:
             version=said.get("version", "")[:60],
             node_id=node_id,
             cluster_id=cluster_id,
-            is_manager=role == ROLE_MANAGER,
+            creator=said.get("creator", ""),
             manager_runs=bool(said.get("manager_runs")) and not said.get("locked"),
         )
 
 
-def _parse_node(text: str) -> tuple[str, str, str]:
+def _parse_node(text: str) -> tuple[str, str]:
     if not text:
-        return "", "", ""
+        return "", ""
     with contextlib.suppress(ValueError, KeyError, TypeError, RecursionError):
         node = json.loads(text)
         if _ID.fullmatch(node["node_id"]) and _ID.fullmatch(node["cluster_id"]):
-            return node["node_id"], node["cluster_id"], node["role"]
+            return node["node_id"], node["cluster_id"]
     raise MachineError("It has the damaged files of a node; remove them with 'swarm-cli leave --force' on it.")
 
 

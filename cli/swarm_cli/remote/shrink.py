@@ -7,6 +7,7 @@ from swarm_api.objects_pb2 import Node
 from swarm_api.types_pb2 import NodeAvailability, NodeRole
 
 from swarm_cli.actions.rebalance import tasks_left
+from swarm_cli.errors import MachineError, MachinesError
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import Machine
 from swarm_cli.remote.manager import RemoteManager
@@ -16,15 +17,22 @@ from swarm_cli.remote.plan import Plan, Say, Step, script_step
 def plan_removal(
     inventory: Inventory, manager: RemoteManager, node_ids: dict[Machine, str], timeout_s: float, *, force: bool
 ) -> Plan:
-    """Move the machines' tasks away, unless by `force`; then take them out one by one, as the quorum needs it."""
+    """Move the machines' tasks away, unless by `force`; then take them out one by one, as the quorum needs it.
+
+    A machine that is another node than was recorded, as after a change of addresses, is not touched: MachinesError,
+    unless by `force`.
+    """
+    present = [one for one, node_id in node_ids.items() if inventory.has(one) and one.facts.node_id == node_id]
+    if not force:
+        MachinesError.check({one.name: _changed(one) for one in node_ids if inventory.has(one) and one not in present})
     nodes = {node.id: node for node in manager.ask(lambda client: client.nodes.list())}
-    drained = [one for one, node_id in node_ids.items() if node_id in nodes and inventory.has(one) and not force]
+    drained = [one for one in present if node_ids[one] in nodes and not force]
     plan = Plan([{one: [_drain(manager, nodes[node_ids[one]], timeout_s)] for one in drained}])
     for machine, node_id in node_ids.items():
         node, steps = nodes.get(node_id), []
         if node and (node.spec.role == NodeRole.NODE_ROLE_MANAGER or node.HasField("manager_status")):
             steps.append(_demote(manager, node_id, timeout_s))
-        if inventory.has(machine):
+        if machine in present:
             steps.append(_leave(machine))
         if node:
             steps.append(_forget(manager, node_id))
@@ -35,6 +43,13 @@ def plan_removal(
 def plan_down(nodes: Sequence[Machine]) -> Plan:
     """Have all nodes leave at once, so that no task is moved first.  It needs no quorum."""
     return Plan([{machine: [_leave(machine)] for machine in nodes}])
+
+
+def _changed(machine: Machine) -> MachineError:
+    return MachineError(
+        f"It is node {machine.facts.node_id} now; record that with 'swarm-cli cluster up' and all machines, or remove "
+        "only the node that it was with --force."
+    )
 
 
 def _leave(machine: Machine) -> Step:

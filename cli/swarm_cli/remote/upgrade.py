@@ -12,6 +12,7 @@ from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Node
 from swarm_api.releases import node_version
+from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.errors import CliError, MachineError, MachinesError
 from swarm_cli.remote.health import what_is_missing
@@ -41,7 +42,7 @@ class RollingUpgrade:
         for machine, node in self._machines_of(due, names).items():
             try:
                 self._check(machine, node, may_downgrade=may_downgrade)
-                plan.stages.append({machine: [*self._install(machine), self._wait(machine)]})
+                plan.stages.append({machine: [*self._install(machine), self._wait(machine, node)]})
             except MachineError as error:
                 errors[machine.name] = error
         MachinesError.check(errors)
@@ -82,8 +83,9 @@ class RollingUpgrade:
             return [script_step(machine, "restart the daemon", f"systemctl restart {SYSTEMD_UNIT}")]
         return install(machine, package_for(machine, self._packages))  # which restarts the daemon
 
-    def _wait(self, machine: Machine) -> Step:
-        node_id, is_manager = machine.facts.node_id, machine.facts.is_manager
+    def _wait(self, machine: Machine, node: Node) -> Step:
+        # By the cluster's word, not the machine's: a manager is given the unlock key.
+        node_id, is_manager = node.id, node.spec.role == NodeRole.NODE_ROLE_MANAGER
         # A manager is asked itself: only its own answer proves that it is back.
         is_other = is_manager and machine is not self.manager.machine
         manager = RemoteManager(machine, self._connections.cleanup) if is_other else self.manager
