@@ -17,6 +17,7 @@ from testbed.cluster import Testbed
 from testbed.host import Host
 from testbed.images.catalogue import TEST_IMAGES
 from testbed.releases import Build
+from testbed.swarm import Swarm
 from tests.e2e.upgrading import Upgrading
 
 pytestmark = pytest.mark.timeout(600)
@@ -71,8 +72,10 @@ def as_node(spare: Host, build: Build, *words: str) -> subprocess.CompletedProce
     build.install(spare)
     done = spare.run(["swarm-cli", *words], check=False)
     if done.returncode == 0:
+        alone = Swarm([spare])
+        alone.wait(lambda: alone.ask("version")["manager"] == build.version, "its own manager", 60)
         done = spare.run(["swarm-cli", "service", "ls"])
-        spare.run(["swarm-cli", "leave", "--force"])
+        spare.run(["swarm-cli", "leave", "--yes" if "join" in words else "--force"])
     print(done.stderr)
     spare.power_off()  # ends the daemon that a failed attempt has started
     spare.power_on()
