@@ -48,6 +48,7 @@ NO_LEADER_AFTER_S = 2.5  # a client that gives up after 4 s must learn why
 _POLL_INTERVAL_S = 0.03  # of the leader's address, during an election and while the leader's answer is awaited
 _FORWARD_TIMEOUT_S = 30.0  # for a caller without a deadline
 _DEADLINE_MARGIN_S = 0.2  # answer this long before the caller's deadline, so that it learns why
+_LEAVE = "/swarm.v1.RaftMembership/Leave"  # cuts this manager off from its leader before the answer comes
 
 Handler = Callable[[Any], Awaitable[Message]]
 
@@ -138,7 +139,7 @@ class Forwarder:
         try:
             while not answer.done():
                 await asyncio.wait({answer}, timeout=_POLL_INTERVAL_S)
-                if not answer.done() and self._leadership.leader_address() != address:
+                if not answer.done() and self._leadership.leader_address() != address and rule.path != _LEAVE:
                     raise UnavailableError("Leadership changed while the leader was being asked.")
             return answer.result()
         finally:

@@ -161,6 +161,21 @@ async def test_a_call_to_a_leader_that_froze_is_repeated_at_the_next(
     assert CreateServiceResponse.FromString(await call).service.id == "here"
 
 
+async def test_a_manager_that_leaves_gets_the_answer_without_its_link(
+    forwarder: Forwarder, leadership: Leadership, other: Other
+) -> None:
+    async def leave(*_: object) -> bytes:
+        leadership.set(address=None)
+        await asyncio.sleep(0.2)  # the commit, which takes longer than the forwarder's poll
+        return b"left"
+
+    methods = {"Leave": grpc.unary_unary_rpc_method_handler(leave)}
+    other.server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler("swarm.v1.RaftMembership", methods),))
+    leadership.set(address=other.address)
+    rule = read_rules()["/swarm.v1.RaftMembership/Leave"]
+    assert await forwarder.run(ALICE, rule, rule.request_type(), local, None) == b"left"
+
+
 async def test_without_a_leader_the_reason_is_returned(forwarder: Forwarder, leadership: Leadership) -> None:
     with pytest.raises(UnavailableError, match="No manager leads"):
         await forwarder.run(ALICE, RULE, REQUEST, local, None)
