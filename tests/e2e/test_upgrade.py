@@ -11,7 +11,10 @@ from testbed.releases import Build
 from testbed.swarm import Swarm
 from tests.e2e.upgrading import Upgrading
 
-pytestmark = pytest.mark.skipif(not releases.has_previous(), reason="this checkout lacks the previous release's commit")
+pytestmark = [
+    pytest.mark.timeout(600),
+    pytest.mark.skipif(not releases.has_previous(), reason="this checkout lacks the previous release's commit"),
+]
 
 
 @pytest.fixture(scope="module")
