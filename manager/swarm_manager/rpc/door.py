@@ -199,6 +199,8 @@ def _parsed(caller: Caller, rule: Rule, raw: bytes) -> Message:
         request = rule.request_type.FromString(raw)
     except DecodeError as error:
         raise BadRequestError(f"the request is not a {rule.request_type.DESCRIPTOR.name}: {error}") from error
+    if "user" in rule.roles:
+        request.DiscardUnknownFields()  # no policy checks them, and a node of the next release would act on them
     if (wrong := next(malformed(request), None)) is not None:
         raise BadRequestError(wrong)
     if rule.has_request_id and not getattr(request, "request_id"):  # noqa: B009 - a field some types have

@@ -8,11 +8,16 @@ from pathlib import Path
 
 import pytest
 from swarm_api import releases
+from swarm_api.client.access import Access, Endpoint
+from swarm_api.client.client import Client
 from swarm_api.control_pb2 import DeployStackRequest, UpdateNodeRequest
 from swarm_api.features import NEW_FEATURES, names_in, new_feature
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE
 from swarm_manager.core.state.codec import SCHEMAS
 from swarm_manager.rpc.permissions import read_rules
+
+from tests.unit.core.simulated import service_spec
+from tests.unit.served_cluster import ServedCluster, Server
 
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
@@ -48,6 +53,19 @@ def test_features_are_found_in_lists_and_enums() -> None:
     deploy.services.add().task.container.pre_stop.add()
     update.spec.availability = NODE_AVAILABILITY_MAINTENANCE
     assert (new_feature(deploy), new_feature(update)) == ("A pre_stop hook", "The availability 'maintenance'")
+
+
+def test_a_field_of_a_later_release_does_not_get_past_the_policy(tmp_path: Path) -> None:
+    cluster, address = ServedCluster(), f"unix:{tmp_path}/manager.sock"
+    spec, later = service_spec("web"), b"\xba\x3e\x05later"  # field 999
+    spec.task.container.MergeFromString(later)
+    server = Server(cluster, address)
+    try:
+        with Client(Access((Endpoint(address),))) as client:
+            client.services.create(spec)
+    finally:
+        server.stop()
+    assert later not in cluster.service("web").SerializeToString()
 
 
 def test_the_version_is_the_packages_and_has_the_latest_schema_to_itself() -> None:
