@@ -127,6 +127,11 @@ class Inventory:
         self.machines = {name: node for name, node in self.machines.items() if name not in names and node not in gone}
         self.save()
 
+    def put_first(self, manager_ids: Collection[str]) -> None:
+        """Have `find_manager` try these nodes before any worker, which could pretend to be a manager; and save."""
+        self.machines = dict(sorted(self.machines.items(), key=lambda entry: entry[1] not in manager_ids))
+        self.save()
+
     def find_manager(
         self, connections: Machines, others: Sequence[Machine] = (), *, but: Collection[str] = ()
     ) -> RemoteManager:

@@ -27,8 +27,10 @@ def write_context(inventory: Inventory, manager: RemoteManager) -> None:
     """
     credentials = _valid_credentials(inventory.context) or _issue(inventory.name, manager)
     destinations = {node_id: name for name, node_id in inventory.machines.items()}
+    managers = manager.ask(lambda client: client.info().managers)
+    inventory.put_first([one.node_id for one in managers])
     addresses, is_reachable = [], False
-    for one in manager.ask(lambda client: client.info().managers):
+    for one in managers:
         candidates = list(parse_addresses([one.address]))
         if candidates and one.node_id in destinations:  # in a cloud, the machine's own address is a private one
             candidates.append(join_address(host_of(destinations[one.node_id]), split_address(candidates[0])[1]))

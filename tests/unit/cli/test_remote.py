@@ -151,6 +151,11 @@ def test_a_machine_cannot_pass_for_another_node(machine: Make) -> None:
     assert inventory.node_ids([liar]) == {liar: "2"}
 
 
+def test_managers_are_asked_before_workers() -> None:
+    Inventory("default", "c", {"a": "1", "b": "2", "c": "3"}).put_first(["3"])
+    assert list(Inventory.load("default").machines) == ["c", "a", "b"]
+
+
 def test_the_newest_package_for_the_processor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machine: Make) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "dist").mkdir()
