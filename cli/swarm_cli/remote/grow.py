@@ -115,8 +115,7 @@ class Growth:
             )
         if facts.node_id and facts.node_id not in self._nodes:
             raise MachineError("Its node was removed from the cluster; run 'swarm-cli leave --force' on it first.")
-        recorded = self._inventory.machines.get(machine.name)
-        if recorded != facts.node_id and recorded in self._nodes:
+        if not facts.node_id and self._inventory.machines.get(machine.name) in self._nodes:
             raise MachineError(
                 f"The cluster still has the node that it once was; run 'swarm-cli cluster remove {machine.name}' first."
             )
