@@ -5,6 +5,7 @@
     cgroup.py   what its processes are held by     faults.py   network and disk faults
     cluster.py  the testbed as a whole             images/     images made from Debian's packages
     machine.py  a host with systemd and sshd       roots.py    the fresh Debian that it boots
+    releases.py other versions of Raftswarm        artifacts.py what scripts/package builds
     cli.py      scripts/testbed
 
 Standard library only, so that it runs before anything is installed.

@@ -175,7 +175,7 @@ def debian_source() -> str:
         run(["apt-get", "update", "-qq"], timeout_s=300)  # a fresh machine has no lists yet
         found = run(query).stdout.split()
     if not found:
-        raise TestbedError("apt has no source of Debian packages, which other engines come from: use a Debian machine")
+        raise TestbedError("apt has no source of Debian packages, for other engines and roots: use a Debian machine")
     return found[0]
 
 

@@ -3,7 +3,9 @@
   scripts/soak network                                   every fault, again and again for 16 minutes
   scripts/soak network --seed 7 --engine 28              another order and other victims, on Docker 28
   scripts/soak network --faults kill,power --seconds 60  only these
+  scripts/soak firewalls                                 nodes with ufw and firewalld
   scripts/soak install                                   package, wheel and image on fresh machines with systemd
+  scripts/soak ssh                                       cluster up through a jump host, cut links and Ctrl-C
   scripts/soak streams                                   faults and loads in the middle of exec, cp, logs, ...
   scripts/soak upgrade                                   from the previous release and back, under load
 

@@ -41,7 +41,7 @@ _ORDER_S = 8.0  # for those that a manager was only asked for
 
 
 class NodeDoctor:
-    """The service of doctor.proto."""
+    """The service of node_doctor.proto."""
 
     def __init__(self, config: Config, identity: NodeIdentity) -> None:
         self._identity = identity
