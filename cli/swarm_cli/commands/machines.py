@@ -272,9 +272,8 @@ def upgrade(
         rolling.run(plan)
     _show_nodes(rolling.manager)
     echo(f"\n{'These' if names else 'All'} machines run Raftswarm {rolling.version}.")
-    if not names and cluster_version(rolling.manager.ask(lambda client: client.cluster())) < Release.of(
-        rolling.version
-    ):
+    in_use = cluster_version(rolling.manager.ask(lambda client: client.cluster()))
+    if not names and in_use < Release.of(rolling.version):
         echo("When you are sure that you will not go back, enable its new features with 'swarm-cli cluster finalize'.")
 
 

@@ -40,13 +40,9 @@ def parse_autopilot(text: str) -> Duration:
     return parse_duration(_AUTOPILOT_ON if text.strip().lower() == "on" else text)
 
 
-@click.group(commands=[machines.up, machines.add, machines.remove, machines.down, machines.upgrade])
+@click.group(commands=[machines.up, machines.add, machines.remove, machines.down, machines.upgrade, versions, finalize])
 def cluster() -> None:
     """Set up a cluster over ssh, and manage its settings."""
-
-
-cluster.add_command(versions)
-cluster.add_command(finalize)
 
 
 @cluster.command("inspect")
