@@ -66,8 +66,6 @@ def relabelled_package(version: str, folder: Path) -> None:
         run(["dpkg-deb", "--raw-extract", artifacts.deb(), tree])
         for file in (Path(tree, "DEBIAN/control"), *Path(tree).rglob("swarm_api/releases.py")):
             file.write_text(file.read_text().replace(VERSION, version))
-        for compiled in list(Path(tree).rglob("swarm_api/__pycache__/releases.*")):
-            compiled.unlink()
         run(["dpkg-deb", "-Znone", "--build", tree, folder])
 
 

@@ -33,9 +33,8 @@ def hosts(testbed: Testbed) -> list[Host]:
 def swarm(hosts: list[Host]) -> Swarm:
     """n3 stays outside."""
     cluster = Swarm(hosts[:2], managers=1)
-    for (
-        host
-    ) in cluster.hosts:  # sessions survive a narrow path, as where routers clamp TCP; packets are cut as on a wire
+    # Sessions survive a narrow path, as where routers clamp TCP; packets are cut as on a wire.
+    for host in cluster.hosts:
         sh(host, "ip route replace $(ip route show dev eth0) dev eth0 advmss 1360; ip link set eth0 gso_max_segs 1")
     cluster.form("--overlay-encryption", "off")
     return cluster

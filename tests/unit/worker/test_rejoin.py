@@ -78,7 +78,7 @@ async def test_an_address_without_a_manager_of_this_cluster_changes_nothing(lost
 async def test_a_request_that_changes_nothing_is_refused(lost: Machine) -> None:
     assert (await refused(lost)).startswith("There is nothing to change")
     assert "for a manager" in await refused(lost, from_own_data=True)
-    assert "known host name" in await refused(lost, advertise_address="a-name.invalid:2377")
+    assert "known host name" in await refused(lost, advertise_address="a..name:2377")
 
 
 async def test_a_machine_that_is_not_a_node_must_join(tmp_path: Path) -> None:
