@@ -11,12 +11,14 @@ from swarm_api.doctor_pb2 import Check, ClusterFacts
 from swarm_api.node_pb2 import InitRequest
 from swarm_api.releases import RELEASE, VERSION
 from swarm_worker.config import Config
+from swarm_worker.doctor import system
 from swarm_worker.doctor.catalogue import examine
 from swarm_worker.doctor.engine import engine_findings
 from swarm_worker.doctor.findings import Machine, Port
 from swarm_worker.doctor.network import about_holder
 from swarm_worker.doctor.system import clock_difference
 from swarm_worker.errors import JoinError
+from swarm_worker.net.commands import ENVIRONMENT
 from swarm_worker.node.addresses import complete_addresses
 
 OK, WARNING, FAILURE = Check.RESULT_OK, Check.RESULT_WARNING, Check.RESULT_FAILURE
@@ -87,3 +89,19 @@ def test_useless_data_path_addresses(given: str, words: str) -> None:
 @pytest.mark.parametrize("holder", [("systemd", "1"), ("systemd", "812"), ("init", "1"), ("dockerd", "400"), ("", "")])
 def test_no_remedy_kills_init_or_the_engine(holder: tuple[str, str]) -> None:
     assert "kill" not in about_holder(Port(2377, "tcp"), *holder)[1]
+
+
+@pytest.mark.parametrize(("available_mib", "result"), [(255, WARNING), (256, OK)])
+def test_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, available_mib: int, result: int) -> None:
+    monkeypatch.setattr(system, "_PROC", tmp_path)
+    (tmp_path / "meminfo").write_text(f"MemTotal: 2097152 kB\nMemAvailable: {available_mib * 1024} kB\n")
+    (found,) = check_list("n1", examine(Machine(Config(), False), [Check.SUBJECT_MEMORY])).checks
+    assert found.result == result and f"{available_mib} MiB of 2.0 GiB" in found.finding
+
+
+@pytest.mark.parametrize(("is_manager", "result"), [(False, FAILURE), (True, WARNING)])
+def test_missing_programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_manager: bool, result: int) -> None:
+    monkeypatch.setitem(ENVIRONMENT, "PATH", str(tmp_path))
+    (tmp_path / "nft").symlink_to("/bin/sh")
+    (found,) = check_list("n1", examine(Machine(Config(), is_manager), [Check.SUBJECT_PROGRAMS])).checks
+    assert (found.result, found.remedy) == (result, "apt-get install -y iptables conntrack iproute2")
