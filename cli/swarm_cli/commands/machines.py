@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 import click
 from swarm_api.addresses import complete_address, is_ip, split_address
 from swarm_api.client.access import CONTEXT_VARIABLE, current_context
+from swarm_api.naming import node_name
 from swarm_api.releases import Release, cluster_version
 
 from swarm_cli.actions.quorum_warning import cost_of_demotion, warning_of_promotion
@@ -29,7 +30,7 @@ from swarm_cli.remote.shrink import plan_down, plan_removal
 from swarm_cli.remote.ssh import parse_destination
 from swarm_cli.remote.upgrade import RollingUpgrade
 from swarm_cli.render.nodes import node_table
-from swarm_cli.render.output import echo, warn
+from swarm_cli.render.output import echo, one_line, warn
 from swarm_cli.render.text import print_table
 from swarm_cli.session import current
 
@@ -224,25 +225,27 @@ def down(yes: bool, connections: Machines, only_print: bool) -> None:
     """
     inventory = _inventory()
     names = list(inventory.machines)
-    if not only_print:
-        ask(
-            f"This deletes the cluster {inventory.name!r} on {', '.join(names)} with its services and secrets.", yes=yes
-        )
     machines, unreachable = connections.reach(names)
     inventory.recognize(machines)
     plan = plan_down([one for one in machines if inventory.has(one)])
+    if others := ", ".join(_unlisted_nodes(inventory, connections, machines)):
+        warn(f"These nodes are not on the list of machines, and stay: {others}; 'swarm-cli cluster add' adds them.")
     forget = f"swarm-cli context rm {inventory.name}"
     if only_print:
         plan.print()
         MachinesError.check(unreachable)
         echo(f"\n{forget}")
         return
+    listed = ", ".join(names)
+    ask(f"This deletes the cluster {inventory.name!r} on {listed} with its services and secrets.", yes=yes)
     plan.run()
     MachinesError.check(
         unreachable, f"All others left; run this again when these are back, or give up with '{forget}'."
     )
     contexts.remove(inventory.context)
-    echo(f"The cluster {inventory.name!r} is deleted.")
+    echo(f"The cluster {inventory.name!r} is deleted on {listed}.")
+    if others:
+        echo(f"Its containers and data remain on {others}: run 'swarm-cli leave --force' there.")
 
 
 @click.command()
@@ -293,6 +296,19 @@ def _inventory() -> Inventory:
             "USER@HOST...', which changes nothing on machines that are nodes already."
         )
     return inventory
+
+
+def _unlisted_nodes(inventory: Inventory, connections: Machines, reached: Sequence[Machine]) -> list[str]:
+    """The names of the nodes that joined without this inventory; none, and a warning, when no manager answers."""
+    if not inventory.cluster_id:
+        return []
+    try:
+        nodes = inventory.find_manager(connections).ask(lambda client: client.nodes.list())
+    except CliError:
+        warn("No manager answers; if the cluster has nodes on other machines, run 'swarm-cli leave --force' there.")
+        return []
+    listed = {*inventory.machines.values(), *(one.facts.node_id for one in reached)}
+    return sorted(one_line(node_name(node)) for node in nodes if node.id not in listed)
 
 
 def _packages(inventory: Inventory, paths: Sequence[Path]) -> list[Package]:

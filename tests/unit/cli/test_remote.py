@@ -8,14 +8,18 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from swarm_api.client.access import Access, Endpoint
+from swarm_api.client.client import Client
 from swarm_cli.errors import CliError, InputError, MachineError, MachinesError
 from swarm_cli.remote.grow import Growth, Settings, choose_cluster, choose_managers
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import Facts, Machine, Machines, explain
+from swarm_cli.remote.manager import RemoteManager
 from swarm_cli.remote.packages import find_packages, package_for, provision
 from swarm_cli.remote.ssh import parse_destination
 
 from tests.unit.cli.conftest import Run
+from tests.unit.served_cluster import ServedCluster
 
 Make = Callable[..., Machine]
 READY = Facts(architecture="amd64", has_systemd=True, has_engine=True, engine_runs=True, has_raftswarm=True)
@@ -154,6 +158,23 @@ def test_a_machine_cannot_pass_for_another_node(machine: Make) -> None:
 def test_managers_are_asked_before_workers() -> None:
     Inventory("default", "c", {"a": "1", "b": "2", "c": "3"}).put_first(["3"])
     assert list(Inventory.load("default").machines) == ["c", "a", "b"]
+
+
+@pytest.mark.parametrize("manager_runs", [True, False])
+def test_down_tells_of_nodes_that_stay(
+    manager_runs: bool, cluster: ServedCluster, machine: Make, swarm: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.add_node("by-hand")
+    Inventory("default", "c", {"admin@n1": ""}).save()
+    listed = machine("admin@n1", node_id="n1", cluster_id="c", manager_runs=manager_runs)
+    monkeypatch.setattr(Machines, "reach", lambda *_: ([listed], {}))
+    monkeypatch.setattr(Machine, "change", lambda *_: None)
+    with Client(Access((Endpoint(f"unix:{os.environ['RAFTSWARM_RUN_DIR']}/manager.sock"),))) as client:
+        monkeypatch.setattr(RemoteManager, "_connect", lambda _: client)
+        asked, done = swarm("cluster", "down"), swarm("cluster", "down", "--yes")
+    assert asked.code == 1 and ("and stay: by-hand;" if manager_runs else "No manager answers") in asked.err
+    assert done.code == 0 and "is deleted on admin@n1." in done.out
+    assert ("remain on by-hand:" in done.out) == manager_runs
 
 
 def test_the_newest_package_for_the_processor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machine: Make) -> None:
