@@ -164,15 +164,16 @@ def find_access(
 def _nothing_known(paths: NodePaths, addresses: tuple[str, ...]) -> str:
     try:
         NodeFile.load(paths.node_dir)
-    except OSError:
+    except OSError:  # the package makes that folder on every machine, so it proves nothing
         return (
-            f"This machine is a node, but only root may read {paths.state_dir}: use sudo, or a context "
-            "('swarm-cli context')."
+            f"No context is chosen, and only root may read {paths.state_dir}: use sudo if this machine is a node, "
+            "or get a context with 'swarm-cli cluster up USER@HOST...' or 'swarm-cli context'."
         )
     lack = "has no certificate of a cluster" if addresses else "is not a node of a cluster"
     return (
-        f"This machine {lack}, and no context is chosen: run 'swarm-cli init' or 'swarm-cli join' here, or name a "
-        "context with --context ('swarm-cli context create' on a manager makes one)."
+        f"This machine {lack}, and no context is chosen: run 'swarm-cli init' or 'swarm-cli join' here, "
+        "'swarm-cli cluster up USER@HOST...' for other machines, or name a context with --context "
+        "('swarm-cli context create' on a manager makes one)."
     )
 
 

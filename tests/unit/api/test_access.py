@@ -2,10 +2,12 @@
 
 import json
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from swarm_api.client.access import context, find_access, parse_addresses
 from swarm_api.client.errors import AccessError
+from swarm_api.node_file import NodeFile
 
 
 @pytest.fixture
@@ -111,6 +113,12 @@ def test_the_chosen_context_is_used_on_a_worker_but_not_on_a_manager(tmp_path: P
     assert addresses(find_access(environ=environ)) == ["10.0.0.9:2377"]
     make_node(tmp_path, "swarm-manager", ["10.0.0.1:2377"])
     assert addresses(find_access(environ=environ)) == [f"unix:{tmp_path}/run/manager.sock", "10.0.0.1:2377"]
+
+
+def test_a_closed_state_folder_is_not_taken_for_a_node(environ: dict[str, str]) -> None:
+    closed = patch.object(NodeFile, "load", side_effect=PermissionError)
+    with closed, pytest.raises(AccessError, match=r"if this machine is a node.*cluster up"):
+        find_access(environ=environ)
 
 
 def test_a_machine_that_is_nothing_learns_what_to_do(environ: dict[str, str]) -> None:
