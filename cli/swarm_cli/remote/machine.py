@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import re
 import shlex
 import sys
@@ -23,7 +24,6 @@ CREATOR_FILE = NodePaths().node_dir / "creator"
 _AT_ONCE = 8  # a jump host's sshd drops connections when ten are logging in
 _LOCK = "/run/raftswarm-setup.lock"
 _SURVEY = f"""
-[ ! -e {_LOCK} ] || flock {_LOCK} true
 has() {{ command -v "$1" >/dev/null && echo yes; }}
 package() {{ dpkg-query -W -f "\\${{$2}}" "$1" 2>/dev/null; }}
 echo "kernel=$(uname -s)"
@@ -121,7 +121,11 @@ class Machine:
 
     def survey(self) -> None:
         """Read the facts, once no change is under way."""
-        found = self.connection.run(_SURVEY, timeout_s=CHANGE_TIMEOUT_S)
+        unless_busy = f"[ ! -e {_LOCK} ] || flock -n {_LOCK} true || exit {os.EX_TEMPFAIL}"
+        found = self.connection.run(unless_busy + _SURVEY, timeout_s=CHANGE_TIMEOUT_S)
+        if found.code == os.EX_TEMPFAIL:
+            echo(f"{self.name}: waiting for a step of an earlier command to end", err=True)
+            found = self.connection.run(f"flock {_LOCK} true{_SURVEY}", timeout_s=CHANGE_TIMEOUT_S)
         self.facts = Facts.parse(found.out, self.connection.address)
 
     def change(self, script: str, secret: str = "") -> None:

@@ -1,5 +1,6 @@
 """What is to be done on machines: announced, then run, or only printed."""
 
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -7,7 +8,7 @@ from swarm_cli.errors import MachineError, MachinesError
 from swarm_cli.remote.machine import Machine, on_each
 from swarm_cli.render.machine_progress import MachineProgress
 from swarm_cli.render.output import echo, one_line
-from swarm_cli.render.text import Column, Table, plain_lines
+from swarm_cli.render.text import Column, Table, plain_lines, rich_table
 
 #: Tells the user what a step is waiting for.
 Say = Callable[[str], None]
@@ -54,17 +55,28 @@ class Plan:
     def run(self) -> None:
         """Say what will be done, and do it; MachinesError after a stage in which a step failed."""
         self._announce()
-        with MachineProgress({machine.name: len(steps) for machine, steps in self.steps().items()}) as progress:
-            for stage in self.stages:
-                errors = _run_stage(stage, progress)
-                MachinesError.check(errors, "Not all is done: run the same command again to continue.")
+        try:
+            with MachineProgress({machine.name: len(steps) for machine, steps in self.steps().items()}) as progress:
+                for stage in self.stages:
+                    errors = _run_stage(stage, progress)
+                    MachinesError.check(errors, "Not all is done: run the same command again to continue.")
+        except KeyboardInterrupt:
+            echo("Interrupted. Steps that have begun may still finish; run the same command to continue.", err=True)
+            raise
 
     def _announce(self) -> None:
-        table = Table([Column("MACHINE"), Column("SYSTEM"), Column("PLAN")])
+        table = Table([Column("MACHINE"), Column("SYSTEM"), Column("PLAN", may_wrap=True)])
         for machine, steps in self.steps().items():
             changes = ", ".join(step.title for step in steps if step.is_change)
             table.add(machine.name, machine.facts.system, changes or "nothing to change")
-        echo("\n".join(plain_lines(table)) + "\n", err=True)
+        if sys.stderr.isatty():
+            from rich.console import Console
+
+            console = Console(stderr=True, highlight=False)
+            console.print(rich_table(table, console.width))
+        else:
+            echo("\n".join(plain_lines(table)), err=True)
+        echo(err=True)
 
 
 def _run_stage(stage: Mapping[Machine, Sequence[Step]], progress: MachineProgress) -> dict[str, MachineError]:

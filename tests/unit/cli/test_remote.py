@@ -1,11 +1,13 @@
 """What `cluster up` decides, and what it makes of hostile names and machines; tests/e2e/test_over_ssh.py runs it."""
 
+import fcntl
 import os
 import subprocess
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from swarm_api.client.access import Access, Endpoint
@@ -16,6 +18,7 @@ from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import Facts, Machine, Machines, explain
 from swarm_cli.remote.manager import RemoteManager
 from swarm_cli.remote.packages import find_packages, package_for, provision
+from swarm_cli.remote.plan import Plan, Step
 from swarm_cli.remote.ssh import parse_destination
 
 from tests.unit.cli.conftest import Run
@@ -175,6 +178,27 @@ def test_down_tells_of_nodes_that_stay(
     assert asked.code == 1 and ("and stay: by-hand;" if manager_runs else "No manager answers") in asked.err
     assert done.code == 0 and "is deleted on admin@n1." in done.out
     assert ("remain on by-hand:" in done.out) == manager_runs
+
+
+def test_ctrl_c_says_how_to_continue(machine: Make, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(KeyboardInterrupt):
+        Plan([{machine(): [Step("install", Mock(side_effect=KeyboardInterrupt))]}]).run()
+    assert "run the same command" in capsys.readouterr().err
+
+
+def test_a_survey_says_that_it_waits(machine: Make, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def run_here(script: str, timeout_s: float) -> Mock:
+        done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False, timeout=60)
+        return Mock(code=done.returncode, out=done.stdout)
+
+    busy = machine()
+    monkeypatch.setattr(busy.connection, "run", run_here)
+    with (tmp_path / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        monkeypatch.setattr("swarm_cli.remote.machine._LOCK", lock.name)
+        monkeypatch.setattr("swarm_cli.remote.machine.echo", lambda *_, **__: lock.close())
+        busy.survey()
+        assert lock.closed and busy.facts.system
 
 
 def test_the_newest_package_for_the_processor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machine: Make) -> None:
