@@ -29,7 +29,7 @@ _OBJECTS_OF_IMPORTS = 100_000  # none of them is garbage, so a short command nee
 #: What other tools call our commands.
 _SYNONYMS = {
     "list": "ls", "delete": "rm", "remove": "rm", "show": "inspect", "describe": "inspect", "get": "inspect",
-    "tasks": "ps", "new": "create", "add": "create", "edit": "update", "undo": "rollback",
+    "tasks": "ps", "new": "create", "add": "create", "edit": "update", "undo": "rollback", "rm": "remove",
 }  # fmt: skip
 #: What docker and docker compose have without a noun, and kubectl and nomad have elsewhere.
 ELSEWHERE = {

@@ -27,7 +27,7 @@ def push_images(session: Session, names: Iterable[str]) -> None:
     for name in names:
         found = docker.image_id(name)
         if not found:
-            raise CliError(f"This machine has no image {name}; 'docker image ls' lists those that it has.")
+            raise CliError(f"This machine has no image {name}, or you cannot use its Docker; see 'docker image ls'.")
         _push(session, ImageOnNode(node_id=min(nodes, key=nodes.__getitem__), name=name, id=found), nodes)
 
 

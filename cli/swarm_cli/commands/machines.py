@@ -31,7 +31,7 @@ from swarm_cli.remote.ssh import parse_destination
 from swarm_cli.remote.upgrade import RollingUpgrade
 from swarm_cli.render.nodes import node_table
 from swarm_cli.render.output import echo, one_line, warn
-from swarm_cli.render.text import print_table
+from swarm_cli.render.text import print_table, without
 from swarm_cli.session import current
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
@@ -338,4 +338,5 @@ def _grow(plan: Plan, inventory: Inventory, machines: Sequence[Machine], manager
 
 def _show_nodes(manager: RemoteManager) -> None:
     listed = manager.ask(lambda client: client.nodes.list_with_warnings())
-    print_table(node_table(listed.nodes, warnings=listed.warnings), wide=True)
+    table = node_table(listed.nodes, warnings=listed.warnings)
+    print_table(without(table, "CPUS", "MEMORY", "ENGINE"), wide=True)  # the rest fits a usual terminal

@@ -112,6 +112,15 @@ def fitting(table: Table, width: int) -> Table:
         if not table.columns[dispensable].rank:
             break
         kept.remove(dispensable)
+    return _with_columns(table, kept)
+
+
+def without(table: Table, *titles: str) -> Table:
+    """The table without the columns that have these titles."""
+    return _with_columns(table, [i for i, column in enumerate(table.columns) if column.title not in titles])
+
+
+def _with_columns(table: Table, kept: Sequence[int]) -> Table:
     rows: list[Sequence[str | Cell]] = [[row[i] for i in kept] for row in table.rows]
     return Table([table.columns[i] for i in kept], rows, table.has_header)
 
