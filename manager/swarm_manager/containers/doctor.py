@@ -10,6 +10,7 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from ipaddress import ip_address
 
+import structlog
 from google.protobuf.message import DecodeError
 from swarm_api.addresses import is_ip, join_address
 from swarm_api.background_tasks import BackgroundTasks
@@ -53,6 +54,8 @@ _NEIGHBOURS = 8  # that probe a node; in a cluster of up to nine, all others do
 _PROBE_TIMEOUT_S, _NODE_TIMEOUT_S = 15.0, 120.0
 _JOINERS_PROBED, _JOINER_INTERVAL_S = 16, 5.0  # at most so many in this time
 _NO_ANSWER = (ManagerError, StatusError, TimeoutError, DecodeError)
+
+log = structlog.get_logger("doctor")
 
 
 class DoctorRpcs:
@@ -153,10 +156,12 @@ class DoctorRpcs:
         await self._send(self._store.raft.node_id, probes)
 
     async def _send(self, node_id: str, probes: SendProbesRequest) -> SendProbesResponse | None:
-        with contextlib.suppress(*_NO_ANSWER):
+        try:
             async with asyncio.timeout(_PROBE_TIMEOUT_S):
                 return SendProbesResponse.FromString(await answer_of(self._nodes, node_id, "SendProbes", probes))
-        return None
+        except _NO_ANSWER as error:
+            log.info("a node sent no probes", node_id=node_id, reason=str(error) or "no answer in time")
+            return None
 
     def _count_joiner(self) -> None:
         now = time.monotonic()
