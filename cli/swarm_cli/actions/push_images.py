@@ -36,7 +36,7 @@ def spread_image(session: Session, name: str, image_id: str = "") -> None:
 def _push(session: Session, name: str) -> str:
     image_id = docker.image_id(name)
     if not image_id:
-        raise CliError(f"This machine has no image {name}; 'docker image ls' lists those that it has.")
+        raise CliError(f"This machine has no image {name}, or you cannot use its Docker; see 'docker image ls'.")
     try:
         spread_image(session, name, image_id)
     except (NotFoundError, CliError):  # no node has it, or none that delivers it

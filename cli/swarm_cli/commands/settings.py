@@ -53,13 +53,9 @@ _MIRROR = ParamType("[registry=]mirror", _parse_mirror)
 _REGISTRY = ParamType("registry", registry_host)
 
 
-@click.group(commands=[machines.up, machines.add, machines.remove, machines.down, machines.upgrade])
+@click.group(commands=[machines.up, machines.add, machines.remove, machines.down, machines.upgrade, versions, finalize])
 def cluster() -> None:
     """Set up a cluster over ssh, and manage its settings."""
-
-
-cluster.add_command(versions)
-cluster.add_command(finalize)
 
 
 @cluster.command("inspect")

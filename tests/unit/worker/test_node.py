@@ -19,7 +19,9 @@ from swarm_api.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, JoinRequest, LeaveRequest, StatusRequest, StatusResponse
 from swarm_api.node_pb2_grpc import NodeControlStub
+from swarm_api.raft_pb2_grpc import RaftMembershipServicer, add_RaftMembershipServicer_to_server
 from swarm_api.security.identity import ROLE_MANAGER, ROLE_SERVER, ROLE_WORKER
+from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import NodeRole, TaskState
 from swarm_worker.config import Config
 from swarm_worker.node.control import serve
@@ -180,6 +182,35 @@ async def test_a_manager_that_cannot_leave_raft_says_why_and_stays(tmp_path: Pat
         assert (code, why.endswith("Use --force to leave all the same.")) == (grpc.StatusCode.FAILED_PRECONDITION, True)
         assert (await this.status()).node_id == "node7"
         await this.control.Leave(LeaveRequest(force=True), timeout=30)
+        assert await this.status() == StatusResponse()
+
+
+async def test_a_manager_leaves_though_its_demotion_stops_it_before_it_answers(
+    tmp_path: Path, cluster: Cluster
+) -> None:
+    class Demoted(RaftMembershipServicer):
+        async def Leave(self, request: object, context: grpc.aio.ServicerContext) -> None:  # noqa: N802
+            cluster.ca.wanted_role = ROLE_MANAGER  # its new certificate comes only after the call has failed
+            demoted = NodeSpec(role=NodeRole.NODE_ROLE_WORKER)
+            cluster.leader.messages.put_nowait(SessionMessage(sequence=2, node=demoted))
+            await until(lambda: cluster.ca.renewals)
+            cluster.ca.wanted_role = ROLE_WORKER
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "Cancelling all calls")
+
+    store = NodeStore(tmp_path / "state")
+    cluster.ca.credentials("node7", ROLE_MANAGER).save(store.node_dir)
+    store.save_node(NodeFile("node7", "cluster1", ROLE_MANAGER, "127.0.0.1:1", "", (cluster.address,)))
+    async with machine(tmp_path) as this:
+        await until(lambda: this.node.status().connected)
+        await this.node.services.stop_manager()  # the real one would take the socket
+        manager = grpc.aio.server()
+        add_RaftMembershipServicer_to_server(Demoted(), manager)
+        manager.add_insecure_port(f"unix:{this.config.manager_socket}")
+        await manager.start()
+        try:
+            await this.control.Leave(LeaveRequest(), timeout=60)
+        finally:
+            await manager.stop(None)
         assert await this.status() == StatusResponse()
 
 

@@ -237,7 +237,10 @@ class NodeServices:
             try:
                 await RaftMembershipStub(channel).Leave(request, timeout=LEAVE_RAFT_S)
             except grpc.aio.AioRpcError as error:
-                raise ManagerError(error.details() or error.code().name) from error
+                # The removal cuts our manager off from the leader, often before the answer has passed through it.
+                await self._certificates.await_wanted_role(LEAVE_RAFT_S)
+                if self.identity.node.is_manager:
+                    raise ManagerError(error.details() or error.code().name) from error
 
     async def unlock_manager(self, unlock_key: str) -> None:
         """Unlock this node's manager as soon as it listens; no error when it turns out not to be locked.
