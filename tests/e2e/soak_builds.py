@@ -57,10 +57,12 @@ def test_a_private_base_image_and_a_remote_context(swarm: Swarm, tmp_path: Path)
     registry = Registry(host, 5003, tmp_path)
     registry.start("word", tls=True)
     registry.be_trusted_by(swarm.hosts)
-    project.login(registry, "word")
+    host.engine.configure(environment=[f"SSL_CERT_DIR=/etc/docker/certs.d/{registry.address}"])  # for Docker 20.10
+    restart_engine(host)
+    swarm.wait(lambda: project.login(registry, "word").returncode == 0, "the engine", 60)
     project.release(f"{registry.address}/base:1", "4321")
     project.write(build={"dockerfile_inline": f"FROM {registry.address}/base:1\nRUN cat /version"})
-    assert "4321" in project.cli("build --pull --no-cache").stderr
+    assert "4321" in project.cli("build --pull --no-cache --node n1").stderr
     (tmp_path / "Dockerfile").write_text(f"{BASE}RUN expr 8000 + 765")
     host.run(["tar", "-C", tmp_path, "-cf", tmp_path / "context.tar", "Dockerfile"])
     project.write(build=f"{serve(swarm, tmp_path, 5004)}/context.tar")
