@@ -58,8 +58,10 @@ class Pins:
         container.image_pin = make_pin(container.image, digest)
         return ""
 
-    def is_on_nodes(self, image: str) -> bool:
-        """Whether a node has an image of this name; nodes are asked only if none has reported it."""
+    def is_on_nodes(self, image: str, *, verified: bool) -> bool:
+        """Whether a node has an image of this name.  Reports are up to a minute old; `verified` asks the nodes."""
+        if verified and self._listed and not any(node.problem for node in self._listed):
+            return bool(self.holders(image))
         return listed_name(image) in self._reported or bool(self.holders(image))
 
     def holders(self, image: str) -> list[NodeImages]:

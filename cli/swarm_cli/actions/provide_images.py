@@ -59,7 +59,9 @@ def _must_build(pins: Pins, wanted: Build, spec: ServiceSpec, *, may: bool) -> b
         return may
     if not pins.are_supported:
         return may and not wanted.is_named  # the refusal of the build says what to do
-    is_there = pins.is_on_nodes(local_name(container))
+    can_build = bool(wanted.inline) or is_remote(wanted.context) or Path(wanted.dockerfile).exists()
+    # Nodes do not list a new build to the user of a namespace, as none of its services has it yet.
+    is_there = pins.is_on_nodes(local_name(container), verified=may and can_build and not container.image_pin)
     if wanted.is_named and container.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS:
         is_there |= not pins.resolve(spec)
     elif wanted.is_named and container.pull_policy == ContainerSpec.PULL_POLICY_MISSING and not is_there:
@@ -68,7 +70,7 @@ def _must_build(pins: Pins, wanted: Build, spec: ServiceSpec, *, may: bool) -> b
         container.image_pin = lost or container.image_pin
     if is_there or not may:
         return False
-    if wanted.is_named and not (wanted.inline or is_remote(wanted.context) or Path(wanted.dockerfile).exists()):
+    if wanted.is_named and not can_build:
         warn(f"No node has the image {wanted.image}, and it cannot be built without {wanted.dockerfile}.")
         return False
     return True

@@ -13,6 +13,7 @@ from swarm_api.compose.load import load
 from swarm_api.image_names import local_name
 from swarm_cli.local.build_context import BuildContext, Ignored
 from swarm_cli.local.ssh_agents import ssh_agents
+from swarm_manager.core.state.objects import copy_of
 
 from testbed.process import run
 from tests.unit.cli.conftest import Run
@@ -152,3 +153,14 @@ def test_a_lost_build_is_not_replaced_by_the_registrys_image(
     for flags, builds in ((["--no-build"], 1), ([], 2)):
         swarm("up", *flags)
         assert (runs(cluster), len(engines.builds)) == (built, builds)
+
+
+def test_an_image_that_was_removed_since_its_report_is_built(
+    cluster: ServedCluster, engines: EnginesWithImages, swarm: Run
+) -> None:
+    write("web: {image: 'web:1', build: .}")
+    node = copy_of(cluster.node("n1"))
+    node.description.images.add(names=["web:1"])
+    cluster.put(node)
+    swarm("up")
+    assert len(engines.builds) == 1
