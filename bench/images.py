@@ -38,8 +38,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         swarm.form()
         at_rest += [_memory_mb(host, "VmRSS") for host in hosts[2:]]
         four, floor, changed = zip(*(_round(swarm, layers_mb) for _ in range(options.rounds)), strict=True)
-        sent = _sent_by_registry(swarm, outside, layers_mb)
         grown = max(_memory_mb(host, "VmHWM") - before for host, before in zip(hosts, at_rest, strict=True))
+        sent = _sent_by_registry(swarm, outside, layers_mb)
     report.figures += [
         Figure("to one node", "s", one, one_floor, FLOOR),
         Figure("to four nodes", "s", four, floor, FLOOR, (Limit("ratio", 1 / 0.7),)),
@@ -62,7 +62,7 @@ def _round(swarm: Swarm, layers_mb: Sequence[int]) -> tuple[float, float, float]
     floor_s = time.monotonic() - start
     in_parallel(lambda host: host.run(["docker", "rmi", "big:1"]), others)
     whole_s, changed_s = _push(swarm, "big:1"), _push(swarm, "big:2")
-    swarm.cli("image", "rm", "big:2", "big:1")
+    in_parallel(lambda host: host.run(["docker", "rmi", "big:2", "big:1"]), swarm.hosts)
     return whole_s, floor_s, changed_s
 
 

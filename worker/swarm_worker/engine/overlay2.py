@@ -45,7 +45,7 @@ class Overlay2Image:
         for piece in self._pieces(self._folders[digest], offset):
             pieces.append(piece)
             size_bytes += len(piece)
-            if size_bytes >= PIECE_BYTES // 2:
+            if size_bytes >= PIECE_BYTES:
                 yield b"".join(pieces)
                 pieces, size_bytes = [], 0
         yield b"".join(pieces)
