@@ -35,6 +35,7 @@ from swarm_manager.containers.images import ImageRpcs
 from swarm_manager.containers.registries import RegistryRpcs
 from swarm_manager.containers.service import ContainerRpcs
 from swarm_manager.containers.transfers import TransferRpcs
+from swarm_manager.containers.volumes import VolumeDataRpcs
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.control.certificates import CaRpcs
@@ -50,6 +51,7 @@ from swarm_manager.leader.ca_rotation import CaRotator
 from swarm_manager.leader.loops import LeaderLoops
 from swarm_manager.leader.node_monitor import NodeMonitor
 from swarm_manager.leader.planner_loop import PlannerLoop
+from swarm_manager.leader.volume_mover import VolumeMover
 from swarm_manager.membership.admission import Admission
 from swarm_manager.membership.autopilot import Autopilot
 from swarm_manager.membership.join import seeds
@@ -225,6 +227,7 @@ class Manager:
             "Transfers": TransferRpcs(self._store, self._tunnels),
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
+            "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls),
             "Ca": CaRpcs(self._store),
             "RaftMembership": MembershipRpcs(self._store, self._store),
             "Builds": BuildRpcs(self._store, self._tunnels, self._record_calls),
@@ -281,6 +284,7 @@ class Manager:
                 "nodes": NodeMonitor(store, sessions).run,
                 "reports": self._reports.run,
                 "autopilot": Autopilot(store).run,
+                "volumes": VolumeMover(store, self._tunnels).run,
                 "ca": CaRotator(store).run,
                 "managers": ManagerReconciler(store, store, sessions).run,
             },

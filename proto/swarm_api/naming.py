@@ -23,6 +23,7 @@ SERVICE_ID_LABEL = "swarm.service.id"
 SERVICE_NAME_LABEL = "swarm.service.name"
 NODE_ID_LABEL = "swarm.node.id"
 CLUSTER_ID_LABEL = "swarm.cluster.id"
+VOLUME_COPY_LABEL = "swarm.volume.copy"  # the id of the move that brought a volume to its node
 NETWORK_ID_LABEL = "swarm.network.id"
 
 INGRESS_NETWORK = "ingress"

@@ -19,6 +19,7 @@ from swarm_api import (
     raft_pb2,
     registries_pb2,
     transfers_pb2,
+    volumes_pb2,
 )
 
 SERVED = (
@@ -30,6 +31,7 @@ SERVED = (
     builds_pb2.DESCRIPTOR,
     registries_pb2.DESCRIPTOR,
     containers_pb2.DESCRIPTOR,
+    volumes_pb2.DESCRIPTOR,
     doctor_pb2.DESCRIPTOR,
     images_pb2.DESCRIPTOR,
     transfers_pb2.DESCRIPTOR,

@@ -61,6 +61,7 @@ from swarm_api.specs_pb2 import (
     ServiceSpec,
     TaskSpec,
     UserSpec,
+    VolumeSpec,
 )
 from swarm_api.types_pb2 import (
     Annotations,
@@ -353,6 +354,19 @@ def _stack(request: DeployStackRequest) -> Iterator[str]:
 # Common parts
 
 
+def _volume(spec: VolumeSpec) -> Iterator[str]:
+    yield from _named(spec.annotations, "volume")
+    yield from _size(spec, "volume", MAX_OBJECT_SIZE_BYTES)
+    options = set(spec.driver_opts)
+    if any("{{" in value for value in spec.driver_opts.values()):
+        yield "driver_opts has a template; only the options in a service's mount may have one."
+    if spec.driver in ("", "local"):
+        for unknown in sorted(options - {"type", "device", "o", "size"}):
+            yield f"The driver local has no option {unknown[:MAX_NAME_LENGTH]!r}; it has type, device, o and size."
+        if options & {"type", "device", "o"} and not options >= {"type", "device"}:
+            yield "The driver local needs both options type and device to mount something."
+
+
 def _named(annotations: Annotations, what: str) -> Iterator[str]:
     if (error := name_error(annotations.name, what)) is not None:
         yield error
@@ -381,6 +395,7 @@ _CHECKS: dict[type[Message], Callable[[Any], Iterator[str]]] = {
     NetworkSpec: _network,
     SecretSpec: _secret_or_config,
     ConfigSpec: _secret_or_config,
+    VolumeSpec: _volume,
     NodeSpec: _node,
     NodeDescription: _description,
     ClusterSpec: _cluster,

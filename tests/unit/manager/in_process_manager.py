@@ -20,6 +20,7 @@ from swarm_manager.containers.images import ImageRpcs
 from swarm_manager.containers.registries import RegistryRpcs
 from swarm_manager.containers.service import ContainerRpcs
 from swarm_manager.containers.transfers import TransferRpcs
+from swarm_manager.containers.volumes import VolumeDataRpcs
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.control.certificates import CaRpcs
@@ -112,6 +113,7 @@ def handlers_of(store: Store, sessions: Sessions, reports: Reports, nodes: NodeC
         "RaftMembership": MembershipRpcs(store, _Members()),
         "Builds": BuildRpcs(store, nodes or tunnels, _no_records),
         "Registries": RegistryRpcs(store, nodes or tunnels, _no_records),
+        "Volumes": VolumeDataRpcs(store, nodes or tunnels, _no_records),
         "Audit": AuditRpcs(store),
     }
     served = checking_features(handlers(servicers), RULES, store)

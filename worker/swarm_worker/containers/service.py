@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 
 import grpc
-from swarm_api import builds_pb2, containers_pb2, images_pb2, registries_pb2, trace_pb2
+from swarm_api import builds_pb2, containers_pb2, images_pb2, node_volumes_pb2, registries_pb2, trace_pb2, volumes_pb2
 from swarm_api.containers_pb2 import ReadLogsRequest, ReadLogsResponse
 from swarm_api.heap import reuse_large_buffers
 from swarm_api.node_paths import NodePaths
@@ -36,6 +36,8 @@ _SERVICES = (
     containers_pb2.DESCRIPTOR.services_by_name["Containers"],
     images_pb2.DESCRIPTOR.services_by_name["Images"],
     trace_pb2.DESCRIPTOR.services_by_name["NetworkProbes"],
+    volumes_pb2.DESCRIPTOR.services_by_name["Volumes"],
+    node_volumes_pb2.DESCRIPTOR.services_by_name["NodeVolumes"],
 )
 _RPCS = {method.name: method for service in _SERVICES for method in service.methods}
 _CODES = {NotFoundError: grpc.StatusCode.NOT_FOUND, UnavailableError: grpc.StatusCode.UNAVAILABLE}
