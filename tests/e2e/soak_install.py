@@ -37,7 +37,7 @@ def nodes(request: pytest.FixtureRequest, testbed: Testbed) -> list[Node]:
 
 
 def _add_docker_28_and_wireguard(machine: Machine) -> None:
-    """With WireGuard, the cluster encrypts its networks."""
+    """wireguard-go is for kernels without WireGuard; the image has its own."""
     programs = engine_versions.fetch("28")
     shutil.copytree(programs.parent, machine.path(str(programs.parent)), symlinks=True)  # runc has this path in it
     shutil.copy("/usr/bin/wireguard-go", machine.path("/usr/bin"))
@@ -131,6 +131,20 @@ def test_a_shutdown_is_not_taken_for_a_restart(nodes: list[Node], swarm: Swarm) 
     node.machine.power_on()
     await_return(node, swarm)
     swarm.wait_ready()
+
+
+def test_a_confined_daemon_encrypts_networks(nodes: list[Node], swarm: Swarm) -> None:
+    node = nodes[0]
+    if node.form != "image" and not node.machine.path("/usr/bin/wireguard-go").exists():
+        pytest.skip("for machines with wireguard-go")
+    swarm.cli("cluster", "update", "--overlay-encryption", "on")
+    received = ["cat", "/sys/class/net/sw-wireguard/statistics/rx_packets"]
+
+    def passes_the_tunnel() -> bool:
+        await_answers(swarm)
+        return int(node.machine.run(received).stdout) > 0
+
+    swarm.wait(passes_the_tunnel, "encrypted traffic", WAIT_S)
 
 
 test_removal = short.test_removal_leaves_nothing
