@@ -32,9 +32,13 @@ class ManagerReconciler:
 
     async def run(self, term: int) -> None:
         """Reconcile until cancelled."""
+        members: set[str] = set()
         while True:
+            members |= self._store.raft.members.keys()
             for node_id in self._members_to_remove():
                 await self._remove(node_id)
+            earlier, members = members, set(self._store.raft.members)
+            self._sessions.wake(earlier - members)  # removed here or by their own request, they may become workers now
             await self._correct_nodes(term)
             await asyncio.sleep(until_next(_INTERVAL_S))
 
@@ -53,7 +57,6 @@ class ManagerReconciler:
             else:
                 _log.info("removing a manager", node=node_id)
                 await self._membership.remove_member(node_id)
-                self._sessions.wake([node_id])  # it may become a worker now
         except RefusedError as error:
             _log.warning("a manager cannot be removed yet", node=node_id, why=str(error))
 

@@ -247,6 +247,21 @@ async def test_members_follow_the_wanted_roles(store: MemoryStore, monkeypatch: 
     loop.cancel()
 
 
+async def test_a_node_learns_that_its_manager_left_raft(store: MemoryStore, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(managers_loop, "_INTERVAL_S", 0.001)
+    store.put(node("m2", NodeRole.NODE_ROLE_MANAGER))
+    store.members["m2"] = MemberStatus("m2", "10.0.0.2:2378", voter=True, reachable=True)
+    sessions = Sessions(asyncio.get_running_loop().time)
+    sessions.begin(1)
+    session = sessions.open("m2", "boot")
+    loop = asyncio.ensure_future(ManagerReconciler(store, Members(store), sessions).run(1))
+    await until(lambda: store.snapshot.nodes["m2"].manager_address)
+    session.wake.clear()
+    del store.members["m2"]  # by its own request, which no commit follows
+    await until(session.wake.is_set)
+    loop.cancel()
+
+
 async def test_the_first_manager_does_not_hand_over_before_the_cluster_is_there(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from swarm_worker.containers.service import ContainerService
 
 LEAVE_RAFT_S = 10.0
+NEW_ROLE_S = 2.0  # for the leader to send a node its role after it has left Raft
 UNLOCK_S = 20.0
 LAST_REPORTS_S = 2.0
 _DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
@@ -216,7 +217,9 @@ class NodeServices:
             try:
                 await RaftMembershipStub(channel).Leave(request, timeout=LEAVE_RAFT_S)
             except grpc.aio.AioRpcError as error:
-                # The removal cuts our manager off from the leader, often before the answer has passed through it.
+                # The removal stops our manager, perhaps before the answer has passed through it.
+                if error.code() == grpc.StatusCode.UNAVAILABLE and self.session.connected:
+                    await asyncio.sleep(NEW_ROLE_S)
                 await self._certificates.await_wanted_role(LEAVE_RAFT_S)
                 if self.identity.node.is_manager:
                     raise ManagerError(error.details() or error.code().name) from error
