@@ -253,7 +253,7 @@ async def test_a_node_learns_that_its_manager_left_raft(store: MemoryStore, monk
     store.members["m2"] = MemberStatus("m2", "10.0.0.2:2378", voter=True, reachable=True)
     sessions = Sessions(asyncio.get_running_loop().time)
     sessions.begin(1)
-    session = sessions.open("m2", "boot")
+    session = sessions.open("m2", 1)
     loop = asyncio.ensure_future(ManagerReconciler(store, Members(store), sessions).run(1))
     await until(lambda: store.snapshot.nodes["m2"].manager_address)
     session.wake.clear()
