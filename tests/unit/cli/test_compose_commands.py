@@ -1,6 +1,7 @@
 """Plans, revisions and rollbacks of a stack, and compose's commands as its users type them."""
 
 import json
+import sys
 from pathlib import Path
 
 import pytest
@@ -284,7 +285,10 @@ def test_pull_always_pulls_each_time_but_not_what_is_only_built(cluster: ServedC
 
 
 @pytest.mark.parametrize("command", ["exec -T web true", "run web true", "cp web:/a ."])
-def test_commands_in_containers_follow_the_chosen_project(command: str, swarm: Run) -> None:
+def test_commands_in_containers_follow_the_chosen_project(
+    command: str, swarm: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", sys.__stdin__)  # pytest's raises when it is read, perhaps before the answer comes
     swarm("service", "create", "-d", "--name", "web", "other:1")
     Path("blog.yaml").write_text(FILE.replace("shop", "blog"))
     for choice in ("-p blog", "-f blog.yaml"):
