@@ -169,7 +169,9 @@ def test_a_wrong_passphrase(settings: Settings, wanted: RestoreRequest) -> None:
     assert nothing_happened(settings)
 
 
-@pytest.mark.parametrize("damage", [lambda d: d[:-1], lambda d: d[:-9] + b"x" + d[-8:], lambda d: b"tar" + d])
+@pytest.mark.parametrize(
+    "damage", [lambda d: d[:-1], lambda d: d[:-9] + bytes([d[-9] ^ 1]) + d[-8:], lambda d: b"tar" + d]
+)
 def test_a_damaged_file_and_what_is_no_backup(
     damage: Callable[[bytes], bytes], settings: Settings, wanted: RestoreRequest
 ) -> None:
