@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
-from swarm_api.atomic_file import open_log
+from swarm_api.atomic_file import open_log, write_private
 from swarm_api.releases import VERSION
 
 BACKOFF_S = (0.2, 10.0)  # before a restart: first and longest
@@ -123,7 +123,7 @@ class Supervisor:
                 start_new_session=True,  # a Ctrl-C at the daemon's terminal must not reach it
             )
         self._pid_file.write_text(f"{child.pid}\n")
-        self._version_file.write_text(f"{child.pid} {VERSION}\n")
+        write_private(self._version_file, f"{child.pid} {VERSION}\n".encode(), durable=False)
         return child
 
     def _has_our_version(self, manager: Process) -> bool:
