@@ -25,6 +25,8 @@ nav:
       - compose.md
       - services/stacks.md
       - services/images.md
+      - services/building.md
+      - services/registries.md
       - services/volumes.md
       - secrets.md
       - container-options.md

@@ -204,6 +204,11 @@ class Host:
             raise HostUnavailable(f"no {program} runs on {self.name}: `scripts/testbed status` shows what does")
         return sum(send_signal(pid, number) for pid in found)
 
+    def sent_bytes(self) -> int:
+        """How much it has sent to other hosts since it was powered on."""
+        (link,) = json.loads(self.run(["ip", "-json", "-stats", "link", "show", "eth0"]).stdout)
+        return int(link["stats64"]["tx"]["bytes"])
+
     def memory_bytes(self) -> dict[str, int]:
         """Resident memory by program, outside containers."""
         total: dict[str, int] = {}

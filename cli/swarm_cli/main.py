@@ -33,9 +33,9 @@ _SYNONYMS = {
 }  # fmt: skip
 #: What docker and docker compose have without a noun, and kubectl and nomad have elsewhere.
 ELSEWHERE = {
-    "build": "up --build", "create": "service create", "deploy": "stack deploy", "drain": "node drain",
+    "create": "service create", "deploy": "stack deploy", "drain": "node drain",
     "help": "--help", "inspect": "service inspect", "history": "stack history", "plan": "stack plan",
-    "promote": "node promote", "pull": "up --pull always", "rm": "service rm",
+    "promote": "node promote", "rm": "service rm",
     "rollback": "service rollback", "update": "service update",
 }  # fmt: skip
 #: Commands that take the options of a project only before their name.
@@ -74,6 +74,10 @@ ENTRIES = {
     "pause": Entry(f"{_COMMANDS}.project:pause", "Freeze the project's tasks.", _PROJECT),
     "unpause": Entry(f"{_COMMANDS}.project:unpause", "Let the project's paused tasks continue.", _PROJECT),
     "port": Entry(f"{_COMMANDS}.project:port", "Show where a service's port is published.", _PROJECT),
+    "build": Entry(f"{_COMMANDS}.project_images:build", "Build the project's images.", _PROJECT),
+    "pull": Entry(f"{_COMMANDS}.project_images:pull", "Pull the project's images.", _PROJECT),
+    "push": Entry(f"{_COMMANDS}.project_images:push", "Push the project's images to their registries.", _PROJECT),
+    "images": Entry(f"{_COMMANDS}.project_images:images", "List the images of the project's services.", _PROJECT),
     "ls": Entry(f"{_COMMANDS}.project:ls", "List the projects in the cluster.", _PROJECT),
     "down": Entry(f"{_COMMANDS}.project:down", "Remove the project from the cluster.", _PROJECT),
     "exec": Entry(f"{_COMMANDS}.exec:exec_", "Run a command in a task's container.", "Containers"),
@@ -89,10 +93,12 @@ ENTRIES = {
     "task": Entry(f"{_COMMANDS}.task:task", "Inspect, restart and kill tasks.", "Objects"),
     "stack": Entry(f"{_COMMANDS}.stack:stack", "Manage stacks.", "Objects"),
     "network": Entry(f"{_COMMANDS}.network:network", "Manage networks.", "Objects"),
-    "image": Entry(f"{_COMMANDS}.image:image", "Put images on the nodes.", "Objects"),
+    "image": Entry(f"{_COMMANDS}.image:image", "Manage images.", "Objects"),
+    "system": Entry(f"{_COMMANDS}.system:system", "Show disk usage.", "Objects"),
     "volume": Entry(f"{_COMMANDS}.volume:volume", "Manage volumes.", "Objects"),
     "secret": Entry(f"{_COMMANDS}.data_objects:secret", "Manage secrets.", "Objects"),
     "config": Entry(f"{_COMMANDS}.config:config", "Manage configs, or print the compose file.", "Objects"),
+    "registry": Entry(f"{_COMMANDS}.registry:registry", "Manage logins to registries.", "Objects"),
     "user": Entry(f"{_COMMANDS}.users:user", "Manage users.", "Access"),
     "group": Entry(f"{_COMMANDS}.users:group", "Manage groups of users.", "Access"),
     "role": Entry(f"{_COMMANDS}.users:role", "Manage roles.", "Access"),

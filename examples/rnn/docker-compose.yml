@@ -3,12 +3,12 @@
 #   swarm-cli stack deploy -c docker-compose.yml rnn      then: curl http://ANY-NODE:8080/
 #   swarm-cli service scale rnn_worker=9                   nginx follows by itself
 #
-# The images are made from the folders beside this file, by `docker build` or, with no registry and no engine at
-# hand, by the testbed (testbed/images). `image:` names what they are called.
+# An image that no node has is built from its folder, on a node. `swarm-cli up --build` builds them all again.
 
 services:
   front:
     image: rnn-front:1
+    build: front
     ports:
       - "8080:80"
     networks:
@@ -25,6 +25,7 @@ services:
 
   worker:
     image: rnn-worker:1
+    build: worker
     environment:
       REDIS_HOST: redis
       # The node fills it in, so that answers name the machine they come from.
@@ -43,6 +44,7 @@ services:
 
   redis:
     image: rnn-redis:1
+    build: redis
     networks:
       - rnn
     healthcheck:

@@ -29,9 +29,13 @@ from swarm_manager.ca.credentials import CredentialsFile
 from swarm_manager.ca.server_certificate import ServerCertificates
 from swarm_manager.ca.trust import TrustSource
 from swarm_manager.config import Settings, check_listen_address, metrics_endpoint, read_node
+from swarm_manager.containers.builds import BuildRpcs
 from swarm_manager.containers.doctor import DoctorRpcs
 from swarm_manager.containers.images import ImageRpcs
+from swarm_manager.containers.registries import RegistryRpcs
 from swarm_manager.containers.service import ContainerRpcs
+from swarm_manager.containers.transfers import TransferRpcs
+from swarm_manager.containers.volumes import VolumeDataRpcs
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.control.certificates import CaRpcs
@@ -47,6 +51,7 @@ from swarm_manager.leader.ca_rotation import CaRotator
 from swarm_manager.leader.loops import LeaderLoops
 from swarm_manager.leader.node_monitor import NodeMonitor
 from swarm_manager.leader.planner_loop import PlannerLoop
+from swarm_manager.leader.volume_mover import VolumeMover
 from swarm_manager.membership.admission import Admission
 from swarm_manager.membership.autopilot import Autopilot
 from swarm_manager.membership.join import seeds
@@ -219,10 +224,14 @@ class Manager:
             "Control": ControlRpcs(self._store),
             "Containers": ContainerRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "Images": ImageRpcs(self._store, self._tunnels, self._record_calls),
+            "Transfers": TransferRpcs(self._store, self._tunnels),
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
+            "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls),
             "Ca": CaRpcs(self._store),
             "RaftMembership": MembershipRpcs(self._store, self._store),
+            "Builds": BuildRpcs(self._store, self._tunnels, self._record_calls),
+            "Registries": RegistryRpcs(self._store, self._tunnels, self._record_calls),
             "Audit": AuditRpcs(self._store),
         }
         served = checking_features(handlers(servicers), rules, self._store)
@@ -275,6 +284,7 @@ class Manager:
                 "nodes": NodeMonitor(store, sessions).run,
                 "reports": self._reports.run,
                 "autopilot": Autopilot(store).run,
+                "volumes": VolumeMover(store, self._tunnels).run,
                 "ca": CaRotator(store).run,
                 "managers": ManagerReconciler(store, store, sessions).run,
             },

@@ -155,6 +155,21 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.RemoveResponse.FromString,
                 _registered_method=True)
+        self.CreateVolume = channel.unary_unary(
+                '/swarm.v1.Control/CreateVolume',
+                request_serializer=swarm__api_dot_control__pb2.CreateVolumeRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.CreateVolumeResponse.FromString,
+                _registered_method=True)
+        self.MoveVolumes = channel.unary_unary(
+                '/swarm.v1.Control/MoveVolumes',
+                request_serializer=swarm__api_dot_control__pb2.MoveVolumesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.MoveVolumesResponse.FromString,
+                _registered_method=True)
+        self.CancelVolumeMove = channel.unary_unary(
+                '/swarm.v1.Control/CancelVolumeMove',
+                request_serializer=swarm__api_dot_control__pb2.CancelVolumeMoveRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.CancelVolumeMoveResponse.FromString,
+                _registered_method=True)
         self.ListVolumes = channel.unary_unary(
                 '/swarm.v1.Control/ListVolumes',
                 request_serializer=swarm__api_dot_control__pb2.ListRequest.SerializeToString,
@@ -496,9 +511,30 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def ListVolumes(self, request, context):
-        """Volumes are recorded when tasks first use them.
+    def CreateVolume(self, request, context):
+        """Volumes that were not created are recorded when tasks first use them.
         """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def MoveVolumes(self, request, context):
+        """Starts a move; Volume.move shows how it goes. A volume without data gets the node as its place.
+        FAILED_PRECONDITION: one is moving already, or its tasks could not follow.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CancelVolumeMove(self, request, context):
+        """Ends the move of a volume, and of those that move with it. FAILED_PRECONDITION: none is under way.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListVolumes(self, request, context):
+        """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -858,6 +894,21 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveNetwork,
                     request_deserializer=swarm__api_dot_control__pb2.RemoveRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.RemoveResponse.SerializeToString,
+            ),
+            'CreateVolume': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateVolume,
+                    request_deserializer=swarm__api_dot_control__pb2.CreateVolumeRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.CreateVolumeResponse.SerializeToString,
+            ),
+            'MoveVolumes': grpc.unary_unary_rpc_method_handler(
+                    servicer.MoveVolumes,
+                    request_deserializer=swarm__api_dot_control__pb2.MoveVolumesRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.MoveVolumesResponse.SerializeToString,
+            ),
+            'CancelVolumeMove': grpc.unary_unary_rpc_method_handler(
+                    servicer.CancelVolumeMove,
+                    request_deserializer=swarm__api_dot_control__pb2.CancelVolumeMoveRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.CancelVolumeMoveResponse.SerializeToString,
             ),
             'ListVolumes': grpc.unary_unary_rpc_method_handler(
                     servicer.ListVolumes,
@@ -1693,6 +1744,87 @@ class Control:
             '/swarm.v1.Control/RemoveNetwork',
             swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
             swarm__api_dot_control__pb2.RemoveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/CreateVolume',
+            swarm__api_dot_control__pb2.CreateVolumeRequest.SerializeToString,
+            swarm__api_dot_control__pb2.CreateVolumeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def MoveVolumes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/MoveVolumes',
+            swarm__api_dot_control__pb2.MoveVolumesRequest.SerializeToString,
+            swarm__api_dot_control__pb2.MoveVolumesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CancelVolumeMove(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/CancelVolumeMove',
+            swarm__api_dot_control__pb2.CancelVolumeMoveRequest.SerializeToString,
+            swarm__api_dot_control__pb2.CancelVolumeMoveResponse.FromString,
             options,
             channel_credentials,
             insecure,

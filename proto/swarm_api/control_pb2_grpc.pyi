@@ -71,8 +71,15 @@ class ControlStub:
     GetNetwork: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetNetworkResponse]
     CreateNetwork: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateNetworkRequest, _control_pb2.CreateNetworkResponse]
     RemoveNetwork: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]
+    CreateVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateVolumeRequest, _control_pb2.CreateVolumeResponse]
+    """Volumes that were not created are recorded when tasks first use them."""
+    MoveVolumes: _grpc.UnaryUnaryMultiCallable[_control_pb2.MoveVolumesRequest, _control_pb2.MoveVolumesResponse]
+    """Starts a move; Volume.move shows how it goes. A volume without data gets the node as its place.
+    FAILED_PRECONDITION: one is moving already, or its tasks could not follow.
+    """
+    CancelVolumeMove: _grpc.UnaryUnaryMultiCallable[_control_pb2.CancelVolumeMoveRequest, _control_pb2.CancelVolumeMoveResponse]
+    """Ends the move of a volume, and of those that move with it. FAILED_PRECONDITION: none is under way."""
     ListVolumes: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListVolumesResponse]
-    """Volumes are recorded when tasks first use them."""
     GetVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetVolumeResponse]
     RemoveVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]
     """Forgets where the data are; it does not delete them (Containers.DeleteVolumeData). FAILED_PRECONDITION: tasks use the volume."""
@@ -165,8 +172,15 @@ class ControlAsyncStub(ControlStub):
     GetNetwork: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetNetworkResponse]  # type: ignore[assignment]
     CreateNetwork: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateNetworkRequest, _control_pb2.CreateNetworkResponse]  # type: ignore[assignment]
     RemoveNetwork: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]  # type: ignore[assignment]
+    CreateVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateVolumeRequest, _control_pb2.CreateVolumeResponse]  # type: ignore[assignment]
+    """Volumes that were not created are recorded when tasks first use them."""
+    MoveVolumes: _aio.UnaryUnaryMultiCallable[_control_pb2.MoveVolumesRequest, _control_pb2.MoveVolumesResponse]  # type: ignore[assignment]
+    """Starts a move; Volume.move shows how it goes. A volume without data gets the node as its place.
+    FAILED_PRECONDITION: one is moving already, or its tasks could not follow.
+    """
+    CancelVolumeMove: _aio.UnaryUnaryMultiCallable[_control_pb2.CancelVolumeMoveRequest, _control_pb2.CancelVolumeMoveResponse]  # type: ignore[assignment]
+    """Ends the move of a volume, and of those that move with it. FAILED_PRECONDITION: none is under way."""
     ListVolumes: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListVolumesResponse]  # type: ignore[assignment]
-    """Volumes are recorded when tasks first use them."""
     GetVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetVolumeResponse]  # type: ignore[assignment]
     RemoveVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]  # type: ignore[assignment]
     """Forgets where the data are; it does not delete them (Containers.DeleteVolumeData). FAILED_PRECONDITION: tasks use the volume."""
@@ -402,12 +416,37 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_control_pb2.RemoveResponse, _abc.Awaitable[_control_pb2.RemoveResponse]]: ...
 
     @_abc_1.abstractmethod
+    def CreateVolume(
+        self,
+        request: _control_pb2.CreateVolumeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.CreateVolumeResponse, _abc.Awaitable[_control_pb2.CreateVolumeResponse]]:
+        """Volumes that were not created are recorded when tasks first use them."""
+
+    @_abc_1.abstractmethod
+    def MoveVolumes(
+        self,
+        request: _control_pb2.MoveVolumesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.MoveVolumesResponse, _abc.Awaitable[_control_pb2.MoveVolumesResponse]]:
+        """Starts a move; Volume.move shows how it goes. A volume without data gets the node as its place.
+        FAILED_PRECONDITION: one is moving already, or its tasks could not follow.
+        """
+
+    @_abc_1.abstractmethod
+    def CancelVolumeMove(
+        self,
+        request: _control_pb2.CancelVolumeMoveRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.CancelVolumeMoveResponse, _abc.Awaitable[_control_pb2.CancelVolumeMoveResponse]]:
+        """Ends the move of a volume, and of those that move with it. FAILED_PRECONDITION: none is under way."""
+
+    @_abc_1.abstractmethod
     def ListVolumes(
         self,
         request: _control_pb2.ListRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.ListVolumesResponse, _abc.Awaitable[_control_pb2.ListVolumesResponse]]:
-        """Volumes are recorded when tasks first use them."""
+    ) -> _typing.Union[_control_pb2.ListVolumesResponse, _abc.Awaitable[_control_pb2.ListVolumesResponse]]: ...
 
     @_abc_1.abstractmethod
     def GetVolume(

@@ -13,6 +13,10 @@
     [worker]                            # of swarm-worker alone
     docker_host = "unix:///var/run/docker.sock"
     metrics_address = ""                # the same for the worker's metrics, at another port
+    transfer_rate = "0"                 # this and the following: see docs/services/images.md
+    unused_images_age = "7d"
+    unused_images_size = "10g"
+    image_names_from = "nodes"
 """
 
 import tomllib

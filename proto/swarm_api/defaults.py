@@ -3,6 +3,7 @@
 API_PORT = 2377  # Docker Swarm's own, which we replace
 RAFT_PORT_OFFSET = 1  # the Raft transport listens on the API port plus this
 VXLAN_PORT = 4790  # 4789 is Docker Swarm's
+TRANSFER_PORT = 4790  # TCP: images and volumes from node to node; where it is closed, managers relay them
 WIREGUARD_PORT = 4792  # encrypted overlay traffic; network cards with RDMA keep 4791 for themselves
 
 STATE_DIR = "/var/lib/raftswarm"
@@ -42,12 +43,16 @@ PUBLISHED_PORTS = (30000, 32767)  # where unnamed published ports are taken from
 MAX_REPLICAS = 100_000  # of one service; more is a typing error
 MAX_OBJECT_SIZE_BYTES = 512 * 1024  # one Raft entry holds at least this
 MAX_DESCRIPTION_BYTES = 64 * 1024  # what a worker says of its machine
+MIN_FREE_DISK_BYTES = 100_000_000  # a disk with less is full
 MAX_LISTENING_PORTS = 256  # of each protocol, that a worker reports
 MAX_ROUTES = 64  # that a worker reports
 MAX_PLAIN_CONTAINERS = 64  # whose names a worker reports
 MAX_PLAIN_CONTAINER_NAMES = 4  # of each
 MAX_PROBLEMS = 16  # of its networks, that a worker reports
 MAX_PROBLEM_LENGTH = 1024  # characters of one
+BUILD_TIMEOUT_S = 3600
+BUILD_CACHE_BYTES = 10 * 2**30  # that a node keeps after a build
+BUILD_DISK_RESERVE_BYTES = 512 * 2**20  # a build is stopped when less is free: the node's tasks need the disk, too
 MAX_SECRET_SIZE_BYTES = 500 * 1024  # Docker's
 MAX_PASSWORD_BYTES = 1024
 LOG_WINDOW = 2  # chunks of one log that may be on their way to its reader

@@ -425,8 +425,9 @@ class Assignment(_message.Message):
     PORT_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
     CONFIG_FIELD_NUMBER: _builtins.int
+    REGISTRY_FIELD_NUMBER: _builtins.int
     key: _builtins.str
-    """Unique and stable: task/ID, network/ID, gateway/NETWORK/NODE, endpoint/NETWORK/TASK, service/NETWORK/SERVICE, port/PROTO/PORT, secret/ID, config/ID."""
+    """Unique and stable: task/ID, network/ID, gateway/NETWORK/NODE, endpoint/NETWORK/TASK, service/NETWORK/SERVICE, port/PROTO/PORT, secret/ID, config/ID, registry/TASK."""
     @_builtins.property
     def task(self) -> _objects_pb2.Task: ...
     @_builtins.property
@@ -443,6 +444,10 @@ class Assignment(_message.Message):
     def secret(self) -> Global___SecretAssignment: ...
     @_builtins.property
     def config(self) -> Global___ConfigAssignment: ...
+    @_builtins.property
+    def registry(self) -> _types_pb2.RegistrySources:
+        """of a task's image; not sent for a registry without a login or a setting"""
+
     def __init__(
         self,
         *,
@@ -455,12 +460,13 @@ class Assignment(_message.Message):
         port: Global___PortAssignment | None = ...,
         secret: Global___SecretAssignment | None = ...,
         config: Global___ConfigAssignment | None = ...,
+        registry: _types_pb2.RegistrySources | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "endpoint", b"endpoint", "gateway", b"gateway", "item", b"item", "network", b"network", "port", b"port", "secret", b"secret", "service", b"service", "task", b"task"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "endpoint", b"endpoint", "gateway", b"gateway", "item", b"item", "network", b"network", "port", b"port", "registry", b"registry", "secret", b"secret", "service", b"service", "task", b"task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "endpoint", b"endpoint", "gateway", b"gateway", "item", b"item", "key", b"key", "network", b"network", "port", b"port", "secret", b"secret", "service", b"service", "task", b"task"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "endpoint", b"endpoint", "gateway", b"gateway", "item", b"item", "key", b"key", "network", b"network", "port", b"port", "registry", b"registry", "secret", b"secret", "service", b"service", "task", b"task"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_item: _TypeAlias = _typing.Literal["task", "network", "gateway", "endpoint", "service", "port", "secret", "config"]  # noqa: Y015
+    _WhichOneofReturnType_item: _TypeAlias = _typing.Literal["task", "network", "gateway", "endpoint", "service", "port", "secret", "config", "registry"]  # noqa: Y015
     _WhichOneofArgType_item: _TypeAlias = _typing.Literal["item", b"item"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_item) -> _WhichOneofReturnType_item | None: ...
 

@@ -4,6 +4,7 @@ import grpc
 import warnings
 
 from swarm_api import images_pb2 as swarm__api_dot_images__pb2
+from swarm_api import objects_pb2 as swarm__api_dot_objects__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -34,48 +35,58 @@ class ImagesStub:
         Args:
             channel: A grpc.Channel.
         """
-        self.LoadImage = channel.stream_stream(
-                '/swarm.v1.Images/LoadImage',
-                request_serializer=swarm__api_dot_images__pb2.LoadImageRequest.SerializeToString,
-                response_deserializer=swarm__api_dot_images__pb2.LoadImageResponse.FromString,
+        self.ListImages = channel.unary_stream(
+                '/swarm.v1.Images/ListImages',
+                request_serializer=swarm__api_dot_images__pb2.ListImagesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.NodeImages.FromString,
                 _registered_method=True)
-        self.SaveImage = channel.unary_stream(
-                '/swarm.v1.Images/SaveImage',
-                request_serializer=swarm__api_dot_images__pb2.SaveImageRequest.SerializeToString,
-                response_deserializer=swarm__api_dot_images__pb2.SaveImageResponse.FromString,
+        self.UploadImage = channel.stream_stream(
+                '/swarm.v1.Images/UploadImage',
+                request_serializer=swarm__api_dot_images__pb2.UploadImageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.UploadImageResponse.FromString,
                 _registered_method=True)
-        self.CopyImage = channel.unary_stream(
-                '/swarm.v1.Images/CopyImage',
-                request_serializer=swarm__api_dot_images__pb2.CopyImageRequest.SerializeToString,
-                response_deserializer=swarm__api_dot_images__pb2.CopyImageResponse.FromString,
+        self.SpreadImage = channel.unary_stream(
+                '/swarm.v1.Images/SpreadImage',
+                request_serializer=swarm__api_dot_images__pb2.SpreadImageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.ImageProgress.FromString,
                 _registered_method=True)
         self.RemoveImage = channel.unary_unary(
                 '/swarm.v1.Images/RemoveImage',
                 request_serializer=swarm__api_dot_images__pb2.RemoveImageRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_images__pb2.RemoveImageResponse.FromString,
                 _registered_method=True)
+        self.FindImage = channel.unary_stream(
+                '/swarm.v1.Images/FindImage',
+                request_serializer=swarm__api_dot_images__pb2.FindImageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.FindImageResponse.FromString,
+                _registered_method=True)
+        self.ListKeptImages = channel.unary_unary(
+                '/swarm.v1.Images/ListKeptImages',
+                request_serializer=swarm__api_dot_objects__pb2.ImageNames.SerializeToString,
+                response_deserializer=swarm__api_dot_objects__pb2.ImageNames.FromString,
+                _registered_method=True)
 
 
 class ImagesServicer:
     """Missing associated documentation comment in .proto file."""
 
-    def LoadImage(self, request_iterator, context):
-        """Puts an image into a node's engine. The first request names both; the node answers whether it lacks the image, and only then the others
-        carry what `docker save` writes. The last answer comes when the node has the image.
+    def ListImages(self, request, context):
+        """The images in the engines, with one answer for each node. A caller who may not see all services gets those of the ones it sees.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def SaveImage(self, request, context):
-        """What `docker save` writes for an image of a node.
+    def UploadImage(self, request_iterator, context):
+        """Puts an image on one node. The node answers the first request with the layers that it lacks, and the other requests carry these,
+        in that order. The call ends when the node has the image.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def CopyImage(self, request, context):
-        """Copies an image from one node to others, and answers for each when that has succeeded or failed.
+    def SpreadImage(self, request, context):
+        """Gives an image a name on all nodes that are ready; those that lack it fetch it from the others. NOT_FOUND: none has it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -88,28 +99,53 @@ class ImagesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FindImage(self, request, context):
+        """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. If it has none, other
+        callers wait meanwhile, so that a registry sends the image once. PERMISSION_DENIED: none of the node's tasks names the image.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListKeptImages(self, request, context):
+        """Which of these names and ids a kept version of a service or a stack names.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ImagesServicer_to_server(servicer, server):
     rpc_method_handlers = {
-            'LoadImage': grpc.stream_stream_rpc_method_handler(
-                    servicer.LoadImage,
-                    request_deserializer=swarm__api_dot_images__pb2.LoadImageRequest.FromString,
-                    response_serializer=swarm__api_dot_images__pb2.LoadImageResponse.SerializeToString,
+            'ListImages': grpc.unary_stream_rpc_method_handler(
+                    servicer.ListImages,
+                    request_deserializer=swarm__api_dot_images__pb2.ListImagesRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.NodeImages.SerializeToString,
             ),
-            'SaveImage': grpc.unary_stream_rpc_method_handler(
-                    servicer.SaveImage,
-                    request_deserializer=swarm__api_dot_images__pb2.SaveImageRequest.FromString,
-                    response_serializer=swarm__api_dot_images__pb2.SaveImageResponse.SerializeToString,
+            'UploadImage': grpc.stream_stream_rpc_method_handler(
+                    servicer.UploadImage,
+                    request_deserializer=swarm__api_dot_images__pb2.UploadImageRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.UploadImageResponse.SerializeToString,
             ),
-            'CopyImage': grpc.unary_stream_rpc_method_handler(
-                    servicer.CopyImage,
-                    request_deserializer=swarm__api_dot_images__pb2.CopyImageRequest.FromString,
-                    response_serializer=swarm__api_dot_images__pb2.CopyImageResponse.SerializeToString,
+            'SpreadImage': grpc.unary_stream_rpc_method_handler(
+                    servicer.SpreadImage,
+                    request_deserializer=swarm__api_dot_images__pb2.SpreadImageRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.ImageProgress.SerializeToString,
             ),
             'RemoveImage': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveImage,
                     request_deserializer=swarm__api_dot_images__pb2.RemoveImageRequest.FromString,
                     response_serializer=swarm__api_dot_images__pb2.RemoveImageResponse.SerializeToString,
+            ),
+            'FindImage': grpc.unary_stream_rpc_method_handler(
+                    servicer.FindImage,
+                    request_deserializer=swarm__api_dot_images__pb2.FindImageRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.FindImageResponse.SerializeToString,
+            ),
+            'ListKeptImages': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListKeptImages,
+                    request_deserializer=swarm__api_dot_objects__pb2.ImageNames.FromString,
+                    response_serializer=swarm__api_dot_objects__pb2.ImageNames.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -123,7 +159,34 @@ class Images:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
-    def LoadImage(request_iterator,
+    def ListImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Images/ListImages',
+            swarm__api_dot_images__pb2.ListImagesRequest.SerializeToString,
+            swarm__api_dot_images__pb2.NodeImages.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UploadImage(request_iterator,
             target,
             options=(),
             channel_credentials=None,
@@ -136,9 +199,9 @@ class Images:
         return grpc.experimental.stream_stream(
             request_iterator,
             target,
-            '/swarm.v1.Images/LoadImage',
-            swarm__api_dot_images__pb2.LoadImageRequest.SerializeToString,
-            swarm__api_dot_images__pb2.LoadImageResponse.FromString,
+            '/swarm.v1.Images/UploadImage',
+            swarm__api_dot_images__pb2.UploadImageRequest.SerializeToString,
+            swarm__api_dot_images__pb2.UploadImageResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -150,7 +213,7 @@ class Images:
             _registered_method=True)
 
     @staticmethod
-    def SaveImage(request,
+    def SpreadImage(request,
             target,
             options=(),
             channel_credentials=None,
@@ -163,36 +226,9 @@ class Images:
         return grpc.experimental.unary_stream(
             request,
             target,
-            '/swarm.v1.Images/SaveImage',
-            swarm__api_dot_images__pb2.SaveImageRequest.SerializeToString,
-            swarm__api_dot_images__pb2.SaveImageResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def CopyImage(request,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.unary_stream(
-            request,
-            target,
-            '/swarm.v1.Images/CopyImage',
-            swarm__api_dot_images__pb2.CopyImageRequest.SerializeToString,
-            swarm__api_dot_images__pb2.CopyImageResponse.FromString,
+            '/swarm.v1.Images/SpreadImage',
+            swarm__api_dot_images__pb2.SpreadImageRequest.SerializeToString,
+            swarm__api_dot_images__pb2.ImageProgress.FromString,
             options,
             channel_credentials,
             insecure,
@@ -220,6 +256,60 @@ class Images:
             '/swarm.v1.Images/RemoveImage',
             swarm__api_dot_images__pb2.RemoveImageRequest.SerializeToString,
             swarm__api_dot_images__pb2.RemoveImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FindImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Images/FindImage',
+            swarm__api_dot_images__pb2.FindImageRequest.SerializeToString,
+            swarm__api_dot_images__pb2.FindImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListKeptImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Images/ListKeptImages',
+            swarm__api_dot_objects__pb2.ImageNames.SerializeToString,
+            swarm__api_dot_objects__pb2.ImageNames.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1,6 +1,7 @@
 """Names: which are allowed, how those of tasks, containers and bridges are made, and what nodes are called."""
 
 import re
+import zlib
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # the command line imports this before it knows whether it needs protobuf
@@ -16,12 +17,13 @@ NODE_SERVER_NAME = "swarm-node"  # in the certificate of every node: readers of 
 
 STACK_LABEL = "com.docker.stack.namespace"
 TASK_ID_LABEL = "swarm.task.id"
-IMAGE_ID_LABEL = "swarm.image.id"  # of an image that was built for the service
+BUILDER_LABEL = "swarm.builder"  # if nodes have it with the value "true", only they build images
 TASK_NAME_LABEL = "swarm.task.name"
 SERVICE_ID_LABEL = "swarm.service.id"
 SERVICE_NAME_LABEL = "swarm.service.name"
 NODE_ID_LABEL = "swarm.node.id"
 CLUSTER_ID_LABEL = "swarm.cluster.id"
+VOLUME_COPY_LABEL = "swarm.volume.copy"  # the id of the move that brought a volume to its node
 NETWORK_ID_LABEL = "swarm.network.id"
 
 INGRESS_NETWORK = "ingress"
@@ -50,6 +52,11 @@ def name_error(name: str, what: str) -> str | None:
             "and begin and end with a letter or digit."
         )
     return None
+
+
+def shortened(name: str) -> str:
+    """The name, or one that is short enough: its beginning and a checksum."""
+    return name if len(name) <= MAX_NAME_LENGTH else f"{name[: MAX_NAME_LENGTH - 8]}{zlib.crc32(name.encode()):08x}"
 
 
 def name_in_stack(stack: str, short: str) -> str:

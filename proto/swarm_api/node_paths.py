@@ -2,7 +2,7 @@
 
 <state>/node/       who it is: node.json, node.crt, node.key, ca.crt, overlay.key
 <state>/manager/    Raft data and keys of its manager, if it has one
-<state>/worker/     the last assignments
+<state>/worker/     the last assignments, and images on their way
 <state>/log/        what manager and, without systemd, worker print
 <run>/              sockets, process ids, and secrets in memory: gone after a reboot
 """
@@ -70,6 +70,11 @@ class NodePaths:
     def worker_dir(self) -> Path:
         """What the daemon remembers about its tasks."""
         return self.state_dir / "worker"
+
+    @property
+    def images_dir(self) -> Path:
+        """Layers on their way from or to other nodes, and which images the cluster brought here."""
+        return self.worker_dir / "images"
 
     @property
     def overlay_key_file(self) -> Path:

@@ -155,6 +155,8 @@ class NodeDescription(_message.Message):
     NETWORK_FAULTS_FIELD_NUMBER: _builtins.int
     PATH_MTU_FIELD_NUMBER: _builtins.int
     PLAIN_CONTAINERS_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
+    DISK_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_error: _builtins.str
     """Why the node cannot run tasks (no engine, no permission for its socket, ...); empty: it can."""
@@ -201,6 +203,14 @@ class NodeDescription(_message.Message):
     def network_faults(self) -> Global___NetworkFaults: ...
     @_builtins.property
     def plain_containers(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlainContainer]: ...
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageNames]:
+        """in its engine; the newest ones where there are very many"""
+
+    @_builtins.property
+    def disk(self) -> Global___Disk:
+        """of its engine's data; unset: not known. Small changes are not reported"""
+
     def __init__(
         self,
         *,
@@ -223,14 +233,62 @@ class NodeDescription(_message.Message):
         network_faults: Global___NetworkFaults | None = ...,
         path_mtu: _builtins.int = ...,
         plain_containers: _abc.Iterable[Global___PlainContainer] | None = ...,
+        images: _abc.Iterable[Global___ImageNames] | None = ...,
+        disk: Global___Disk | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeDescription: _TypeAlias = NodeDescription  # noqa: Y015
+
+@_typing.final
+class ImageNames(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageNames: _TypeAlias = ImageNames  # noqa: Y015
+
+@_typing.final
+class Disk(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    FREE_BYTES_FIELD_NUMBER: _builtins.int
+    IS_FULL_FIELD_NUMBER: _builtins.int
+    size_bytes: _builtins.int
+    free_bytes: _builtins.int
+    is_full: _builtins.bool
+    """the node gets no new tasks"""
+    def __init__(
+        self,
+        *,
+        size_bytes: _builtins.int = ...,
+        free_bytes: _builtins.int = ...,
+        is_full: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["free_bytes", b"free_bytes", "is_full", b"is_full", "size_bytes", b"size_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Disk: _TypeAlias = Disk  # noqa: Y015
 
 @_typing.final
 class PlainContainer(_message.Message):
@@ -1548,7 +1606,7 @@ Global___User: _TypeAlias = User  # noqa: Y015
 
 @_typing.final
 class Volume(_message.Message):
-    """A named volume whose data are on nodes. It is recorded when a task with it is assigned to a node, and stays when its users are gone."""
+    """A named volume. It is created by a user or recorded when a task with it is assigned to a node, and stays when its users are gone."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1581,10 +1639,35 @@ class Volume(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Leftover(_message.Message):
+        """A copy that a move left behind. No task gets it, and the leader deletes it."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NODE_ID_FIELD_NUMBER: _builtins.int
+        COPY_ID_FIELD_NUMBER: _builtins.int
+        node_id: _builtins.str
+        copy_id: _builtins.str
+        """see VolumeCopy"""
+        def __init__(
+            self,
+            *,
+            node_id: _builtins.str = ...,
+            copy_id: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "node_id", b"node_id"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
+    MOVE_FIELD_NUMBER: _builtins.int
+    LEFTOVERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
@@ -1592,6 +1675,12 @@ class Volume(_message.Message):
     def spec(self) -> _specs_pb2.VolumeSpec: ...
     @_builtins.property
     def data(self) -> _containers.RepeatedCompositeFieldContainer[Global___Volume.NodeData]: ...
+    @_builtins.property
+    def move(self) -> Global___VolumeMove:
+        """the latest"""
+
+    @_builtins.property
+    def leftovers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Volume.Leftover]: ...
     def __init__(
         self,
         *,
@@ -1599,14 +1688,89 @@ class Volume(_message.Message):
         meta: _types_pb2.Meta | None = ...,
         spec: _specs_pb2.VolumeSpec | None = ...,
         data: _abc.Iterable[Global___Volume.NodeData] | None = ...,
+        move: Global___VolumeMove | None = ...,
+        leftovers: _abc.Iterable[Global___Volume.Leftover] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "move", b"move", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "id", b"id", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "id", b"id", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Volume: _TypeAlias = Volume  # noqa: Y015
+
+@_typing.final
+class VolumeMove(_message.Message):
+    """The move of a volume's data from one node to another."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Phase:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _PhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[VolumeMove._Phase.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        PHASE_NONE: VolumeMove._Phase.ValueType  # 0
+        PHASE_CHECKING: VolumeMove._Phase.ValueType  # 1
+        """whether the target can take the data; the tasks still run"""
+        PHASE_STOPPING: VolumeMove._Phase.ValueType  # 2
+        """the tasks"""
+        PHASE_COPYING: VolumeMove._Phase.ValueType  # 3
+        PHASE_DONE: VolumeMove._Phase.ValueType  # 4
+        PHASE_FAILED: VolumeMove._Phase.ValueType  # 5
+        """or cancelled: the data are where they were"""
+
+    class Phase(_Phase, metaclass=_PhaseEnumTypeWrapper): ...
+    PHASE_NONE: VolumeMove.Phase.ValueType  # 0
+    PHASE_CHECKING: VolumeMove.Phase.ValueType  # 1
+    """whether the target can take the data; the tasks still run"""
+    PHASE_STOPPING: VolumeMove.Phase.ValueType  # 2
+    """the tasks"""
+    PHASE_COPYING: VolumeMove.Phase.ValueType  # 3
+    PHASE_DONE: VolumeMove.Phase.ValueType  # 4
+    PHASE_FAILED: VolumeMove.Phase.ValueType  # 5
+    """or cancelled: the data are where they were"""
+
+    ID_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    SOURCE_NODE_ID_FIELD_NUMBER: _builtins.int
+    TARGET_NODE_ID_FIELD_NUMBER: _builtins.int
+    SOURCE_COPY_ID_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    COPIED_BYTES_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """the same for volumes that move together"""
+    phase: Global___VolumeMove.Phase.ValueType
+    source_node_id: _builtins.str
+    target_node_id: _builtins.str
+    source_copy_id: _builtins.str
+    """see VolumeCopy"""
+    size_bytes: _builtins.int
+    """on the source's disk, before the tasks stopped"""
+    copied_bytes: _builtins.int
+    message: _builtins.str
+    """what holds it up, or why it failed"""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        phase: Global___VolumeMove.Phase.ValueType = ...,
+        source_node_id: _builtins.str = ...,
+        target_node_id: _builtins.str = ...,
+        source_copy_id: _builtins.str = ...,
+        size_bytes: _builtins.int = ...,
+        copied_bytes: _builtins.int = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied_bytes", b"copied_bytes", "id", b"id", "message", b"message", "phase", b"phase", "size_bytes", b"size_bytes", "source_copy_id", b"source_copy_id", "source_node_id", b"source_node_id", "target_node_id", b"target_node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeMove: _TypeAlias = VolumeMove  # noqa: Y015
 
 @_typing.final
 class Group(_message.Message):

@@ -423,6 +423,7 @@ class ContainerSpec(_message.Message):
     ISOLATION_FIELD_NUMBER: _builtins.int
     ANNOTATIONS_FIELD_NUMBER: _builtins.int
     PULL_POLICY_FIELD_NUMBER: _builtins.int
+    IMAGE_PIN_FIELD_NUMBER: _builtins.int
     MEMORY_SWAP_BYTES_FIELD_NUMBER: _builtins.int
     MEMORY_SWAPPINESS_FIELD_NUMBER: _builtins.int
     CPU_SHARES_FIELD_NUMBER: _builtins.int
@@ -455,6 +456,8 @@ class ContainerSpec(_message.Message):
     domainname: _builtins.str
     isolation: _builtins.str
     pull_policy: Global___ContainerSpec.PullPolicy.ValueType
+    image_pin: _builtins.str
+    """IMAGE@DIGEST: what `image` stood for at the deploy; without effect once `image` is another"""
     memory_swap_bytes: _builtins.int
     memory_swappiness: _builtins.int
     cpu_shares: _builtins.int
@@ -576,6 +579,7 @@ class ContainerSpec(_message.Message):
         isolation: _builtins.str = ...,
         annotations: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         pull_policy: Global___ContainerSpec.PullPolicy.ValueType = ...,
+        image_pin: _builtins.str = ...,
         memory_swap_bytes: _builtins.int = ...,
         memory_swappiness: _builtins.int | None = ...,
         cpu_shares: _builtins.int = ...,
@@ -589,7 +593,7 @@ class ContainerSpec(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_init", b"_init", "_memory_swappiness", b"_memory_swappiness", "dns_config", b"dns_config", "healthcheck", b"healthcheck", "init", b"init", "memory_swappiness", b"memory_swappiness", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_init", b"_init", "_memory_swappiness", b"_memory_swappiness", "annotations", b"annotations", "args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "cgroup_parent", b"cgroup_parent", "cgroupns_mode", b"cgroupns_mode", "clear_args", b"clear_args", "clear_command", b"clear_command", "command", b"command", "configs", b"configs", "cpu_shares", b"cpu_shares", "cpuset_cpus", b"cpuset_cpus", "device_cgroup_rules", b"device_cgroup_rules", "device_requests", b"device_requests", "devices", b"devices", "dir", b"dir", "dns_config", b"dns_config", "domainname", b"domainname", "env", b"env", "groups", b"groups", "healthcheck", b"healthcheck", "hostname", b"hostname", "hosts", b"hosts", "image", b"image", "init", b"init", "ipc_mode", b"ipc_mode", "isolation", b"isolation", "labels", b"labels", "memory_swap_bytes", b"memory_swap_bytes", "memory_swappiness", b"memory_swappiness", "mounts", b"mounts", "oom_kill_disable", b"oom_kill_disable", "oom_score_adj", b"oom_score_adj", "open_stdin", b"open_stdin", "pid_mode", b"pid_mode", "post_start", b"post_start", "pre_stop", b"pre_stop", "privileged", b"privileged", "pull_policy", b"pull_policy", "read_only", b"read_only", "runtime", b"runtime", "secrets", b"secrets", "security_opt", b"security_opt", "shm_size_bytes", b"shm_size_bytes", "stop_grace_period", b"stop_grace_period", "stop_signal", b"stop_signal", "storage_opt", b"storage_opt", "sysctls", b"sysctls", "tty", b"tty", "ulimits", b"ulimits", "user", b"user", "userns_mode", b"userns_mode", "uts_mode", b"uts_mode"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_init", b"_init", "_memory_swappiness", b"_memory_swappiness", "annotations", b"annotations", "args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "cgroup_parent", b"cgroup_parent", "cgroupns_mode", b"cgroupns_mode", "clear_args", b"clear_args", "clear_command", b"clear_command", "command", b"command", "configs", b"configs", "cpu_shares", b"cpu_shares", "cpuset_cpus", b"cpuset_cpus", "device_cgroup_rules", b"device_cgroup_rules", "device_requests", b"device_requests", "devices", b"devices", "dir", b"dir", "dns_config", b"dns_config", "domainname", b"domainname", "env", b"env", "groups", b"groups", "healthcheck", b"healthcheck", "hostname", b"hostname", "hosts", b"hosts", "image", b"image", "image_pin", b"image_pin", "init", b"init", "ipc_mode", b"ipc_mode", "isolation", b"isolation", "labels", b"labels", "memory_swap_bytes", b"memory_swap_bytes", "memory_swappiness", b"memory_swappiness", "mounts", b"mounts", "oom_kill_disable", b"oom_kill_disable", "oom_score_adj", b"oom_score_adj", "open_stdin", b"open_stdin", "pid_mode", b"pid_mode", "post_start", b"post_start", "pre_stop", b"pre_stop", "privileged", b"privileged", "pull_policy", b"pull_policy", "read_only", b"read_only", "runtime", b"runtime", "secrets", b"secrets", "security_opt", b"security_opt", "shm_size_bytes", b"shm_size_bytes", "stop_grace_period", b"stop_grace_period", "stop_signal", b"stop_signal", "storage_opt", b"storage_opt", "sysctls", b"sysctls", "tty", b"tty", "ulimits", b"ulimits", "user", b"user", "userns_mode", b"userns_mode", "uts_mode", b"uts_mode"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__init: _TypeAlias = _typing.Literal["init"]  # noqa: Y015
     _WhichOneofArgType__init: _TypeAlias = _typing.Literal["_init", b"_init"]  # noqa: Y015
@@ -1292,6 +1296,32 @@ class NamespacePolicy(_message.Message):
 Global___NamespacePolicy: _TypeAlias = NamespacePolicy  # noqa: Y015
 
 @_typing.final
+class RegistryMirror(_message.Message):
+    """A registry that is asked before another one."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REGISTRY_FIELD_NUMBER: _builtins.int
+    MIRROR_FIELD_NUMBER: _builtins.int
+    registry: _builtins.str
+    """HOST[:PORT]"""
+    mirror: _builtins.str
+    """HOST[:PORT]"""
+    def __init__(
+        self,
+        *,
+        registry: _builtins.str = ...,
+        mirror: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["mirror", b"mirror", "registry", b"registry"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RegistryMirror: _TypeAlias = RegistryMirror  # noqa: Y015
+
+@_typing.final
 class ClusterSpec(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1310,6 +1340,8 @@ class ClusterSpec(_message.Message):
     REMOVE_DEAD_MANAGERS_AFTER_FIELD_NUMBER: _builtins.int
     RESTART_GRACE_FIELD_NUMBER: _builtins.int
     MAINTENANCE_GRACE_FIELD_NUMBER: _builtins.int
+    REGISTRY_MIRRORS_FIELD_NUMBER: _builtins.int
+    INSECURE_REGISTRIES_FIELD_NUMBER: _builtins.int
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
     NAMESPACE_POLICIES_FIELD_NUMBER: _builtins.int
     ENCRYPTED_OVERLAYS_FIELD_NUMBER: _builtins.int
@@ -1361,6 +1393,12 @@ class ClusterSpec(_message.Message):
         """for how long tasks wait for a node in maintenance; unset: 10 min"""
 
     @_builtins.property
+    def registry_mirrors(self) -> _containers.RepeatedCompositeFieldContainer[Global___RegistryMirror]: ...
+    @_builtins.property
+    def insecure_registries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """HOST[:PORT] of those that may speak plain HTTP, or have any certificate"""
+
+    @_builtins.property
     def bind_roots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """with the policy `restricted`: the only folders of nodes that services may mount"""
 
@@ -1384,13 +1422,15 @@ class ClusterSpec(_message.Message):
         remove_dead_managers_after: _duration_pb2.Duration | None = ...,
         restart_grace: _duration_pb2.Duration | None = ...,
         maintenance_grace: _duration_pb2.Duration | None = ...,
+        registry_mirrors: _abc.Iterable[Global___RegistryMirror] | None = ...,
+        insecure_registries: _abc.Iterable[_builtins.str] | None = ...,
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
         namespace_policies: _abc.Iterable[Global___NamespacePolicy] | None = ...,
         encrypted_overlays: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1400,17 +1440,45 @@ Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
 class VolumeSpec(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DriverOptsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ANNOTATIONS_FIELD_NUMBER: _builtins.int
+    DRIVER_FIELD_NUMBER: _builtins.int
+    DRIVER_OPTS_FIELD_NUMBER: _builtins.int
+    driver: _builtins.str
+    """empty: local. A service that mounts the volume gets both fields into its mount"""
     @_builtins.property
     def annotations(self) -> _types_pb2.Annotations: ...
+    @_builtins.property
+    def driver_opts(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
         self,
         *,
         annotations: _types_pb2.Annotations | None = ...,
+        driver: _builtins.str = ...,
+        driver_opts: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "driver", b"driver", "driver_opts", b"driver_opts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,7 +4,7 @@ A task's states are SwarmKit's; they only move forward (types.proto, TaskState).
 """
 
 from swarm_api.enums import label
-from swarm_api.objects_pb2 import Node, Task, TaskStatus
+from swarm_api.objects_pb2 import Node, Task, TaskStatus, Volume, VolumeMove
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY, TaskState
 
 LEFT = "It left the cluster."  # the message of such a node's status
@@ -93,3 +93,13 @@ def is_rebooting(node: Node) -> bool:
     """Whether the node is down for maintenance, and its tasks still wait for it."""
     is_expected = node.status.state == NODE_STATE_DOWN and node.status.HasField("expected_by")
     return is_expected and node.spec.availability == NODE_AVAILABILITY_MAINTENANCE
+
+
+def is_moving(volume: Volume) -> bool:
+    """Whether a move of the volume is under way."""
+    return VolumeMove.PHASE_NONE < volume.move.phase < VolumeMove.PHASE_DONE
+
+
+def has_options(volume: Volume) -> bool:
+    """Whether the volume was created with a driver or options, and so is not a plain folder of an engine."""
+    return volume.spec.driver not in ("", "local") or bool(volume.spec.driver_opts)

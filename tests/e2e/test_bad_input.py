@@ -28,8 +28,12 @@ def create(swarm: Swarm, name: str, *flags: str) -> None:
 def test_an_image_that_does_not_exist_is_named_in_service_ps(swarm: Swarm) -> None:
     said = refused(swarm, "service", "create", "--name", "noimage", "--timeout", "6", "no-such-image:9", code=4)
     assert "noimage" in said
-    tasks = swarm.ask("service", "ps", "noimage")["tasks"]
-    assert any("no-such-image:9" in task["status"].get("err", "") for task in tasks)
+
+    def is_rejected() -> bool:
+        tasks = swarm.ask("service", "ps", "noimage")["tasks"]
+        return any("no-such-image:9" in task["status"].get("err", "") for task in tasks)
+
+    swarm.wait(is_rejected, "the end of the search on all nodes", 60)
     assert "no-such-image:9" in swarm.cli("service", "ps", "noimage").stdout
     swarm.cli("service", "rm", "noimage")
 

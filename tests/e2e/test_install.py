@@ -12,6 +12,7 @@ from testbed.roots import ENGINE_AND_DEPENDENCIES
 from testbed.swarm import Swarm
 from tests.e2e.checkup import doctor, failures
 from tests.e2e.installing import Node, documented, run_the_example
+from tests.volume_files import described, fill
 
 pytestmark = pytest.mark.timeout(900)  # the first test may have to make roots, package and image
 WAIT_S = 120
@@ -94,6 +95,17 @@ def test_a_confined_daemon_gives_tasks_their_files_and_enters_them(nodes: list[N
     assert swarm.cli("stats", "--no-stream", "files").stdout.count("files.") == len(nodes)
 
 
+def test_a_confined_daemon_keeps_everything_of_a_volume(nodes: list[Node], swarm: Swarm) -> None:
+    first, folder = nodes[0].machine, "/var/lib/docker/volumes/data/_data"
+    first.shell(f"docker volume create data; swarm-cli volume create data; swarm-cli volume move data {first.name}")
+    fill(first.path(folder))
+    before = described(first.path(folder))
+    for node in reversed(nodes):
+        swarm.wait(lambda: not swarm.ask("volume", "inspect", "data")[0]["leftovers"], "one copy", WAIT_S)
+        swarm.cli("volume", "move", "data", node.machine.name)
+        assert described(node.machine.path(folder)) == before
+
+
 def test_the_package_has_man_pages_completion_and_a_valid_unit(nodes: list[Node], swarm: Swarm) -> None:
     for node in one_of_each(nodes, "package"):
         shell = node.machine.shell
@@ -106,7 +118,7 @@ def test_the_unit_confines_the_daemon(nodes: list[Node], swarm: Swarm) -> None:
     for node in one_of_each(nodes, "package", "wheel"):
         lines = node.machine.shell("cat /proc/$(cat /run/raftswarm/worker.pid)/status").stdout.splitlines()
         status = dict(line.split(":", 1) for line in lines)
-        assert (int(status["CapEff"], 16).bit_count(), int(status["Seccomp"])) == (9, 2)  # no machine has SYS_MODULE
+        assert (int(status["CapEff"], 16).bit_count(), int(status["Seccomp"])) == (12, 2)  # no machine has SYS_MODULE
 
 
 def test_the_container_names_the_option_that_it_lacks(nodes: list[Node], swarm: Swarm) -> None:

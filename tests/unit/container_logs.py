@@ -8,6 +8,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import LogChunk, LogRead, NodeUsage, ReadLogsRequest, ReadLogsResponse
 from swarm_manager.errors import ManagerError
 
+from tests.unit.engines_with_images import EnginesWithImages
+
 STDOUT, STDERR = 1, 2
 _START_NS = 1_800_000_000 * 10**9
 
@@ -54,6 +56,7 @@ class LoggingNodes:
     frames: dict[str, list[Frame]] = field(default_factory=dict)  # by task
     ended: set[str] = field(default_factory=set)  # tasks whose containers have
     failures: dict[str, list[ManagerError]] = field(default_factory=dict)  # by task; for the next calls, one each
+    engines: EnginesWithImages = field(default_factory=EnginesWithImages)
     reads: list[LogRead] = field(default_factory=list)
     usage: dict[str, NodeUsage] = field(default_factory=dict)  # by node
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -76,8 +79,11 @@ class LoggingNodes:
     async def call(
         self, node_id: str, method: str, requests: AsyncIterator[bytes], over: asyncio.Event | None = None
     ) -> AsyncGenerator[bytes, None]:
-        """Answer ReadLogs, ReadNodeLogs and WatchUsage."""
+        """Answer ReadLogs, ReadNodeLogs, WatchUsage, and what `engines` does."""
         del over
+        if hasattr(self.engines, method):
+            yield (await getattr(self.engines, method)(requests)).SerializeToString()
+            return
         if method == "WatchUsage":
             while True:
                 changed = self._changed

@@ -7,10 +7,12 @@ from dataclasses import dataclass
 from swarm_api.daemon_settings import LOG_FORMATS, LOG_LEVELS, DaemonSettings, SettingsError, load_settings
 from swarm_api.defaults import CONFIG_FILE, RUN_DIR, STATE_DIR
 from swarm_api.metrics.endpoint import Endpoint, EndpointError, endpoint_at
+from swarm_api.syntax.quantities import parse_duration_ns, parse_size
 
 from swarm_worker.errors import ConfigError
 
 DOCKER_HOST = "unix:///var/run/docker.sock"
+_QUANTITIES = {"transfer_rate": parse_size, "unused_images_age": parse_duration_ns, "unused_images_size": parse_size}
 
 _DESCRIPTION = """\
 The daemon of a Raftswarm node. It runs on every machine of the cluster, runs the tasks that the leading manager
@@ -45,6 +47,25 @@ class Config(DaemonSettings):
 
     docker_host: str = DOCKER_HOST
     metrics_address: str = ""
+    transfer_rate: str = "0"
+    unused_images_age: str = "7d"
+    unused_images_size: str = "10g"
+    image_names_from: str = "nodes"
+
+    @property
+    def unused_images_age_s(self) -> float:
+        """For how long an image that nothing needs is kept."""
+        return parse_duration_ns(self.unused_images_age) / 1e9
+
+    @property
+    def unused_images_bytes(self) -> int:
+        """How much such images may take together."""
+        return parse_size(self.unused_images_size)
+
+    @property
+    def transfer_bytes_per_s(self) -> int:
+        """How fast this node may send images and volumes; 0: as fast as it can."""
+        return parse_size(self.transfer_rate)
 
 
 def parse(arguments: Sequence[str]) -> Config:
@@ -55,6 +76,13 @@ def parse(arguments: Sequence[str]) -> Config:
         raise ConfigError(f"{error}.") from error
     if "://" not in config.docker_host:
         raise ConfigError(f"docker_host must be an address like {DOCKER_HOST}, not {config.docker_host!r}.")
+    if config.image_names_from not in ("nodes", "managers"):
+        raise ConfigError(f"image_names_from must be nodes or managers, not {config.image_names_from!r}.")
+    for name, read in _QUANTITIES.items():
+        try:
+            read(getattr(config, name))
+        except ValueError as error:
+            raise ConfigError(f"{name}: {error}") from error
     metrics_endpoint(config)
     return config
 

@@ -1,19 +1,18 @@
 """Deploying and removing stacks, for `stack deploy|rm` and for `up` and `down`."""
 
-import dataclasses
 from collections.abc import Collection
 
 import click
-from swarm_api.compose.convert import Conversion, convert
+from swarm_api.compose.convert import convert
 from swarm_api.compose.load import Project
-from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, StackChange
+from swarm_api.control_pb2 import DeployStackResponse, StackChange
 from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import ObjectKind
 
-from swarm_cli.actions.push_images import make_images, note_images
+from swarm_cli.actions.build_images import Builder
+from swarm_cli.actions.provide_images import provide_images
 from swarm_cli.actions.wait import Wait, wait_for, wait_until_stopped
 from swarm_cli.errors import EXIT_WOULD_CHANGE
-from swarm_cli.local import docker
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import warn
 from swarm_cli.render.stacks import show_changes, show_plan
@@ -29,6 +28,7 @@ def deploy(
     prune: bool = False,
     dry_run: bool = False,
     build: bool | None = None,
+    local: bool = False,
     replace: Collection[str] = (),
 ) -> None:
     """Deploy a project as `stack`, print the changes, and wait until the services run.
@@ -45,13 +45,7 @@ def deploy(
     request.keep_services.extend(
         name_in_stack(stack, short) for short in project.defined if prune and short not in project.services
     )
-    for one in conversion.builds if build is None else ():
-        if one.is_named:
-            warn(f"The image {one.image} of {one.service} is not built here; 'up --build' builds it.")
-    if build and dry_run and conversion.builds:
-        warn("A dry run builds nothing, so it does not show the tasks that a new image would replace.")
-    if conversion.builds:
-        _provide_images(session, conversion, build=build)
+    provide_images(session, conversion, Builder(local, quiet=wait.quiet), build=build)
     response = session.client.stacks.deploy(request)
     if response.previous_folder:
         warn(
@@ -71,20 +65,6 @@ def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry
         wait_for(session, running_services(response), wait)
     elif any(change.action != StackChange.ACTION_UNCHANGED for change in response.changes):
         raise click.exceptions.Exit(EXIT_WOULD_CHANGE)
-
-
-def _provide_images(session: Session, conversion: Conversion, *, build: bool | None) -> None:
-    """Build images and put them on the nodes, unless this is a dry run, and note them in the request."""
-    request, builds, always = conversion.request, conversion.builds, bool(build)
-    if build is False:  # what this machine lacks, the nodes must have
-        builds = [one if docker.has_image(one.image) else dataclasses.replace(one, is_named=True) for one in builds]
-    if not request.dry_run:
-        trial = DeployStackRequest()
-        trial.CopyFrom(request)
-        trial.dry_run = True
-        session.client.stacks.deploy(trial)  # what the managers refuse should not cost minutes of building
-        make_images(session, builds, always=always)
-    note_images(session, builds, request, built=always and not request.dry_run)
 
 
 def running_services(response: DeployStackResponse) -> list[str]:

@@ -23,7 +23,7 @@ from swarm_api.states import is_over, is_wanted
 from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
 
 from swarm_cli.actions.deploy import deploy, remove
-from swarm_cli.actions.remove_images import remove_images
+from swarm_cli.actions.remove_images import pinned_images, remove_images
 from swarm_cli.actions.remove_volumes import remove_volume
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import project_task_options, show_tasks
@@ -55,11 +55,12 @@ _grace_option = click.option(
     metavar="SECONDS",
     help="Time that containers have to stop before they are killed. Default: their stop_grace_period.",
 )
-_some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
+local_option = click.option("--local", is_flag=True, help="Build with this machine's Docker instead of on a node.")
+some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 
 
 @click.command()
-@_some_services
+@some_services
 @project_options
 @click.option("--scale", "scales", multiple=True, metavar="SERVICE=N", help="Number of a service's tasks.")
 @click.option("--no-deps", is_flag=True, help="Leave out the services that those named depend on.")
@@ -78,6 +79,7 @@ _some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
     default=None,
     help="Build all images that the file can build, or none. Default: those that are missing.",
 )
+@local_option
 @format_option
 @click.option("--detach", "-d", is_flag=True, help="Exit immediately instead of waiting for tasks to run.")
 @click.option("--wait", "must_wait", is_flag=True, help="Wait until the tasks run and are healthy, even with --detach.")
@@ -92,6 +94,7 @@ def up(
     prune: bool,
     dry_run: bool,
     build: bool | None,
+    local: bool,
     detach: bool,
     must_wait: bool,
     quiet: bool,
@@ -103,6 +106,8 @@ def up(
     """
     if no_deps and not services:
         raise click.UsageError("--no-deps needs the names of services")
+    if local and build is False:
+        raise click.UsageError("--local is for builds; leave out --no-build")
     loaded = with_settings(project.load(services, is_for_convert=True), dict(parse_targets(scales)), pull)
     if services:
         loaded = selected(loaded, services, with_dependencies=not no_deps)
@@ -110,11 +115,13 @@ def up(
     replace = set((services or loaded.services) if force_recreate else ())  # as in compose, not what those depend on
     if pull == "always":  # nodes pull only for new tasks
         replace.update(pulled(loaded))
-    deploy(current(), loaded, loaded.name, wait, prune=prune, dry_run=dry_run, build=build, replace=replace)
+    deploy(
+        current(), loaded, loaded.name, wait, prune=prune, dry_run=dry_run, build=build, local=local, replace=replace
+    )
 
 
 @click.command()
-@_some_services
+@some_services
 @project_options
 @click.option("--all", "-a", "show_all", is_flag=True, help="Include tasks that have ended and were replaced.")
 @click.option("--services", "only_services", is_flag=True, help="Print only the names of the tasks' services.")
@@ -126,7 +133,7 @@ def ps(services: tuple[str, ...], project: ProjectChoice, show_all: bool, only_s
     """
     if only_services and current().format != "table":
         raise click.UsageError("--services prints only names; leave out --format")
-    tasks = current().client.tasks.list(service_ids=[one.id for one in _services(project, services)])
+    tasks = current().client.tasks.list(service_ids=[one.id for one in deployed_services(project, services)])
     shown = [task for task in tasks if show_all or is_wanted(task) or not is_over(task)]
     show_tasks(current(), shown, services_of=project.stack() if only_services else "", **options)
 
@@ -147,7 +154,7 @@ def ls(show_all: bool, filters: dict[str, list[str]]) -> None:
 
 
 @click.command()
-@_some_services
+@some_services
 @project_log_options
 @log_options
 def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> None:
@@ -155,7 +162,7 @@ def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> N
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    selection = LogSelection(services=[one.id for one in _services(project, services)]) if services else None
+    selection = LogSelection(services=[one.id for one in deployed_services(project, services)]) if services else None
     show_logs(current(), selection or LogSelection(stack=project.stack()), **options)
 
 
@@ -166,13 +173,13 @@ def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> N
 def scale(targets: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Scale services of this folder's compose project."""
     parsed = parse_targets(targets)
-    found = _services(project, [short for short, _ in parsed])
+    found = deployed_services(project, [short for short, _ in parsed])
     ids = [scale_one(name_of(service), replicas).id for service, (_, replicas) in zip(found, parsed, strict=True)]
     wait_for(current(), ids, Wait(detach, quiet, timeout_s))
 
 
 @click.command()
-@_some_services
+@some_services
 @project_options
 @_grace_option
 @partial(wait_options, timeout_flag="--wait-timeout")
@@ -188,7 +195,7 @@ def stop(
 
 
 @click.command()
-@_some_services
+@some_services
 @project_options
 @wait_options
 def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
@@ -203,7 +210,7 @@ def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet
 
 def _stopped_dependencies(project: ProjectChoice, names: Sequence[str]) -> list[str]:
     """The project's other services that these depend on, directly or not, and that were stopped; all by full name."""
-    others = {name_of(one): one.spec for one in _services(project, ())}
+    others = {name_of(one): one.spec for one in deployed_services(project, ())}
     left, stopped = [others.pop(name) for name in names if name in others], []
     while left:
         for dependency in left.pop().depends_on:
@@ -215,7 +222,7 @@ def _stopped_dependencies(project: ProjectChoice, names: Sequence[str]) -> list[
 
 
 @click.command()
-@_some_services
+@some_services
 @project_options
 @_grace_option
 @partial(wait_options, timeout_flag="--wait-timeout")
@@ -226,7 +233,7 @@ def restart(
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    found = _services(project, services)
+    found = deployed_services(project, services)
     ids = change(tuple(name_of(one) for one in found if is_stopped(one.spec)), "start")
     ids += change(tuple(name_of(one) for one in found if not is_stopped(one.spec)), "restart", grace_s=grace_s)
     wait_for(current(), ids, Wait(detach, quiet, timeout_s and timeout_s + (grace_s or 0)))
@@ -235,7 +242,7 @@ def restart(
 def _stoppable(project: ProjectChoice, services: Sequence[str]) -> tuple[str, ...]:
     """The full names of these services; of the whole project, those that can be stopped and started."""
     chosen = []
-    for service in _services(project, services):
+    for service in deployed_services(project, services):
         if services or _can_stop(service.spec):
             chosen.append(name_of(service))
         elif is_job(service.spec):
@@ -247,7 +254,7 @@ def _can_stop(spec: ServiceSpec) -> bool:
     return spec.HasField("schedule") or not (is_job(spec) or is_scaled_to_zero(spec))
 
 
-def _services(project: ProjectChoice, names: Sequence[str]) -> list[Service]:
+def deployed_services(project: ProjectChoice, names: Sequence[str]) -> list[Service]:
     """The project's services with these names in the compose file, or all; CliError when one is not deployed."""
     stack = project.stack()
     deployed = {
@@ -263,7 +270,7 @@ def _services(project: ProjectChoice, names: Sequence[str]) -> list[Service]:
 
 
 @click.command()
-@_some_services
+@some_services
 @project_options
 @click.option("--signal", "-s", default="KILL", show_default=True, help="Signal to send, by name or number.")
 def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None:
@@ -274,30 +281,35 @@ def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None
     """
     states = (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING)
     _each_task(
-        _services(project, services), "signal", partial(current().client.containers.signal, signal=signal), states
+        deployed_services(project, services),
+        "signal",
+        partial(current().client.containers.signal, signal=signal),
+        states,
     )
 
 
 @click.command()
-@_some_services
+@some_services
 @project_options
 def pause(services: tuple[str, ...], project: ProjectChoice) -> None:
     """Freeze the processes of this folder's compose project until 'unpause'.
 
     Paused tasks receive no traffic. SERVICE is a name in the compose file. Default: all services.
     """
-    _each_task(_services(project, services), "pause", current().client.containers.pause)
+    _each_task(deployed_services(project, services), "pause", current().client.containers.pause)
 
 
 @click.command()
-@_some_services
+@some_services
 @project_options
 def unpause(services: tuple[str, ...], project: ProjectChoice) -> None:
     """Let the paused processes of this folder's compose project continue.
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    _each_task(_services(project, services), "unpause", partial(current().client.containers.pause, paused=False))
+    _each_task(
+        deployed_services(project, services), "unpause", partial(current().client.containers.pause, paused=False)
+    )
 
 
 def _each_task(
@@ -336,7 +348,7 @@ def port(
         if target is None:
             raise click.UsageError("--protocol needs a port")
         target.protocol = from_label(PortConfig.Protocol, protocol)
-    show_ports(_services(project, [service])[0], target, index)
+    show_ports(deployed_services(project, [service])[0], target, index)
 
 
 @click.command()
@@ -372,6 +384,7 @@ def down(
     orphans = _orphans(loaded) if loaded and has_file and not remove_orphans else []
     if orphans:
         warn(f"Not in the compose file, so not removed: {', '.join(orphans)}; 'down --remove-orphans' removes them.")
+    pinned = pinned_images(current(), stack) if rmi else {}
     try:
         limit_s = timeout_s and timeout_s + (grace_s or 0)
         remove(current(), stack, detach=detach, timeout_s=limit_s, grace_s=grace_s, keep=orphans)
@@ -381,7 +394,7 @@ def down(
         own = current().client.volumes.list(object_filter({"label": [f"{STACK_LABEL}={stack}"]}))
         each([one.spec.annotations.name for one in own], "removal", _remove_volume)
     if loaded and rmi:
-        remove_images(current(), loaded, only_unnamed=rmi == "local")
+        remove_images(current(), loaded, pinned, only_unnamed=rmi == "local")
 
 
 def _orphans(project: Project) -> list[str]:

@@ -6,9 +6,10 @@ import click
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.network_modes import is_network
-from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 from swarm_api.types_pb2 import Share
 
+from swarm_cli.actions.pin_images import Pins
 from swarm_cli.actions.rebalance import rebalance as even_out
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import show_tasks, task_options
@@ -105,6 +106,7 @@ def create(image: str, args: tuple[str, ...], detach: bool, quiet: bool, timeout
     spec = ServiceSpec()
     spec.annotations.name = given.pop("name") or name_from_image(image)
     _apply(spec, {**given, "image": image, "args": args})
+    Pins(session).pin(spec)
     created = session.client.services.create(spec)
     echo(created.id)
     wait_for(session, [created.id], Wait(detach, quiet, timeout_s))
@@ -287,6 +289,9 @@ def update(
 
         def change(spec: ServiceSpec) -> None:
             _apply(spec, given)
+            is_pulled = spec.task.container.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS
+            if given["image"] or given["pull"] or (force and is_pulled):
+                Pins(session).pin(spec)
             if force:
                 spec.task.force_update += 1
 

@@ -6,12 +6,14 @@ import click
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.defaults import MAINTENANCE_GRACE_S, NODE_DOWN_AFTER_S, RESTART_GRACE_S
 from swarm_api.enums import from_label
-from swarm_api.specs_pb2 import ClusterSpec, NamespacePolicy, Placement, PrivilegePolicy
+from swarm_api.image_names import DOCKER_HUB, registry_host
+from swarm_api.specs_pb2 import ClusterSpec, NamespacePolicy, Placement, PrivilegePolicy, RegistryMirror
 from swarm_api.syntax.quantities import parse_duration
 
 from swarm_cli.commands import machines
 from swarm_cli.commands.cluster_version import finalize, versions
 from swarm_cli.commands.unlocking import unlock_text
+from swarm_cli.errors import InputError
 from swarm_cli.flags.common import reading_options
 from swarm_cli.flags.param_type import DURATION, Number, ParamType
 from swarm_cli.flags.service import STRATEGIES
@@ -38,6 +40,17 @@ def parse_autopilot(text: str) -> Duration:
     if text.strip().lower() == "off":
         return Duration()
     return parse_duration(_AUTOPILOT_ON if text.strip().lower() == "on" else text)
+
+
+def _parse_mirror(text: str) -> RegistryMirror:
+    registry, _, mirror = text.rpartition("=")
+    if "/" in mirror.rpartition("://")[2].rstrip("/"):
+        raise ValueError(f"{mirror!r} has a path; a mirror is HOST[:PORT]")
+    return RegistryMirror(registry=registry_host(registry or DOCKER_HUB), mirror=registry_host(mirror))
+
+
+_MIRROR = ParamType("[registry=]mirror", _parse_mirror)
+_REGISTRY = ParamType("registry", registry_host)
 
 
 @click.group(commands=[machines.up, machines.add, machines.remove, machines.down, machines.upgrade, versions, finalize])
@@ -104,6 +117,12 @@ def inspect() -> None:
     type=click.Choice(["on", "off"]),
     help="Encrypt the traffic of all overlay networks between nodes.",
 )
+@click.option(
+    "--registry-mirror-add", multiple=True, type=_MIRROR, help="Ask a mirror first. Default REGISTRY: Docker Hub."
+)
+@click.option("--registry-mirror-rm", multiple=True, type=_MIRROR, help="Remove a mirror.")
+@click.option("--insecure-registry-add", multiple=True, type=_REGISTRY, help="Allow plain HTTP, or any certificate.")
+@click.option("--insecure-registry-rm", multiple=True, type=_REGISTRY, help="Require a trusted certificate again.")
 @click.option("--strategy", type=click.Choice(STRATEGIES), help="Default placement strategy.")
 def update(**given: Any) -> None:
     """Update the cluster's settings."""
@@ -130,12 +149,22 @@ def _apply(spec: ClusterSpec, given: dict[str, Any]) -> None:
     for flag, attribute in _DURATIONS:
         if given[flag] is not None:
             getattr(spec, attribute).CopyFrom(given[flag])
+    for flag, listed in (("registry_mirror", spec.registry_mirrors), ("insecure_registry", spec.insecure_registries)):
+        _edit_list(listed, given[f"{flag}_add"], given[f"{flag}_rm"])
     if given["autolock"] is not None:
         spec.autolock = given["autolock"] == "on"
     if given["overlay_encryption"] is not None:
         spec.encrypted_overlays = given["overlay_encryption"] == "on"
     if given["strategy"] is not None:
         spec.default_strategy = from_label(Placement.Strategy, given["strategy"])
+
+
+def _edit_list(listed: Any, added: tuple[object, ...], removed: tuple[object, ...]) -> None:
+    for one in removed:
+        if one not in listed:
+            raise InputError("There is no such mirror or insecure registry; 'swarm-cli registry ls' lists them.")
+        listed.remove(one)
+    listed.extend([one for one in added if one not in listed])
 
 
 def _set_policy(spec: ClusterSpec, policy: str, namespace: str | None, bind_roots: tuple[str, ...]) -> None:

@@ -1,50 +1,76 @@
 """`swarm-cli volume`: the data of tasks, and the nodes that have them."""
 
-import click
-from swarm_api.control_pb2 import ListVolumesResponse
-from swarm_api.naming import node_name
-from swarm_api.objects_pb2 import Volume
+import sys
+from contextlib import nullcontext
+from pathlib import Path
+from typing import IO
 
+import click
+from swarm_api.client.resources import make_filter
+from swarm_api.control_pb2 import ListVolumesResponse
+from swarm_api.kinds import name_of
+from swarm_api.naming import node_name
+from swarm_api.specs_pb2 import VolumeSpec
+from swarm_api.types_pb2 import Annotations
+from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest
+
+from swarm_cli.actions.move_volumes import follow_move, services_of
 from swarm_cli.actions.remove_volumes import remove_volume
-from swarm_cli.flags.common import each, list_options, object_filter, reading_options
-from swarm_cli.flags.object_names import VOLUME
+from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
+from swarm_cli.errors import CliError
+from swarm_cli.flags.common import each, filter_option, list_options, object_filter, reading_options, wait_options
+from swarm_cli.flags.object_names import NODE, VOLUME
+from swarm_cli.flags.param_type import PAIR
+from swarm_cli.local.consent import ask
+from swarm_cli.local.new_file import new_file
+from swarm_cli.local.volume_file import read_archive, write_archive
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
-from swarm_cli.render.text import Column, Table
-from swarm_cli.render.times import ago
+from swarm_cli.render.volumes import size_table, volume_table
 from swarm_cli.session import current
 
-_COLUMNS = (Column("NAME"), Column("NODES"), Column("USED BY"), Column("CREATED", rank=1))
+_Pairs = tuple[tuple[str, str], ...]
 
 
 @click.group()
 def volume() -> None:
     """Manage volumes.
 
-    A volume is recorded when a task first uses it. Its data are on the task's node, and keep the task there.
+    The data of a volume are on the node of the first task that uses it, and keep its tasks there until it is moved.
     """
+
+
+@volume.command("create")
+@click.argument("name")
+@click.option("--driver", "-d", default="", metavar="DRIVER", help="Volume driver.  [default: local]")
+@click.option("--opt", "-o", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Driver option.")
+@click.option("--label", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Add a label.")
+def create(name: str, driver: str, opt: _Pairs, label: _Pairs) -> None:
+    """Create a volume.
+
+    Services that mount it get its driver and options.
+    """
+    spec = VolumeSpec(annotations=Annotations(name=name, labels=dict(label)), driver=driver, driver_opts=dict(opt))
+    echo(name_of(current().client.volumes.create(spec)))
 
 
 @volume.command("ls")
 @list_options("id", "name", "label")
-def list_(filters: dict[str, list[str]]) -> None:
+@click.option("--size", "-s", is_flag=True, help="Show how much disk they take on each node.")
+def list_(filters: dict[str, list[str]], size: bool) -> None:
     """List volumes, with the nodes that have their data."""
     client = current().client
     volumes = client.volumes.list(object_filter(filters))
 
-    def table() -> Table:
-        return _table(volumes, {node.id: node_name(node) for node in client.nodes.list()})
+    def nodes() -> dict[str, str]:
+        return {node.id: node_name(node) for node in client.nodes.list()}
 
-    current().show(ListVolumesResponse(volumes=volumes), table)
-
-
-def _table(volumes: list[Volume], nodes: dict[str, str]) -> Table:
-    table = Table(_COLUMNS)
-    for one in volumes:
-        places = sorted(nodes.get(data.node_id, data.node_id) for data in one.data)
-        users = sorted({user.partition("/")[0] for data in one.data for user in data.users})
-        table.add(one.spec.annotations.name, ", ".join(places), ", ".join(users), ago(one.meta.created_at), of=one)
-    return table
+    if size:
+        measured = client.volumes.sizes([one.id for one in volumes]) if volumes else ()
+        sizes = sorted(measured, key=lambda one: (one.volume, one.node_id))
+        current().show(sizes, lambda: size_table(sizes, nodes()))
+    else:
+        current().show(ListVolumesResponse(volumes=volumes), lambda: volume_table(volumes, nodes()))
 
 
 @volume.command("inspect")
@@ -60,9 +86,98 @@ def inspect(names: tuple[str, ...]) -> None:
 @click.option("--force", "-f", is_flag=True, help="Also remove volumes with data on a node that is down.")
 def remove(names: tuple[str, ...], force: bool) -> None:
     """Delete volumes that no task uses, with their data."""
+    _remove_all(list(names), force=force)
 
+
+@volume.command("prune")
+@filter_option(("name", "label"), has_short=False)
+@click.option("--yes", "-y", "--force", "-f", is_flag=True, help="Do not ask for confirmation; needed in scripts.")
+@click.option("--all", "-a", "named", is_flag=True, help="Delete named volumes; without it they are only listed.")
+def prune(filters: dict[str, list[str]], yes: bool, named: bool) -> None:
+    """Delete the volumes that no service names, with their data.
+
+    As with docker, named volumes need --all. Anonymous ones are deleted with their containers.
+    """
+    names = [name_of(one) for one in current().client.volumes.unused(object_filter(filters))]
+    if not names:
+        echo("No volume is unused.", err=True)
+    elif not named:
+        echo(f"No service names {', '.join(names)}. Nothing was deleted: named volumes need --all.", err=True)
+    else:
+        ask(f"This deletes the data of {', '.join(names)}.", yes=yes)
+        _remove_all(names, force=False)
+
+
+def _remove_all(names: list[str], *, force: bool) -> None:
     def act(name: str) -> None:
         remove_volume(current(), name, force=force)
         echo(name)
 
     each(names, "removal", act)
+
+
+@volume.command("move")
+@click.argument("names", nargs=-1, required=True, type=VOLUME, metavar="VOLUME...")
+@click.argument("node", type=NODE)
+@click.option("--from", "source", type=NODE, default="", help="The node whose data move, if several have some.")
+@wait_options
+def move(names: tuple[str, ...], node: str, source: str, detach: bool, quiet: bool, timeout_s: float) -> None:
+    """Move volumes, and the tasks that use them, to another node.
+
+    The tasks stop, the data are copied and checked, and the tasks start on NODE. If that fails, they start where they
+    were.
+    """
+    client = current().client
+    if (move_id := client.volumes.move(names, node, source)) and not detach:
+        with goes_on_when_interrupted():
+            moved = follow_move(client, names, move_id, timeout_s, quiet=quiet)
+        wait_for(current(), services_of(client, moved), Wait(quiet=quiet, timeout_s=timeout_s))
+    echo("\n".join(names))
+
+
+@volume.command("cancel")
+@click.argument("name", type=VOLUME, metavar="VOLUME")
+def cancel(name: str) -> None:
+    """Cancel the move of a volume; its tasks start where they were."""
+    current().client.volumes.cancel_move(name)
+    echo(name)
+
+
+@volume.command("backup")
+@click.argument("name", type=VOLUME, metavar="VOLUME")
+@click.argument("file", type=click.Path(allow_dash=True))
+@click.option("--node", type=NODE, default="", help="The node whose data are saved, if several have some.")
+@click.option("--live", is_flag=True, help="Accept files that change meanwhile; a database may not recover from those.")
+@click.option("--force", "-f", is_flag=True, help="Replace FILE if it exists.")
+def backup(name: str, file: str, node: str, live: bool, force: bool) -> None:
+    """Save the files of a volume as a .tar.gz file.
+
+    They are those of one moment: the command fails if any changes meanwhile. FILE may be - for standard output.
+    """
+    if file == "-" and sys.stdout.isatty():
+        raise CliError("A backup is not written to a terminal; name a file, or redirect the output.")
+    with nullcontext(sys.stdout.buffer) if file == "-" else new_file(Path(file), force=force) as target:
+        write_archive(current().client.volumes.backup(BackupVolumeRequest(volume=name, node=node, live=live)), target)
+
+
+@volume.command("restore")
+@click.argument("name", type=VOLUME, metavar="VOLUME")
+@click.argument("file", type=click.File("rb"))
+@click.option("--node", type=NODE, default="", help="The node that gets the data, unless exactly one has some.")
+@click.option("--force", "-f", is_flag=True, help="Replace the files that the volume has.")
+def restore(name: str, file: IO[bytes], node: str, force: bool) -> None:
+    """Put the files of a .tar.gz file into a volume that no task uses.
+
+    The volume is created if it is missing. It gets all files or none. FILE may be - for standard input.
+    """
+    client = current().client
+    found = client.volumes.list(make_filter(names=[name]))
+    if {one.id for one in client.nodes.list()}.isdisjoint(data.node_id for one in found for data in one.data):
+        if not node:
+            raise CliError(f"No node has data of the volume {name} yet; choose one with --node.")
+        node = client.nodes.get(node).id
+        if not found:
+            client.volumes.create(VolumeSpec(annotations=Annotations(name=name)))
+        client.volumes.move([name], node, source=node)  # gives it its place, and never copies
+    client.volumes.restore(RestoreVolumeRequest(volume=name, node=node, replace=force), read_archive(file))
+    echo(name)

@@ -1,12 +1,16 @@
 """The user's own Docker engine, through its command line: that knows the user's contexts, and has BuildKit."""
 
+import os
 import shutil
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
+
+from swarm_api.compose.convert_build import Build
 
 from swarm_cli.errors import CliError
 
 _PART_SIZE_BYTES = 256 * 1024
+_STDERR = 2
 
 
 def image_id(name: str) -> str:
@@ -28,12 +32,41 @@ def remove_image(name: str) -> str:
     return done.stderr.strip() if done.returncode else ""
 
 
-def build(name: str, arguments: Sequence[str], dockerfile: str) -> None:
-    """Build an image as `name`; `docker build` itself shows the progress, and what is wrong."""
-    command = [_docker(), "build", "--tag", name, *arguments]
-    done = subprocess.run(command, input=dockerfile.encode() if dockerfile else None, check=False)
-    if done.returncode:
-        raise CliError(f"The image {name} could not be built; 'docker build' says why above.")
+def build(wanted: Build, *, quiet: bool) -> None:
+    """Build an image; `docker build` itself shows the progress, and what is wrong."""
+    command, variables = [_docker(), "build", *_flags(wanted), *(["--quiet"] if quiet else [])], dict(os.environ)
+    for number, (name, source) in enumerate(wanted.secrets.items()):
+        if isinstance(source, str):
+            variables[f"SWARM_SECRET_{number}"] = source
+            command.append(f"--secret=id={name},env=SWARM_SECRET_{number}")
+        elif source is not None:
+            command.append(f"--secret=id={name},src={source}")
+    if wanted.secrets or wanted.ssh:
+        variables.setdefault("DOCKER_BUILDKIT", "1")  # not the default before Docker 23
+    recipe = wanted.inline.encode() or None
+    if subprocess.run([*command, wanted.context], input=recipe, stdout=_STDERR, env=variables, check=False).returncode:
+        raise CliError(f"The image {wanted.image} could not be built; 'docker build' says why above.")
+
+
+def _flags(wanted: Build) -> Iterator[str]:
+    options = wanted.options
+    values: dict[str, Iterable[object]] = {
+        "tag": [wanted.image, *options.tags],
+        "file": ["-" if wanted.inline else wanted.dockerfile],
+        "build-arg": map("=".join, sorted(options.args.items())),
+        "label": map("=".join, sorted(options.labels.items())),
+        "ssh": [f"{name}={path}" if path else name for name, path in wanted.ssh.items()],
+        "add-host": options.extra_hosts,
+        "cache-from": options.cache_from,
+        "target": [options.target],
+        "network": [options.network],
+        "platform": [options.platform],
+        "shm-size": [options.shm_size_bytes],
+        "no-cache": [options.no_cache],
+        "pull": [options.pull],
+    }
+    yield from (f"--{flag}={value}" for flag, given in values.items() for value in given if value)
+    yield from wanted.local_flags
 
 
 def save(name: str) -> Iterator[bytes]:

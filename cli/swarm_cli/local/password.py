@@ -8,16 +8,15 @@ from swarm_api.defaults import MAX_PASSWORD_BYTES
 
 from swarm_cli.errors import InputError
 
-_NOT_USABLE = f"The password is too long, or not text: it can have up to {MAX_PASSWORD_BYTES} bytes of UTF-8."
 
-
-def read_password(*, from_stdin: bool, is_new: bool = False) -> str:
+def read_password(*, from_stdin: bool, is_new: bool = False, max_bytes: int = MAX_PASSWORD_BYTES) -> str:
     """The password; a new one is typed twice.  InputError when there is none."""
+    not_usable = f"The password is too long, or not text: it can have up to {max_bytes} bytes of UTF-8."
     if from_stdin:
         try:
-            found = read_bounded("-", MAX_PASSWORD_BYTES + len("\r\n")).removesuffix(b"\n").removesuffix(b"\r")
+            found = read_bounded("-", max_bytes + len("\r\n")).removesuffix(b"\n").removesuffix(b"\r")
         except OSError as error:
-            raise InputError(_NOT_USABLE) from error
+            raise InputError(not_usable) from error
     elif sys.stdin.isatty():
         typed: str = click.prompt("Password", hide_input=True, confirmation_prompt=is_new, err=True)
         found = typed.encode(errors="surrogateescape")
@@ -28,7 +27,7 @@ def read_password(*, from_stdin: bool, is_new: bool = False) -> str:
     try:
         text = found.decode()
     except UnicodeDecodeError as error:
-        raise InputError(_NOT_USABLE) from error
-    if len(found) > MAX_PASSWORD_BYTES:
-        raise InputError(_NOT_USABLE)
+        raise InputError(not_usable) from error
+    if len(found) > max_bytes:
+        raise InputError(not_usable)
     return text

@@ -23,6 +23,7 @@ _COLUMNS = (
     Column("ADDRESS", rank=1),
     Column("CPUS", right=True, rank=3),
     Column("MEMORY", right=True, rank=2),
+    Column("FREE DISK", right=True, rank=6),
     Column("ENGINE", rank=4),
     Column("VERSION", rank=5),
 )
@@ -56,6 +57,7 @@ def node_table(
             node.status.address,
             cpus(usable.nano_cpus) if usable.nano_cpus else "-",
             size(usable.memory_bytes) if usable.memory_bytes else "-",
+            size(node.description.disk.free_bytes) if node.description.HasField("disk") else "-",
             node.description.engine.version or "-",
             node.description.raftswarm_version or "-",
         ]
@@ -87,4 +89,6 @@ def note(node: Node, now_s: float | None = None) -> str:
         since = node.status.since.seconds
         down_for = span(now_s - since)
         return f"{state(node)} for {down_for}. {node.status.message}" if since else node.status.message
+    if node.description.disk.is_full:
+        return "Its disk is full, so it gets no new tasks; 'swarm-cli system df' shows what takes it."
     return f"cannot run tasks: {node.description.engine_error}" if node.description.engine_error else ""

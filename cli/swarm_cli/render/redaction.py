@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 from swarm_api.objects_pb2 import ContainerStatus, Stack
-from swarm_api.specs_pb2 import ContainerSpec, DeviceRequest, Hook, NetworkSpec
+from swarm_api.specs_pb2 import ContainerSpec, DeviceRequest, Hook, NetworkSpec, VolumeSpec
 from swarm_api.types_pb2 import Driver, HealthConfig, Mount
 
 REDACTED = "(redacted)"
@@ -32,6 +32,7 @@ _HIDDEN = {
         (Mount, ("volume_driver_opts",)),
         (NetworkSpec, ("driver_opts",)),
         (Stack, ("source",)),
+        (VolumeSpec, ("driver_opts",)),
     )
     for name in names
 }

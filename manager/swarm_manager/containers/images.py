@@ -1,146 +1,252 @@
-"""The Images service: relays images from clients to nodes, and from node to node.
-
-Nothing is kept on the way: a manager passes on as much as the slower side takes.
-"""
+"""The Images service: decides which node gets which image from where. The layers go from node to node."""
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 
+from swarm_api.image_names import all_names, is_digest, listed_name, local_name
 from swarm_api.images_pb2 import (
-    CopyImageRequest,
-    CopyImageResponse,
+    FindImageRequest,
+    FindImageResponse,
     ImageOnNode,
-    LoadImageRequest,
-    LoadImageResponse,
+    ImageProgress,
+    ListImagesRequest,
+    NodeImages,
     RemoveImageRequest,
-    SaveImageRequest,
-    SaveImageResponse,
+    SpreadImageRequest,
+    UploadImageRequest,
 )
-from swarm_api.kinds import NODE
-from swarm_api.objects_pb2 import Node
-from swarm_api.types_pb2 import NodeState
+from swarm_api.kinds import NODE, SERVICE
+from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
+from swarm_api.objects_pb2 import ImageNames, Node, Service
+from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.types_pb2 import Mount, NodeState
 
+from swarm_manager.containers import image_sources as sources
 from swarm_manager.containers.fan_out import FanOut
 from swarm_manager.containers.use_audit import Record, UseAudit
-from swarm_manager.control.permitted import described, find, require
+from swarm_manager.control.permitted import described, find, require, visible
+from swarm_manager.control.stack_history import request_of
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
-from swarm_manager.errors import BadRequestError, ManagerError, RefusedError
+from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError
+from swarm_manager.rpc.auth import caller
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.interface import Store
 from swarm_manager.store.lookup import shown_name
 
-AT_ONCE = 3  # nodes that an image is copied to: they share the line of the one that has it
+FIRST_READERS = 4  # of an image that is spread; each that has it makes room for one more
+PULL_TIMEOUT_S = 300.0  # for how long nodes wait for another one's pull
+_REPORT_DELAY_S = 5.0  # until the state says that a node has pulled an image
+_POLL_INTERVAL_S = 5.0
+_NO_ANSWER = "The node did not answer in time."
 
 
 class ImageRpcs:
-    """Every RPC of images.proto."""
+    """Every RPC of the service Images."""
 
     def __init__(self, store: Store, nodes: NodeCalls, record: Record) -> None:
         self._store = store
         self._nodes = nodes
         self._audit = UseAudit(store, record)
+        self._pulls: dict[str, tuple[str, asyncio.Event]] = {}  # by image: the node that goes first, and its end
 
-    async def LoadImage(self, requests: AsyncIterator[LoadImageRequest]) -> AsyncIterator[bytes]:
+    async def ListImages(self, request: ListImagesRequest) -> AsyncIterator[NodeImages]:
+        """The images of each node."""
+        view = await self._store.catch_up()
+        kept, sees_all = _kept(view), grants(view).may_all("get", "service")
+        own = _named_by(spec for service in visible(view, SERVICE) for spec in _versions(service))
+        parts: FanOut[NodeImages] = FanOut(self._store, self._nodes)
+        turns = asyncio.Semaphore(sources.ASKED_AT_ONCE)
+
+        async def ask(node_id: str) -> None:
+            answer = NodeImages(node_id=node_id, node=view.name_of_node(node_id))
+            try:
+                async with (
+                    turns,
+                    asyncio.timeout(sources.ANSWER_TIMEOUT_S),
+                    parts.call(node_id, "ListImages", request) as answers,
+                ):
+                    said = NodeImages.FromString(await anext(answers, b""))
+            except sources.NODE_ERRORS as error:
+                answer.problem = str(error) or _NO_ANSWER
+            else:
+                answer.disk.CopyFrom(said.disk)
+                for image in said.images:
+                    image.is_kept = not kept.isdisjoint(all_names(image))
+                answer.images.extend(one for one in said.images if sees_all or not own.isdisjoint(all_names(one)))
+            await parts.send(answer)
+
+        for node in visible(view, NODE):
+            parts.start(ask, node.id)
+        async with aclosing(parts.answers()) as listed:
+            async for one in listed:
+                yield one
+
+    async def UploadImage(self, requests: AsyncIterator[UploadImageRequest]) -> AsyncIterator[bytes]:
         """Put an image into a node's engine."""
-        first = await anext(requests, LoadImageRequest())
-        if not first.image.name:
-            raise BadRequestError("which image? the first request names it")
+        first = await anext(requests, UploadImageRequest())
         async with (
             self._recorded_node(first.image, "load image into") as node,
-            aclosing(self._nodes.call(node.id, "LoadImage", serialized(first, requests))) as answers,
+            aclosing(self._nodes.call(node.id, "UploadImage", serialized(first, requests))) as answers,
         ):
             async for answer in answers:
                 yield answer
 
-    async def SaveImage(self, request: SaveImageRequest) -> AsyncIterator[bytes]:
-        """What the node's engine writes for the image."""
-        async with (
-            self._recorded_node(request.image, "save image from") as node,
-            aclosing(self._nodes.call(node.id, "SaveImage", serialized(request))) as answers,
-        ):
-            async for answer in answers:
-                yield answer
+    async def SpreadImage(self, request: SpreadImageRequest) -> AsyncIterator[ImageProgress]:
+        """Have all nodes that are ready fetch an image, and name it."""
+        name = _required(request.name)
+        if "@" in name or (request.id and not is_digest(request.id)):
+            raise BadRequestError("an image is spread under REPOSITORY:TAG, and its id is sha256: and 64 digits")
+        view = await self._store.catch_up()
+        targets = {node.id: node for node in view.nodes.values() if sources.has_engine(node)}
+        for node in targets.values():
+            require(view, ["update"], "node", permission_name(node))
+        claims = await sources.survey(self._nodes, targets, request.id or name)
+        found = sources.judge(view, request.id or name, claims, view.nodes)
+        if found.trust != FindImageResponse.TRUST_FULL:
+            raise NotFoundError(f"The image {name} cannot be spread: {found.summary}.")
+        holders = set(sources.holders_of(claims, found.id))
+        parts: FanOut[ImageProgress] = FanOut(self._store, self._nodes)
+        turns = asyncio.Semaphore(FIRST_READERS)
 
-    async def CopyImage(self, request: CopyImageRequest) -> AsyncIterator[CopyImageResponse]:
-        """Copy an image from one node to others."""
-        async with self._recorded_node(request.image, "copy image from") as source:
-            view = self._store.snapshot
-            if request.node_ids:
-                targets = [_ready_node(view, node_id).id for node_id in request.node_ids]
-            else:
-                targets = [node.id for node in view.nodes.values() if _is_ready(node)]
-            image = ImageOnNode(node_id=source.id, name=request.image.name, id=request.image.id)
-            others = [node_id for node_id in targets if node_id != source.id]
-            async with aclosing(self._copies(image, others)) as copies:
-                async for copied in copies:
-                    yield copied
+        async def spread_to(node_id: str) -> None:
+            last = ImageProgress(node=view.name_of_node(node_id), is_done=True)
+            offer = OfferImageRequest(id=found.id, reader_id=node_id)
+            try:
+                async with turns, sources.offers(view, self._nodes, () if node_id in holders else holders, offer) as at:
+                    fetch = FetchImageRequest(name=name, id=found.id, sources=at)
+                    async with parts.call(node_id, "FetchImage", fetch) as answers:
+                        async for answer in answers:
+                            await parts.send(ImageProgress(node=last.node, text=ImageProgress.FromString(answer).text))
+                holders.add(node_id)
+                turns.release()
+            except sources.NODE_ERRORS as error:
+                last.error = str(error) or _NO_ANSWER
+            await parts.send(last)
+
+        async with self._audit.recorded(*targets.values(), verb="load image into", program=name):
+            for node_id in sorted(targets, key=lambda one: one not in holders):
+                parts.start(spread_to, node_id)
+            async with aclosing(parts.answers()) as progress:
+                async for one in progress:
+                    yield one
 
     async def RemoveImage(self, request: RemoveImageRequest) -> bytes:
-        """Remove an image from a node, unless a service has it: without a registry, the node could not get it back."""
-        name = request.image.name.removesuffix(":latest")
-        if not name:
-            raise BadRequestError("which image? the request names it")
+        """Remove an image from a node, unless a service has it: it may be the last copy."""
         async with self._recorded_node(request.image, "remove image from") as node:
-            view = self._store.snapshot
+            view, name = self._store.snapshot, request.image.name
             for service in view.services.values():
-                if not service.pending_delete and service.spec.task.container.image.removesuffix(":latest") == name:
+                if not service.pending_delete and listed_name(name) in _named_by([service.spec.task]):
                     raise RefusedError(f"The image {name} is in use by {described(view, service)}.")
             return await answer_of(self._nodes, node.id, "RemoveImage", request)
 
-    def _copies(self, image: ImageOnNode, node_ids: list[str]) -> AsyncGenerator[CopyImageResponse]:
-        """Copy an image to several nodes; an answer as each is done."""
-        turns = asyncio.Semaphore(AT_ONCE)
-        parts: FanOut[CopyImageResponse] = FanOut(self._store, self._nodes)
+    async def FindImage(self, request: FindImageRequest) -> AsyncIterator[FindImageResponse]:
+        """Where the calling node gets the image of one of its tasks, for as long as it has such a task."""
+        reader, name = caller().id, listed_name(request.name)
+        if not _needs(await self._store.catch_up(), reader, name):
+            raise DeniedError("None of this node's tasks names this image.")
+        first = "" if request.everywhere else await self._wait_for_first(name)
+        with self._going_first(name, reader) as let_others_go:
+            if first or request.everywhere:
+                let_others_go.set()
+            view = self._store.snapshot
+            others = _like(view, reader)
+            asked = [node for node in others if sources.has_engine(node)]
+            node_ids = [node.id for node in asked] if request.everywhere else _likely(view, asked, name, first)
+            claims = await sources.survey(self._nodes, node_ids, name)
+            view = self._store.snapshot  # a node that did not answer may be down by now
+            found = sources.judge(view, name, claims, [node.id for node in others])
+            if found.id:
+                let_others_go.set()
+            offer = OfferImageRequest(id=found.id, reader_id=reader)
+            async with sources.offers(view, self._nodes, sources.holders_of(claims, found.id), offer) as offered:
+                found.sources.extend(offered)
+                yield found
+                while _needs(self._store.snapshot, reader, name):  # noqa: ASYNC110 - cheaper than a look at each commit
+                    await asyncio.sleep(_POLL_INTERVAL_S)
 
-        async def copy_to(node_id: str) -> None:
-            async with turns:
-                error = await _copy(parts, image, node_id)
-            await parts.send(CopyImageResponse(node_id=node_id, error=error))
+    async def ListKeptImages(self, request: ImageNames) -> ImageNames:
+        """Those that a node must not remove."""
+        return ImageNames(names=sorted(_kept(await self._store.catch_up()).intersection(request.names)))
 
-        for node_id in node_ids:
-            parts.start(copy_to, node_id)
-        return parts.answers()
+    async def _wait_for_first(self, name: str) -> str:
+        """The node that was pulling the image, when it is done; empty: none was."""
+        if name not in self._pulls:
+            return ""
+        node_id, done = self._pulls[name]
+        with suppress(TimeoutError):
+            await asyncio.wait_for(done.wait(), PULL_TIMEOUT_S)
+        return node_id
+
+    @contextmanager
+    def _going_first(self, name: str, node_id: str) -> Iterator[asyncio.Event]:
+        """Have others that need the image wait meanwhile, or until the event is set; unless a node does so already."""
+        done = asyncio.Event()
+        is_first = self._pulls.setdefault(name, (node_id, done))[1] is done
+        try:
+            yield done
+        finally:
+            done.set()
+            if is_first:
+                asyncio.get_running_loop().call_later(_REPORT_DELAY_S, self._pulls.pop, name)
 
     @asynccontextmanager
     async def _recorded_node(self, image: ImageOnNode, verb: str) -> AsyncIterator[Node]:
-        """The node that the image is about; the audit log has who uses it."""
-        node = _ready_node(await self._store.catch_up(), image.node_id)
+        """The node that the image is about, if the caller may update it; the audit log has who uses it."""
+        _required(image.name)
+        view = await self._store.catch_up()
+        node = find(view, NODE, image.node_id)
+        require(view, ["update"], "node", permission_name(node))
+        if node.status.state != NodeState.NODE_STATE_READY:
+            raise RefusedError(f"Node {shown_name(node)} is not ready.")
         async with self._audit.recorded(node, verb=verb, program=image.name):
             yield node
 
 
-async def _copy(parts: FanOut[CopyImageResponse], image: ImageOnNode, node_id: str) -> str:
-    """Copy an image to one node; why that failed, or nothing."""
-    is_lacking = asyncio.Event()
-
-    async def data() -> AsyncIterator[LoadImageRequest]:
-        await is_lacking.wait()
-        async with parts.call(image.node_id, "SaveImage", SaveImageRequest(image=image)) as saved:
-            async for part in saved:
-                yield LoadImageRequest(data=SaveImageResponse.FromString(part).data)
-
-    wanted = LoadImageRequest(image=ImageOnNode(node_id=node_id, name=image.name, id=image.id))
-    try:
-        async with parts.call(node_id, "LoadImage", wanted, data()) as answers:
-            async for answer in answers:
-                if LoadImageResponse.FromString(answer).is_there:
-                    return ""
-                is_lacking.set()
-    except ManagerError as error:
-        return str(error)
-    return "The node did not say whether it has the image."
+def _required(name: str) -> str:
+    if not name:
+        raise BadRequestError("which image? the request names it")
+    return listed_name(name)
 
 
-def _ready_node(view: View, text: str) -> Node:
-    """The node that the text names, if the caller may update it and it can be asked."""
-    node = find(view, NODE, text)
-    require(view, ["update"], "node", permission_name(node))
-    if not _is_ready(node):
-        raise RefusedError(f"Node {shown_name(node)} is not ready.")
-    return node
+def _needs(view: View, node_id: str, name: str) -> bool:
+    tasks = () if view.node_is_gone(node_id) else view.tasks_on_node(node_id).values()
+    return any(
+        is_assigned(one) and is_live(one) and listed_name(local_name(one.spec.container)) == name for one in tasks
+    )
 
 
-def _is_ready(node: Node) -> bool:
-    return node.status.state == NodeState.NODE_STATE_READY
+def _like(view: View, node_id: str) -> list[Node]:
+    """The other nodes of a node's platform: elsewhere, a name stands for another image."""
+    platform = view.nodes.get(node_id, Node()).description.platform
+    return [node for node in view.nodes.values() if node.id != node_id and node.description.platform == platform]
+
+
+def _likely(view: View, nodes: list[Node], name: str, first: str) -> set[str]:
+    """Whom to ask first: the managers, the node that has just pulled the image, and a few that said they have it."""
+    known = sources.some_of([node.id for node in nodes if name in view.facts[node.id].images])
+    return {*known, *(node.id for node in nodes if node.id == first or sources.is_manager(node))}
+
+
+def _kept(view: View) -> set[str]:
+    """The images that services have, and that a rollback may need."""
+    deploys = (request_of(revision) for stack in view.stacks.values() for revision in stack.history)
+    return _named_by(spec for service in view.services.values() for spec in _versions(service)) | _named_by(
+        spec.task for deploy in deploys for spec in deploy.services
+    )
+
+
+def _versions(service: Service) -> list[TaskSpec]:
+    specs = (service.spec, service.previous_spec, service.canary.stable, *(one.spec for one in service.history))
+    return [spec.task for spec in specs]
+
+
+def _named_by(specs: Iterable[TaskSpec]) -> set[str]:
+    names = set()
+    for container in (spec.container for spec in specs if spec.container.image):
+        names |= {container.image, local_name(container)}
+        names |= {mount.source for mount in container.mounts if mount.type == Mount.TYPE_IMAGE}
+    return set(map(listed_name, names))

@@ -34,6 +34,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import TASK, VOLUME, redacted
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.states import has_options
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 
 from swarm_manager.containers.entry import require_entry
@@ -205,7 +206,7 @@ class ContainerRpcs:
         volume = find(view, VOLUME, request.volume)
         require(view, ["remove"], "volume", permission_name(volume))
         refuse_used_volume(view, volume)
-        if all(data.node_id != request.node_id for data in volume.data):
+        if not has_options(volume) and all(data.node_id != request.node_id for data in volume.data):
             where = view.name_of_node(request.node_id)
             raise NotFoundError(f"Node {where} has no data of the volume {request.volume}.")
         request.volume = volume.spec.annotations.name  # the caller may have given its id, and the node knows names only

@@ -4,20 +4,22 @@ A manager is sent everything that is committed while it is a member of Raft.  So
 notes that the keys are exposed.  The leader replaces them as soon as the node is out (`leader/ca_rotation.py`).
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from swarm_api.control_pb2 import (
     ExposedSecret,
     RemoveCompromisedNodeRequest,
     RemoveCompromisedNodeResponse,
 )
+from swarm_api.image_names import DOCKER_HUB, parse_image
 from swarm_api.kinds import NODE
-from swarm_api.objects_pb2 import Node, Task
+from swarm_api.objects_pb2 import Node
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.control.nodes import revoking
 from swarm_manager.control.references import users_of
 from swarm_manager.control.writes import write
+from swarm_manager.core.access.registries import login_of, sources_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import timestamp
@@ -75,6 +77,10 @@ def _exposed(view: View, node: Node, *, was_manager: bool) -> RemoveCompromisedN
     tasks = view.tasks_on_node(node.id).values()
     was_manager = was_manager or node.role == NodeRole.NODE_ROLE_MANAGER
     used = {reference.secret_id for task in tasks for reference in task.spec.container.secrets}
+    for task in tasks:
+        service = task.service_annotations.name
+        sources = sources_of(view, service, task.spec.container.image).sources
+        used.update(login.id for one in sources if (login := login_of(view, service, one.host)))
     secrets = [secret for secret in view.secrets.values() if was_manager or secret.id in used]
     return RemoveCompromisedNodeResponse(
         id=node.id,
@@ -86,13 +92,5 @@ def _exposed(view: View, node: Node, *, was_manager: bool) -> RemoveCompromisedN
             )
             for secret in sorted(secrets, key=shown_name)
         ],
-        registries=sorted(set(_registries(tasks))),
+        registries=sorted({parse_image(task.spec.container.image).registry for task in tasks} - {DOCKER_HUB}),
     )
-
-
-def _registries(tasks: Iterable[Task]) -> Iterator[str]:
-    """The hosts in the images' names; an image without one is from Docker Hub."""
-    for task in tasks:
-        host, slash, _ = task.spec.container.image.partition("/")
-        if slash and ("." in host or ":" in host or host == "localhost"):
-            yield host

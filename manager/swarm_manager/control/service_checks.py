@@ -16,6 +16,7 @@ from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec, TaskSpec
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.port_checks import refuse_taken_ports
 from swarm_manager.control.references import macvlans_of, references, refuse_taken_name, resolve
+from swarm_manager.control.volumes import take_volume_options
 from swarm_manager.control.writes import check_spec
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
@@ -43,6 +44,7 @@ def resolve_spec(view: View, spec: ServiceSpec, existing: Service | None = None)
     else:
         _refuse_other_name_or_mode(existing.spec, spec)
     _resolve_references(view, resolved, existing)
+    take_volume_options(view, resolved)
     refuse_taken_ports(view, resolved, existing)
     _refuse_privileges(view, resolved, existing)
     zone = resolved.schedule.time_zone

@@ -17,12 +17,10 @@ from collections.abc import Collection, Sequence
 from swarm_api.control_pb2 import DeployStackRequest, StackChange
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, STACK_HISTORY_LIMIT
 from swarm_api.enums import label
-from swarm_api.kinds import NETWORK, SERVICE, name_of
-from swarm_api.naming import IMAGE_ID_LABEL
+from swarm_api.kinds import NETWORK, name_of
 from swarm_api.objects_pb2 import Stack, StackRevision
 from swarm_api.spec.modes import start
 from swarm_api.spec.validation_network import effective
-from swarm_api.specs_pb2 import ServiceSpec
 
 from swarm_manager.control.references import members_of, with_names
 from swarm_manager.core.access.changes import permission_name
@@ -42,7 +40,7 @@ def revisions_of(view: View, stack: Stack) -> list[StackRevision]:
 
 def next_revision(after: View, request: DeployStackRequest, earlier: Sequence[StackRevision]) -> StackRevision:
     """The stack in the state `after` the request, which may have named only some of its services."""
-    unnumbered = set(_request_of(earlier[0]).keep_replicas if earlier else ())
+    unnumbered = set(request_of(earlier[0]).keep_replicas if earlier else ())
     unnumbered -= {spec.annotations.name for spec in request.services}
     revision = _recorded(after, request.name, request.source, {*unnumbered, *request.keep_replicas})
     revision.number = earlier[0].number + 1 if earlier else 1
@@ -78,7 +76,7 @@ def find_revision(view: View, stack: Stack, number: int) -> StackRevision:
 
 def restoring(view: View, revision: StackRevision) -> DeployStackRequest:
     """The request that takes the stack from its present state to the revision."""
-    request = _request_of(revision)
+    request = request_of(revision)
     missing = [spec for spec in request.networks if view.named(NETWORK, spec.annotations.name) is None]
     del request.networks[:]  # one that exists cannot be changed back
     request.networks.extend(missing)
@@ -89,18 +87,7 @@ def restoring(view: View, revision: StackRevision) -> DeployStackRequest:
         elif (config := view.configs.get(data_id)) is not None:
             request.configs.append(config.spec)
             request.configs[-1].annotations.name = permission_name(config)
-    for spec in request.services:
-        _pin_built_image(view, spec)
     return request
-
-
-def _pin_built_image(view: View, spec: ServiceSpec) -> None:
-    """Name a built image by its id, unless the service has it now: a later build has taken its tag."""
-    wanted, service = spec.task.container, view.named(SERVICE, spec.annotations.name)
-    image_id = wanted.labels.get(IMAGE_ID_LABEL)
-    present = (ServiceSpec() if service is None else service.spec).task.container
-    if image_id and (present.image, present.labels.get(IMAGE_ID_LABEL)) != (wanted.image, image_id):
-        wanted.image = image_id
 
 
 def _recorded(view: View, stack: str, source: str, keep_replicas: Collection[str]) -> StackRevision:
@@ -122,5 +109,6 @@ def _recorded(view: View, stack: str, source: str, keep_replicas: Collection[str
     )
 
 
-def _request_of(revision: StackRevision) -> DeployStackRequest:
+def request_of(revision: StackRevision) -> DeployStackRequest:
+    """What was recorded, without secrets and configs."""
     return DeployStackRequest.FromString(zlib.decompress(revision.request))

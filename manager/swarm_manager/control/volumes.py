@@ -1,41 +1,187 @@
 """Volumes: which nodes have the data of which name.  The scheduler records them (`core/schedule/volumes.py`)."""
 
+from collections.abc import Callable
+from fnmatch import fnmatchcase
+
 from swarm_api.control_pb2 import (
+    CancelVolumeMoveRequest,
+    CancelVolumeMoveResponse,
+    CreateVolumeRequest,
+    CreateVolumeResponse,
     GetRequest,
     GetVolumeResponse,
     ListRequest,
     ListVolumesResponse,
+    MoveVolumesRequest,
+    MoveVolumesResponse,
     RemoveRequest,
     RemoveResponse,
 )
-from swarm_api.kinds import VOLUME
+from swarm_api.ids import new_id
+from swarm_api.kinds import NODE, VOLUME, name_of
 from swarm_api.naming import task_name
-from swarm_api.objects_pb2 import Node, Volume
+from swarm_api.objects_pb2 import Node, Volume, VolumeMove
+from swarm_api.specs_pb2 import ServiceSpec, VolumeSpec
+from swarm_api.states import has_options, is_moving
+from swarm_api.types_pb2 import Mount
 
-from swarm_manager.control.permitted import sees
+from swarm_manager.control.permitted import described, find, require, sees
+from swarm_manager.control.references import refuse_taken_name
 from swarm_manager.control.resource import ResourceServicer
+from swarm_manager.control.writes import check_spec, write
+from swarm_manager.core.access.changes import volume_patterns
+from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move
 from swarm_manager.core.schedule.volumes import local_volumes
-from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
-from swarm_manager.errors import RefusedError
+from swarm_manager.errors import BadRequestError, RefusedError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import first_few
 
 
 class VolumeRpcs(ResourceServicer):
-    """ListVolumes, GetVolume, RemoveVolume."""
+    """CreateVolume, ListVolumes, GetVolume, MoveVolumes, CancelVolumeMove, RemoveVolume."""
+
+    async def CreateVolume(self, request: CreateVolumeRequest) -> CreateVolumeResponse:
+        """A volume without data: an engine makes it for the first task that mounts it."""
+        return await self._create(VOLUME, request, CreateVolumeResponse, _new_volume)
 
     async def ListVolumes(self, request: ListRequest) -> ListVolumesResponse:
         """All volumes that pass the filter."""
-        return await self._list(VOLUME, request, ListVolumesResponse)
+        listed = await self._list(VOLUME, request, ListVolumesResponse)
+        is_named = _named_by_services(self._store.snapshot)
+        listed.unused_ids.extend(one.id for one in listed.volumes if not is_named(one) and not is_moving(one))
+        return listed
 
     async def GetVolume(self, request: GetRequest) -> GetVolumeResponse:
         """One volume."""
         return GetVolumeResponse(volume=await self._get(VOLUME, request))
 
+    async def MoveVolumes(self, request: MoveVolumesRequest) -> MoveVolumesResponse:
+        """Start a move, which the leader carries out."""
+        if not request.volumes:
+            raise BadRequestError("which volumes? the request names at least one")
+        return await write(
+            self._store, request, MoveVolumesResponse, lambda view, changes: _move(view, changes, request)
+        )
+
+    async def CancelVolumeMove(self, request: CancelVolumeMoveRequest) -> CancelVolumeMoveResponse:
+        """End a move, with the data where they were."""
+
+        def decide(view: Snapshot, changes: ChangeSetBuilder) -> CancelVolumeMoveResponse:
+            named = find(view, VOLUME, request.volume)
+            if not is_moving(named):
+                raise RefusedError(f"Volume {name_of(named)} is not being moved.")
+            for volume in map(copy_of, volumes_of_move(view, named.move.id)):
+                fail(volume, "The move was cancelled.")
+                changes.update(volume)
+            return CancelVolumeMoveResponse()
+
+        return await write(self._store, request, CancelVolumeMoveResponse, decide)
+
     async def RemoveVolume(self, request: RemoveRequest) -> RemoveResponse:
         """Forget a volume that no task uses: the next task that names it gets an empty one, on any node."""
         return await self._remove(VOLUME, request, _remove_unused)
+
+
+def _new_volume(view: View, spec: VolumeSpec) -> Volume:
+    check_spec(spec)
+    refuse_taken_name(view, VOLUME, spec.annotations.name)
+    volume = Volume(id=new_id(), spec=spec)
+    if has_options(volume) and _named_by_services(view)(volume):
+        raise RefusedError(
+            f"A service names the volume {name_of(volume)} already, and would not get these options; put them into its "
+            "mount."
+        )
+    return volume
+
+
+def _named_by_services(view: View) -> Callable[[Volume], bool]:
+    """A test for whether any service mounts a volume, or has a template that may become its name."""
+    names = {name for service in view.services.values() for name in volume_patterns(service.spec.task)}
+    patterns = [name for name in names if "*" in name]
+    return lambda volume: name_of(volume) in names or any(fnmatchcase(name_of(volume), one) for one in patterns)
+
+
+def take_volume_options(view: View, spec: ServiceSpec) -> None:
+    """Give each mount the driver and the options of its volume, so that policies and nodes see them."""
+    for mount in spec.task.container.mounts:
+        volume = view.named(VOLUME, mount.source) if mount.type == Mount.TYPE_VOLUME else None
+        if volume is None or not has_options(volume):
+            continue
+        own = (mount.volume_driver or "local", dict(mount.volume_driver_opts))
+        if own == (volume.spec.driver or "local", dict(volume.spec.driver_opts)):
+            continue
+        require(view, ["use"], VOLUME.noun, mount.source)
+        if own != ("local", {}):
+            raise RefusedError(f"Volume {mount.source} was created with other options; leave them out of the mount.")
+        mount.volume_driver = volume.spec.driver
+        mount.volume_driver_opts.update(volume.spec.driver_opts)
+
+
+def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) -> MoveVolumesResponse:
+    named = {volume.id: copy_of(volume) for volume in (find(view, VOLUME, text) for text in request.volumes)}
+    target = find(view, NODE, request.target).id
+    if refusal := view.facts[target].refusal:
+        raise RefusedError(f"Node {view.name_of_node(target)} is {refusal}; choose one that takes tasks.")
+    move, moving = VolumeMove(id=new_id(), phase=VolumeMove.PHASE_CHECKING, target_node_id=target), []
+    for volume in named.values():
+        require(view, ["update"], VOLUME.noun, name_of(volume))
+        _refuse_moving(view, volume)
+        if has_options(volume):
+            raise RefusedError(f"Volume {name_of(volume)} has a driver or options; only plain volumes can be moved.")
+        if not _places(view, volume):
+            _refuse_taken_place(view, volume, target)
+            volume.data.add(node_id=target, created_at=changes.now)
+            changes.update(volume)
+        elif (source := node_with_data(view, volume, request.source, "--from")) != target:
+            _refuse_taken_place(view, volume, target)
+            if move.source_node_id not in ("", source):
+                raise RefusedError("These volumes are on different nodes; move those of each node by themselves.")
+            move.source_node_id = source
+            volume.move.CopyFrom(move)
+            changes.update(volume)
+            moving.append(volume)
+    if not moving:
+        return MoveVolumesResponse()
+    for service, why in obstacles(view, moving):
+        reason = why if sees(view)(service) else "could not follow"
+        raise RefusedError(f"Nothing is moved to {view.name_of_node(target)}: {described(view, service)} {reason}.")
+    return MoveVolumesResponse(move_id=move.id)
+
+
+def _refuse_taken_place(view: View, volume: Volume, node_id: str) -> None:
+    node, name = view.name_of_node(node_id), name_of(volume)
+    if node_id in _places(view, volume):
+        raise RefusedError(f"Node {node} has other data of the volume {name}; choose another node.")
+    if any(leftover.node_id == node_id for leftover in volume.leftovers):
+        raise RefusedError(f"Node {node} has yet to delete what an earlier move of {name} left there; try again later.")
+
+
+def _refuse_moving(view: View, volume: Volume) -> None:
+    if is_moving(volume):
+        name, target = name_of(volume), view.name_of_node(volume.move.target_node_id)
+        raise RefusedError(
+            f"Volume {name} is being moved to {target}; wait, or end that with 'swarm-cli volume cancel {name}'."
+        )
+
+
+def _places(view: View, volume: Volume) -> list[str]:
+    return [data.node_id for data in volume.data if data.node_id in view.nodes]
+
+
+def node_with_data(view: View, volume: Volume, node: str, flag: str) -> str:
+    """The id of the node that `node` names, or of the only one with data; RefusedError unless it has them and is up."""
+    name, places = name_of(volume), _places(view, volume)
+    if not places:
+        raise RefusedError(f"No node has data of the volume {name}.")
+    chosen = find(view, NODE, node).id if node else places[0]
+    if chosen not in places or (len(places) > 1 and not node):
+        nodes = first_few(sorted(map(view.name_of_node, places)))
+        raise RefusedError(f"Volume {name} has data on {nodes}; name one of these with {flag}.")
+    if view.node_is_gone(chosen):
+        raise RefusedError(f"Node {view.name_of_node(chosen)}, which has the data of {name}, is down; bring it back.")
+    return chosen
 
 
 def _remove_unused(snapshot: Snapshot, changes: ChangeSetBuilder, volume: Volume) -> None:
@@ -44,10 +190,15 @@ def _remove_unused(snapshot: Snapshot, changes: ChangeSetBuilder, volume: Volume
 
 
 def refuse_used_volume(view: View, volume: Volume) -> None:
-    """Raise RefusedError when a task has the volume, or is about to get it."""
+    """Raise RefusedError when a task has the volume, or is about to get it, or the volume is being moved."""
+    _refuse_moving(view, volume)
     name = volume.spec.annotations.name
     placed = (task for task in view.tasks.values() if is_live(task) and is_assigned(task))
-    users = [task for task in placed if name in local_volumes(task, view.nodes.get(task.node_id, Node()))]
+    users = [
+        task
+        for task in placed
+        if name in (*volume_patterns(task.spec), *local_volumes(task, view.nodes.get(task.node_id, Node())))
+    ]
     if users:
         seen = sorted({task_name(task) for task in filter(sees(view), users)})
         who = first_few(seen) or "tasks that you may not see"

@@ -9,6 +9,7 @@ from google.protobuf.message_factory import GetMessageClass
 from swarm_api import (
     audit_pb2,
     auth_pb2,
+    builds_pb2,
     ca_pb2,
     containers_pb2,
     control_pb2,
@@ -16,6 +17,9 @@ from swarm_api import (
     doctor_pb2,
     images_pb2,
     raft_pb2,
+    registries_pb2,
+    transfers_pb2,
+    volumes_pb2,
 )
 
 SERVED = (
@@ -24,9 +28,13 @@ SERVED = (
     ca_pb2.DESCRIPTOR,
     raft_pb2.DESCRIPTOR,
     audit_pb2.DESCRIPTOR,
+    builds_pb2.DESCRIPTOR,
+    registries_pb2.DESCRIPTOR,
     containers_pb2.DESCRIPTOR,
+    volumes_pb2.DESCRIPTOR,
     doctor_pb2.DESCRIPTOR,
     images_pb2.DESCRIPTOR,
+    transfers_pb2.DESCRIPTOR,
 )
 
 

@@ -51,8 +51,10 @@ from swarm_api.client.event_stream import read_events
 from swarm_api.client.images import Images
 from swarm_api.client.log_merge import LogOptions
 from swarm_api.client.log_stream import LogStream
+from swarm_api.client.registries import Registries
 from swarm_api.client.stream_retries import TIMEOUT_S
 from swarm_api.client.upgrade import Upgrade
+from swarm_api.client.volumes import Volumes
 from swarm_api.client.watch import Watch
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import (
@@ -116,9 +118,10 @@ class Client:
         self.nodes = resources.Nodes(self.connection)
         self.tasks = resources.Tasks(self.connection)
         self.containers = Containers(self.connection)
+        self.registries = Registries(self.connection)
         self.images = Images(self.connection)
         self.networks = resources.Networks(self.connection)
-        self.volumes = resources.Volumes(self.connection)
+        self.volumes = Volumes(self.connection)
         self.secrets = resources.Secrets(self.connection)
         self.configs = resources.Configs(self.connection)
         self.stacks = resources.Stacks(self.connection)

@@ -1,47 +1,61 @@
 """The client's requests about images on the nodes."""
 
 import queue
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
-import grpc
-
-from swarm_api.client.channel import ManagerConnection, answers_of, broken_stream
-from swarm_api.images_pb2 import CopyImageRequest, CopyImageResponse, ImageOnNode, LoadImageRequest, RemoveImageRequest
+from swarm_api.client.channel import ManagerConnection, answers_of
+from swarm_api.images_pb2 import (
+    ImageOnNode,
+    ImageProgress,
+    ListImagesRequest,
+    NodeImages,
+    RemoveImageRequest,
+    SpreadImageRequest,
+    UploadImageRequest,
+    UploadImageResponse,
+)
 from swarm_api.images_pb2_grpc import ImagesStub
+
+if TYPE_CHECKING:
+    from swarm_api.image_archive import SavedImage
 
 
 class Images:
-    """Images on the nodes, which need no registry: managers relay them."""
+    """Images on the nodes, which need no registry."""
 
     def __init__(self, connection: ManagerConnection) -> None:
         self._connection = connection
 
-    def load(self, image: ImageOnNode, data: Callable[[], Iterable[bytes]]) -> bool:
-        """Put an image into a node's engine; whether the node lacked it.
+    def list(self) -> list[NodeImages]:
+        """The images of each node, by its name; a node that cannot be asked has a `problem`."""
+        return sorted(answers_of(self._stub().ListImages(ListImagesRequest())), key=lambda one: one.node)
 
-        `data` is called only then, on another thread, for what `docker save` writes, in parts of at most 512 KiB.
-        """
-        verdicts: queue.Queue[bool] = queue.Queue()
+    def upload(self, image: ImageOnNode, saved: "SavedImage") -> int:
+        """Send a node the layers that it lacks; how many bytes these were. `spread` gives the image its name."""
+        answers: queue.Queue[UploadImageResponse] = queue.Queue()
+        first, sent_bytes = UploadImageRequest(image=image, manifest=saved.manifest()), 0
 
-        def requests() -> Iterator[LoadImageRequest]:
-            yield LoadImageRequest(image=image)
-            if verdicts.get():
-                yield from (LoadImageRequest(data=part) for part in data())
+        def requests() -> Iterator[UploadImageRequest]:
+            nonlocal sent_bytes
+            yield first
+            for layer in answers.get().missing:
+                for data in saved.layer(layer.digest, layer.offset):
+                    sent_bytes += len(data)
+                    yield UploadImageRequest(data=data)
 
-        was_lacking = False
         try:
-            for answer in self._stub().LoadImage(requests()):
-                was_lacking = was_lacking or answer.is_lacking
-                verdicts.put(answer.is_lacking)
-        except grpc.RpcError as error:
-            raise broken_stream(error) from None
+            for answer in answers_of(self._stub().UploadImage(requests())):
+                answers.put(answer)
         finally:
-            verdicts.put(False)
-        return was_lacking
+            answers.put(UploadImageResponse())
+        return sent_bytes
 
-    def copy(self, image: ImageOnNode, node_ids: Iterable[str] = ()) -> Iterator[CopyImageResponse]:
-        """Copy an image from its node to others, by default to all that are ready; an answer when each is done."""
-        yield from answers_of(self._stub().CopyImage(CopyImageRequest(image=image, node_ids=node_ids)))
+    def spread(self, name: str, image_id: str = "") -> Iterator[ImageProgress]:
+        """Put an image that a node has on all that are ready, under this name; NotFoundError when none has it."""
+        request = SpreadImageRequest(name=name, id=image_id)
+        self._connection.refuse_new_feature(request)
+        yield from answers_of(self._stub().SpreadImage(request))
 
     def remove(self, image: ImageOnNode) -> None:
         """Remove an image from a node, if it is there; PreconditionError when a service or a container uses it."""

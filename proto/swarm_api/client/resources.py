@@ -17,7 +17,7 @@ from swarm_api.client.errors import ConflictError
 from swarm_api.client.listing import Listing
 from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, Kind, O
-from swarm_api.objects_pb2 import Config, Network, Node, Secret, Service, Task, Volume
+from swarm_api.objects_pb2 import Config, Network, Node, Secret, Service, Task
 from swarm_api.spec import modes
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec
 from swarm_api.types_pb2 import Share, TaskState
@@ -358,23 +358,6 @@ class Networks(Collection[Network, NetworkSpec]):
     """Requests for overlay networks."""
 
     _kind = NETWORK
-
-
-class Volumes(_Resource):
-    """Requests for volumes, which are recorded when tasks first use them."""
-
-    def list(self, filter: api.Filter | None = None) -> Listing[Volume]:  # noqa: A002 - the field's name in the API
-        """All volumes, or those that match, by name."""
-        response = self._connection.call(lambda stub: stub.ListVolumes, api.ListRequest(filter=filter))
-        return Listing(response.volumes, response.version)
-
-    def get(self, name: str) -> Volume:
-        """A volume; NotFoundError when it does not exist."""
-        return self._connection.call(lambda stub: stub.GetVolume, api.GetRequest(id=name)).volume
-
-    def remove(self, name: str) -> None:
-        """Forget a volume that no task uses; `Containers.delete_volume_data` deletes its data first."""
-        self._connection.call(lambda stub: stub.RemoveVolume, api.RemoveRequest(id=name, request_id=new_id()))
 
 
 class Secrets(Collection[Secret, SecretSpec]):

@@ -1,18 +1,15 @@
-"""`build`: how the image of a service is made with `docker build`."""
+"""`build`: how the image of a service is made."""
 
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from swarm_api.builds_pb2 import BuildOptions
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import absolute, build_context, is_remote
 from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
-
-#: Keys whose value is that of a flag of `docker build`.
-_FLAGS = {"target": "--target", "network": "--network", "shm_size": "--shm-size", "isolation": "--isolation"}
-_LISTS = {"cache_from": "--cache-from", "cache_to": "--cache-to", "tags": "--tag"}
-_SWITCHES = {"no_cache": "--no-cache", "pull": "--pull"}
+from swarm_api.syntax.quantities import parse_size
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,9 +18,15 @@ class Build:
 
     service: str  # its full name
     image: str
-    arguments: tuple[str, ...]  # for `docker build`, without the image's name
-    dockerfile: str  # its text, when the compose file has it; then it is the standard input
-    is_named: bool  # the service names the image, so the nodes may have it, or get it from a registry
+    is_named: bool  # the service names the image, so a registry may have it
+    is_forced: bool  # `pull_policy: build`
+    context: str  # a folder, or a remote address
+    dockerfile: str  # its path: absolute, or in a remote context
+    inline: str  # the Dockerfile's text, when the compose file has it
+    options: BuildOptions
+    ssh: Mapping[str, str]  # by id, the path of a key or of an agent's socket; empty: the user's agent
+    local_flags: tuple[str, ...]  # of `docker build`, for what an engine's API does not offer
+    secrets: Mapping[str, Path | str | None] = field(repr=False)  # by id, a file or a variable's value; None: unset
 
 
 def build_of(project: Project, section: Section, service: str, image: str, *, is_named: bool) -> Build:
@@ -31,44 +34,55 @@ def build_of(project: Project, section: Section, service: str, image: str, *, is
     value = section.take("build")
     position = (*section.position, "build")
     build = Section({"context": value} if isinstance(value, str) else value, position, section.warnings)
-    context = str(build.take("context", "."))
-    folder = build_context(project.folder, context)
+    written = project.services[str(section.position[-1])]
+    context = build_context(project.folder, str(build.take("context", ".")))
     inline = str(build.take("dockerfile_inline", ""))
-    arguments = list(_options(project, build))
-    if inline:
-        arguments += ["--file", "-"]
-    elif dockerfile := str(build.take("dockerfile", "")):
-        arguments += ["--file", dockerfile if is_remote(context) else str(Path(folder, dockerfile))]
+    dockerfile = "Dockerfile" if inline else str(build.take("dockerfile", "Dockerfile"))
+    made = Build(
+        service,
+        image,
+        is_named,
+        written.get("pull_policy") == "build",
+        context,
+        dockerfile if is_remote(context) else str(Path(context, dockerfile)),
+        inline,
+        _options(project, build, str(written.get("platform") or "")),
+        {name: absolute(project.folder, path) if path else "" for name, path in pairs(build.take("ssh")).items()},
+        tuple(_local_flags(project, build)),
+        dict(_secrets(project, build)),
+    )
     build.finish()
-    return Build(service, image, (*arguments, folder), inline, is_named)
+    return made
 
 
-def _options(project: Project, build: Section) -> Iterator[str]:
-    for key, value in pairs(build.take("args")).items():
-        found = project.lookup(key) if value is None else value
-        if found is not None:
-            yield from ("--build-arg", f"{key}={found}")
-    for name, text in texts_by_key(build.take("labels")).items():
-        yield from ("--label", f"{name}={text}")
+def _options(project: Project, build: Section, platform: str) -> BuildOptions:
+    args = {key: project.lookup(key) if value is None else value for key, value in pairs(build.take("args")).items()}
+    platforms = texts(build.take("platforms"))
+    try:
+        shm_size_bytes = parse_size(build.take("shm_size", 0))
+    except ValueError as error:
+        raise build.error(f"shm_size: {error}") from error
+    return BuildOptions(
+        args={key: value for key, value in args.items() if value is not None},
+        labels=texts_by_key(build.take("labels")),
+        target=scalar_text(build.take("target", "")),
+        network=scalar_text(build.take("network", "")),
+        platform=platforms[0] if len(platforms) == 1 else platform,  # of several, the builder's, as in compose
+        extra_hosts=[entry.replace("=", ":", 1) for entry in host_entries(build.take("extra_hosts"))],
+        cache_from=texts(build.take("cache_from")),
+        tags=texts(build.take("tags")),
+        shm_size_bytes=shm_size_bytes,
+        no_cache=bool(build.take("no_cache")),
+        pull=bool(build.take("pull")),
+    )
+
+
+def _local_flags(project: Project, build: Section) -> Iterator[str]:
     for name, context in texts_by_key(build.take("additional_contexts")).items():
-        yield from ("--build-context", f"{name}={context if ':' in context else absolute(project.folder, context)}")
-    for entry in host_entries(build.take("extra_hosts")):
-        yield from ("--add-host", entry.replace("=", ":", 1))
-    if len(platforms := texts(build.take("platforms"))) == 1:  # of several, `docker compose up` builds this machine's
-        yield from ("--platform", *platforms)
-    for agent in ssh_agents(build.take("ssh")):
-        yield from ("--ssh", agent)
-    for key, flag in _FLAGS.items():
-        if (value := build.take(key)) is not None:
-            yield from (flag, scalar_text(value))
-    for key, flag in _LISTS.items():
-        for text in texts(build.take(key)):
-            yield from (flag, text)
-    yield from (flag for key, flag in _SWITCHES.items() if build.take(key))
-    for item, position in build.items("secrets"):
-        wanted = Section({"source": item} if isinstance(item, str) else item, position, build.warnings)
-        yield from ("--secret", _secret(project, wanted))
-        wanted.finish(dict.fromkeys(("uid", "gid", "mode"), "the Dockerfile sets it, with 'RUN --mount'"))
+        yield f"--build-context={name}={context if ':' in context else absolute(project.folder, context)}"
+    yield from (f"--cache-to={text}" for text in texts(build.take("cache_to")))
+    if (isolation := build.take("isolation")) is not None:
+        yield f"--isolation={isolation}"
 
 
 def ssh_agents(value: Any) -> list[str]:
@@ -76,13 +90,16 @@ def ssh_agents(value: Any) -> list[str]:
     return [f"{name}={path}" if path else name for name, path in sorted(pairs(value).items())]
 
 
-def _secret(project: Project, wanted: Section) -> str:
-    """A secret of the project, as BuildKit takes it: `id=NAME,src=FILE` or `id=NAME,env=VARIABLE`."""
-    name = str(wanted.take("source", ""))
-    definition = project.section("secrets").get(name, {})
-    identity = f"id={wanted.take('target') or name}"
-    if "environment" in definition:
-        return f"{identity},env={definition['environment']}"
-    if "file" in definition:
-        return f"{identity},src={project.folder / str(definition['file'])}"
-    raise wanted.error(f"the secret {name!r} has neither a file nor a variable")
+def _secrets(project: Project, build: Section) -> Iterator[tuple[str, Path | str | None]]:
+    for item, position in build.items("secrets"):
+        wanted = Section({"source": item} if isinstance(item, str) else item, position, build.warnings)
+        name = str(wanted.take("source", ""))
+        definition = project.section("secrets").get(name, {})
+        identity = str(wanted.take("target") or name)
+        if "environment" in definition:
+            yield identity, project.lookup(definition["environment"])
+        elif "file" in definition:
+            yield identity, Path(absolute(project.folder, definition["file"]))
+        else:
+            raise wanted.error(f"the secret {name!r} has neither a file nor a variable")
+        wanted.finish(dict.fromkeys(("uid", "gid", "mode"), "the Dockerfile sets it, with 'RUN --mount'"))

@@ -45,6 +45,7 @@ _PULL = {
     "always": ContainerSpec.PULL_POLICY_ALWAYS,
     "never": ContainerSpec.PULL_POLICY_NEVER,
     "missing": ContainerSpec.PULL_POLICY_MISSING,
+    "build": ContainerSpec.PULL_POLICY_MISSING,  # see `Build.is_forced`
     "if_not_present": ContainerSpec.PULL_POLICY_MISSING,
 }
 #: Keys that need no warning, because a cluster behaves as they say anyway.

@@ -26,6 +26,7 @@ from swarm_api.defaults import (
     MAX_SECRET_SIZE_BYTES,
 )
 from swarm_api.enums import label
+from swarm_api.image_names import is_registry
 from swarm_api.naming import MAX_NAME_LENGTH, name_error
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.spec.host_paths import trespass
@@ -60,6 +61,7 @@ from swarm_api.specs_pb2 import (
     ServiceSpec,
     TaskSpec,
     UserSpec,
+    VolumeSpec,
 )
 from swarm_api.types_pb2 import (
     Annotations,
@@ -308,6 +310,10 @@ def _cluster(spec: ClusterSpec) -> Iterator[str]:
             yield f"--node-down-after must be longer than the {period.total_seconds():g}s between two heartbeats."
     yield from cluster_network_problems(spec)
     yield from _policies(spec)
+    mirrored = (host for one in spec.registry_mirrors for host in (one.registry, one.mirror))
+    for host in (*spec.insecure_registries, *mirrored):
+        if not is_registry(host):
+            yield f"{host!r} is not a registry: write HOST[:PORT], such as registry.example.com."
 
 
 def _policies(spec: ClusterSpec) -> Iterator[str]:
@@ -348,6 +354,19 @@ def _stack(request: DeployStackRequest) -> Iterator[str]:
 # Common parts
 
 
+def _volume(spec: VolumeSpec) -> Iterator[str]:
+    yield from _named(spec.annotations, "volume")
+    yield from _size(spec, "volume", MAX_OBJECT_SIZE_BYTES)
+    options = set(spec.driver_opts)
+    if any("{{" in value for value in spec.driver_opts.values()):
+        yield "driver_opts has a template; only the options in a service's mount may have one."
+    if spec.driver in ("", "local"):
+        for unknown in sorted(options - {"type", "device", "o", "size"}):
+            yield f"The driver local has no option {unknown[:MAX_NAME_LENGTH]!r}; it has type, device, o and size."
+        if options & {"type", "device", "o"} and not options >= {"type", "device"}:
+            yield "The driver local needs both options type and device to mount something."
+
+
 def _named(annotations: Annotations, what: str) -> Iterator[str]:
     if (error := name_error(annotations.name, what)) is not None:
         yield error
@@ -376,6 +395,7 @@ _CHECKS: dict[type[Message], Callable[[Any], Iterator[str]]] = {
     NetworkSpec: _network,
     SecretSpec: _secret_or_config,
     ConfigSpec: _secret_or_config,
+    VolumeSpec: _volume,
     NodeSpec: _node,
     NodeDescription: _description,
     ClusterSpec: _cluster,

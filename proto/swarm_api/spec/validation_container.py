@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from swarm_api.addresses import is_ip
+from swarm_api.image_names import DIGEST
 from swarm_api.spec.templates import TemplateError, sample
 from swarm_api.spec.validation_common import duration_problems
 from swarm_api.specs_pb2 import ContainerSpec
@@ -32,7 +33,9 @@ def container_problems(spec: ContainerSpec) -> Iterator[str]:
     except TemplateError as error:
         yield f"{error}."
         return
-    yield from _image(spec.image)
+    yield from image_problems(spec.image)
+    if spec.image_pin and not DIGEST.fullmatch(spec.image_pin.rpartition("@")[2]):
+        yield f"task.container.image_pin {spec.image_pin!r} is not of the form IMAGE@sha256:HEX."
     yield from _environment(spec)
     yield from _process(spec)
     yield from _shared_namespaces(spec)
@@ -44,7 +47,8 @@ def container_problems(spec: ContainerSpec) -> Iterator[str]:
             yield f"task.container.ulimits: the soft {ulimit.name} limit {ulimit.soft} exceeds the hard {ulimit.hard}."
 
 
-def _image(image: str) -> Iterator[str]:
+def image_problems(image: str) -> Iterator[str]:
+    """The problems of an image's name."""
     if not image:
         yield "task.container.image is missing: a service needs an image."
     elif not _IMAGE.fullmatch(image):

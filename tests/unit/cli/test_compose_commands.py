@@ -191,7 +191,8 @@ def test_a_node_that_is_down_is_named_and_not_waited_for(command: str, cluster: 
 def test_no_build_builds_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, swarm: Run) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     edit("image: web:1", "build: .")
-    assert "no 'docker' command" in swarm("up").err
+    assert "no 'docker' command" in swarm("up", "--local").err
+    assert "Dockerfile: No such file" in swarm("up").err
     assert swarm("up", "--no-build").code == 0
 
 

@@ -36,13 +36,23 @@ def test_node_ls_shows_the_problems_of_nodes(cluster: ServedCluster, swarm: Run)
     cluster.lose_node("n2")
     lame = cluster.add_node("n3")
     lame.description.engine_error = "Docker does not run"
+    lame.description.disk.free_bytes = 5 * 2**30
     cluster.put(lame)
     down, idle = "Down for 0 seconds. no heartbeat for 3 s", "cannot run tasks: Docker does not run"
     assert swarm("node", "ls").out.splitlines() == [
-        "ID   HOSTNAME   STATUS   AVAILABILITY   MANAGER   ADDRESS       CPUS   MEMORY   ENGINE     VERSION   NOTE",
-        "n1   n1         Ready    Active         Leader    192.168.0.1      4    8 GiB   20.10.24   -",
-        f"n2   n2         Down     Active                   192.168.0.2      4    8 GiB   20.10.24   -         {down}",
-        f"n3   n3         Ready    Active                   192.168.0.3      4    8 GiB   20.10.24   -         {idle}",
+        (
+            "ID   HOSTNAME   STATUS   AVAILABILITY   MANAGER   ADDRESS       CPUS   MEMORY   FREE DISK   "
+            "ENGINE     VERSION   NOTE"
+        ),
+        "n1   n1         Ready    Active         Leader    192.168.0.1      4    8 GiB           -   20.10.24   -",
+        (
+            f"n2   n2         Down     Active                   192.168.0.2      4    8 GiB           -   "
+            f"20.10.24   -         {down}"
+        ),
+        (
+            f"n3   n3         Ready    Active                   192.168.0.3      4    8 GiB       5 GiB   "
+            f"20.10.24   -         {idle}"
+        ),
     ]
 
 

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.naming import IMAGE_ID_LABEL
 from swarm_api.types_pb2 import TaskState
 
 from tests.unit.cli.conftest import Run
@@ -42,7 +41,6 @@ def test_up_ps_scale_down(folder: Path, cluster: ServedCluster, swarm: Run) -> N
     up = swarm("up")
     assert (up.code, up.out) == (0, CREATED)
     assert up.err.splitlines() == [
-        "Warning: The image node of myapp_web is not built here; 'up --build' builds it.",
         "myapp_front: 1 of 1 running (done)",
         "myapp_web: 2 of 2 running (done)",
     ]
@@ -322,15 +320,6 @@ def test_ps_lists_the_services_that_are_named(folder: Path, cluster: ServedClust
     assert swarm("ps", "frnot").err == "Error: There is no service 'myapp_frnot'; did you mean 'myapp_front'?\n"
 
 
-def test_an_image_that_is_not_built_now_changes_nothing(folder: Path, cluster: ServedCluster, swarm: Run) -> None:
-    """The id of the image from the last `up --build` stays, also in what a dry run says."""
-    swarm("up")
-    label = f"{IMAGE_ID_LABEL}=sha256:1"
-    assert swarm("service", "update", "--container-label-add", label, "myapp_web").code == 0
-    assert "Unchanged   service   myapp_web" in swarm("up", "--dry-run").out
-    assert "Unchanged   service   myapp_web" in swarm("up").out
-
-
 def test_nothing_is_built_for_what_the_managers_refuse(
     folder: Path, cluster: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -339,11 +328,11 @@ def test_nothing_is_built_for_what_the_managers_refuse(
     docker.chmod(0o755)
     monkeypatch.setenv("PATH", str(folder), prepend=":")
     (folder / "compose.yaml").write_text("services: {web: {build: ., ports: ['8080:80']}}")
-    assert "could not be built" in swarm("up").err
+    assert "could not be built" in swarm("up", "--local").err
     assert (folder / "log").exists()
     (folder / "log").unlink()
     swarm("service", "create", "-d", "--name", "first", "-p", "8080:80", "nginx")
-    assert "Port 8080/tcp is already published by service first" in swarm("up").err
+    assert "Port 8080/tcp is already published by service first" in swarm("up", "--local").err
     assert not (folder / "log").exists()
 
 

@@ -3,6 +3,7 @@
 import io
 import json
 import re
+import zlib
 from collections.abc import Iterator
 from typing import Any
 
@@ -14,7 +15,7 @@ from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.client.convergence import Convergence
 from swarm_api.kinds import KINDS
-from swarm_api.objects_pb2 import Cluster, Network, Node, Service, Task
+from swarm_api.objects_pb2 import Cluster, Network, Node, Service, Stack, Task
 from swarm_cli.main import cli
 from swarm_cli.render.document import format_document
 from swarm_cli.render.output import printable
@@ -89,7 +90,10 @@ def poisoned(cluster: ServedCluster) -> ServedCluster:
             del obj.spec.ipam[:]
         if isinstance(obj, Service):
             del obj.endpoint.virtual_ips[:]
+        if isinstance(obj, Stack):
+            obj.history[0].request = zlib.compress(b"")
         cluster.put(obj)
+    cluster.nodes.engines.names = [POISON, "imagex1:latest"]
     return cluster
 
 

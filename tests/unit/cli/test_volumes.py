@@ -38,3 +38,29 @@ def test_a_volume_stays_without_its_stack(swarm: Run) -> None:
     assert "shop_data" in swarm("volume", "ls").out
     wrong = swarm("down", "-p", "shop", "--volumes", "--detach")
     assert (wrong.code, "leave out --detach" in wrong.err) == (2, True)
+
+
+def test_options_reach_the_mount_and_its_policy(cluster: ServedCluster, swarm: Run) -> None:
+    def create(mount: str) -> str:
+        return swarm("service", "create", "-d", "--name", "web", "--mount", f"target=/data,{mount}", "nginx").err
+
+    assert "needs both options" in swarm("volume", "create", "-o", "type=nfs", "media").err
+    swarm("volume", "create", "-o", "type=nfs", "-o", "device=:/media", "media")
+    swarm("volume", "create", "-o", "type=none", "-o", "o=bind", "-o", "device=/", "root")
+    assert "does not allow" in create("source=root")
+    assert "other options" in create("source=media,volume-opt=type=tmpfs")
+    create("source=media")
+    assert cluster.tasks("web")[0].spec.container.mounts[0].volume_driver_opts["device"] == ":/media"
+    assert "is used by web.1" in swarm("volume", "rm", "media").err
+    assert "only plain volumes" in swarm("volume", "move", "media", "n1").err
+
+
+@pytest.mark.usefixtures("cluster")
+def test_prune_keeps_what_a_stopped_service_names(swarm: Run) -> None:
+    for name in ("data-7", "old"):
+        swarm("volume", "create", name)
+    mount = "source=data-{{.Task.Slot}},target=/data"
+    swarm("service", "create", "-d", "--name", "db", "--replicas", "0", "--mount", mount, "postgres")
+    assert "need --all" in swarm("volume", "prune", "-f").err
+    assert "confirm it with --yes" in swarm("volume", "prune", "-a").err
+    assert swarm("volume", "prune", "-af").out == "old\n"

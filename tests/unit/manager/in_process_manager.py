@@ -14,9 +14,13 @@ from swarm_api.security.identity import NodeCredentials
 from swarm_api.types_pb2 import NodeRole
 from swarm_manager.audit import confidential_reads
 from swarm_manager.ca import pki
+from swarm_manager.containers.builds import BuildRpcs
 from swarm_manager.containers.doctor import DoctorRpcs
 from swarm_manager.containers.images import ImageRpcs
+from swarm_manager.containers.registries import RegistryRpcs
 from swarm_manager.containers.service import ContainerRpcs
+from swarm_manager.containers.transfers import TransferRpcs
+from swarm_manager.containers.volumes import VolumeDataRpcs
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.control.certificates import CaRpcs
@@ -103,9 +107,13 @@ def handlers_of(store: Store, sessions: Sessions, reports: Reports, nodes: NodeC
         "Containers": ContainerRpcs(store, nodes or tunnels, _no_records, _no_answer),
         "Ca": CaRpcs(store),
         "Doctor": DoctorRpcs(store, nodes or tunnels),
+        "Transfers": TransferRpcs(store, nodes or tunnels),
         "Images": ImageRpcs(store, nodes or tunnels, _no_records),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),
         "RaftMembership": MembershipRpcs(store, _Members()),
+        "Builds": BuildRpcs(store, nodes or tunnels, _no_records),
+        "Registries": RegistryRpcs(store, nodes or tunnels, _no_records),
+        "Volumes": VolumeDataRpcs(store, nodes or tunnels, _no_records),
         "Audit": AuditRpcs(store),
     }
     served = checking_features(handlers(servicers), RULES, store)

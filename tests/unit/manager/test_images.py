@@ -1,106 +1,146 @@
-"""Images on their way to nodes, and from one node to others, through a manager."""
+"""Which node gets which image from whom, and whose word counts for a name."""
 
-import json
+import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
+from typing import Any
 
 import pytest
-from swarm_api.images_pb2 import (
-    CopyImageRequest,
-    ImageOnNode,
-    LoadImageRequest,
-    LoadImageResponse,
-    SaveImageRequest,
-    SaveImageResponse,
+from swarm_api.images_pb2 import FindImageRequest, FindImageResponse, ImageOnNode, SpreadImageRequest
+from swarm_api.node_images_pb2 import FetchImageRequest
+from swarm_api.objects_pb2 import ImageNames, Service, Task
+from swarm_api.transfers_pb2 import ReadTransferRequest, TransferSource
+from swarm_api.types_pb2 import (
+    NODE_ROLE_MANAGER,
+    NODE_STATE_DOWN,
+    TASK_STATE_PREPARING,
+    TASK_STATE_REJECTED,
+    TASK_STATE_RUNNING,
 )
-from swarm_api.types_pb2 import NodeState
 from swarm_manager.containers.images import ImageRpcs
-from swarm_manager.errors import RefusedError, UnavailableError
-from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
+from swarm_manager.containers.transfers import TransferRpcs
+from swarm_manager.errors import DeniedError, NotFoundError, UnavailableError
+from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller, set_caller
 
-from tests.unit.manager.stores import MemoryStore, cluster, furnished, node
+from tests.unit.manager.stores import cluster, furnished, node
 
-PARTS = [b"layer", b"config"]
+GOOD, EVIL, SILENT = f"sha256:{'a' * 64}", f"sha256:{'e' * 64}", "silent"
+DIES = "dies"
+PINNED = f"web:sha256-{'a' * 64}"
 
 
-class Engines:
-    """`NodeCalls` to nodes with these images; those in `broken` cannot be reached."""
+class Nodes:
+    """A manager m1 and workers w1 to w3, each of which has one image under every name, or none."""
 
-    def __init__(self, **images: bytes) -> None:
+    def __init__(self, *objects: Any, **images: str) -> None:
         self.images = images
-        self.broken: set[str] = set()
-        self.saved = 0
         self.audited: list[bytes] = []
+        self.store = furnished(cluster(), node("m1", NODE_ROLE_MANAGER), *map(node, ("w1", "w2", "w3")), *objects)
+        self.rpcs = ImageRpcs(self.store, self, self._record)
+
+    async def _record(self, records: list[bytes]) -> None:
+        self.audited += records
 
     async def call(
-        self, node_id: str, method: str, requests: AsyncIterator[bytes], over: object = None
+        self, node_id: str, method: str, requests: AsyncIterator[bytes], over: asyncio.Event | None = None
     ) -> AsyncGenerator[bytes, None]:
-        if node_id in self.broken:
-            raise UnavailableError(f"Node {node_id} does not answer.")
-        if method == "SaveImage":
-            self.saved += 1
-            assert SaveImageRequest.FromString(await anext(requests)).image.name == "web:1"
-            for part in PARTS:
-                yield SaveImageResponse(data=part).SerializeToString()
-            return
-        assert LoadImageRequest.FromString(await anext(requests)).image.node_id == node_id
-        if node_id not in self.images:
-            yield LoadImageResponse(is_lacking=True).SerializeToString()
-            self.images[node_id] = b"".join([LoadImageRequest.FromString(one).data async for one in requests])
-        yield LoadImageResponse(is_there=True).SerializeToString()
+        request = await anext(requests)
+        if self.images.get(node_id) == DIES:
+            down = node(node_id)
+            down.status.state = NODE_STATE_DOWN
+            self.store.put(down)
+        if self.images.get(node_id) in (SILENT, DIES):
+            raise UnavailableError("Lost it.")
+        if method == "LookUpImage":
+            yield ImageOnNode(id=self.images.get(node_id)).SerializeToString()
+        elif method == "OfferImage":
+            yield TransferSource(ticket="t", node_id="forged").SerializeToString()
+        elif method == "FetchImage":
+            for source in FetchImageRequest.FromString(request).sources:
+                self.images[node_id] = self.images[source.node_id]
+        else:
+            yield request
+
+    def finding(self, reader: str, name: str, *, everywhere: bool = True) -> Any:
+        set_caller(Caller(WORKER, reader), "FindImage")
+        return aclosing(self.rpcs.FindImage(FindImageRequest(name=name, everywhere=everywhere)))
 
 
-def rpcs(engines: Engines) -> ImageRpcs:
-    down = node("w4")
-    down.status.state = NodeState.NODE_STATE_DOWN
-    store: MemoryStore = furnished(cluster(), node("w1"), node("w2"), node("w3"), down)
-    set_caller(LOCAL_ADMIN, "CopyImage")
-
-    async def record(records: list[bytes]) -> None:
-        engines.audited += records
-
-    return ImageRpcs(store, engines, record)
-
-
-async def _all(*requests: LoadImageRequest) -> AsyncIterator[LoadImageRequest]:
-    for request in requests:
-        yield request
-
-
-async def test_an_image_reaches_all_ready_nodes_that_lack_it() -> None:
-    engines = Engines(w1=b"here", w2=b"here")
-    request = CopyImageRequest(image=ImageOnNode(node_id="w1", name="web:1", id="sha256:1"))
-    answers = {answer.node_id: answer.error async for answer in rpcs(engines).CopyImage(request)}
-    assert answers == {"w2": "", "w3": ""}
-    assert (engines.images["w3"], engines.saved) == (b"layerconfig", 1)
-
-
-async def test_a_node_that_fails_does_not_keep_the_image_from_others() -> None:
-    engines = Engines(w1=b"here")
-    engines.broken.add("w2")
-    request = CopyImageRequest(image=ImageOnNode(node_id="w1", name="web:1"))
-    answers = {answer.node_id: answer.error async for answer in rpcs(engines).CopyImage(request)}
-    assert answers == {"w2": "Node w2 does not answer.", "w3": ""}
-
-
-async def test_a_client_loads_an_image_into_one_node() -> None:
-    engines = Engines()
-    requests = _all(
-        LoadImageRequest(image=ImageOnNode(node_id="w1", name="web:1")),
-        *(LoadImageRequest(data=part) for part in PARTS),
+def task(node_id: str, image: str, state: int = TASK_STATE_PREPARING) -> Task:
+    spec = {"container": {"image": image}}
+    return Task(
+        id=node_id + image, node_id=node_id, spec=spec, status={"state": state}, desired_state=TASK_STATE_RUNNING
     )
-    answers = [LoadImageResponse.FromString(one) async for one in rpcs(engines).LoadImage(requests)]
-    assert [(one.is_lacking, one.is_there) for one in answers] == [(True, False), (False, True)]
-    assert engines.images["w1"] == b"layerconfig"
 
 
-async def test_a_node_that_is_down_takes_no_image() -> None:
-    with pytest.raises(RefusedError, match="host-w4 is not ready"):
-        requests = _all(LoadImageRequest(image=ImageOnNode(node_id="w4", name="web:1")))
-        [one async for one in rpcs(Engines()).LoadImage(requests)]
+@pytest.mark.parametrize(
+    ("name", "images", "trust", "sources"),
+    [
+        ("web", {"w1": GOOD, "w2": GOOD}, "WORKERS", ["w1", "w2"]),
+        ("docker.io/library/web", {"m1": GOOD, "w1": EVIL, "w2": EVIL}, "FULL", ["m1"]),
+        (PINNED, {"w1": EVIL, "w2": GOOD}, "FULL", ["w2"]),
+        (PINNED, {"w1": EVIL}, "NONE", []),
+        (f"web@{GOOD}", {"w1": EVIL}, "NONE", []),
+        ("web", {"w1": EVIL, "w2": GOOD}, "NONE", []),
+        ("web", {"w1": EVIL, "m1": SILENT}, "NONE", []),
+        ("web", {"w1": GOOD, "w2": DIES}, "WORKERS", ["w1"]),
+        ("registry.example/web", {"w1": EVIL}, "NONE", []),
+        ("web", {"w1": "../../etc"}, "NONE", []),
+    ],
+)
+async def test_whose_word_counts_for_a_name(name: str, images: dict[str, str], trust: str, sources: list[str]) -> None:
+    async with Nodes(task("w3", name), **images).finding("w3", name) as answers:
+        found = await anext(answers)
+    assert FindImageResponse.Trust.Name(found.trust) == f"TRUST_{trust}"
+    if sources:
+        assert (found.id, sorted(source.node_id for source in found.sources)) == (GOOD, sources)
 
 
-async def test_the_audit_log_says_which_image_was_read() -> None:
-    engines = Engines(w1=b"here")
-    [one async for one in rpcs(engines).SaveImage(SaveImageRequest(image=ImageOnNode(node_id="w1", name="web:1")))]
-    record = json.loads(b"{%s}" % engines.audited[0])
-    assert (record["objects"][0]["verb"], record["program"]) == ("save image from", "web:1")
+@pytest.mark.parametrize("name", ["others", "ended", GOOD])
+async def test_a_worker_is_refused_images_that_none_of_its_tasks_names(name: str) -> None:
+    nodes = Nodes(task("w1", "others"), task("w3", "own"), task("w3", "ended", TASK_STATE_REJECTED), w1=GOOD)
+    with pytest.raises(DeniedError):
+        async with nodes.finding("w3", name) as answers:
+            await anext(answers)
+
+
+async def test_a_relayed_read_is_in_the_name_of_its_caller() -> None:
+    nodes = Nodes()
+    set_caller(Caller(WORKER, "w3"), "ReadTransfer")
+    relayed = TransferRpcs(nodes.store, nodes).ReadTransfer(ReadTransferRequest(node_id="w1", reader_id="w2"))
+    assert [ReadTransferRequest.FromString(one).reader_id async for one in relayed] == ["w3"]
+
+
+async def test_one_node_pulls_and_the_others_wait_for_its_layers() -> None:
+    nodes = Nodes(task("w1", "web"), task("w2", "web"))
+
+    async def second() -> Any:
+        async with nodes.finding("w2", "web", everywhere=False) as answers:
+            return await anext(answers)
+
+    async with nodes.finding("w1", "web", everywhere=False) as answers:
+        assert not (await anext(answers)).sources
+        waiting = asyncio.create_task(second())
+        assert not (await asyncio.wait([waiting], timeout=0.05))[0]
+        nodes.images["w1"] = GOOD
+    assert [source.node_id for source in (await waiting).sources] == ["w1"]
+    assert (await second()).sources, "also for a node that asks before the first has reported its images"
+
+
+async def test_an_image_is_spread_by_its_id_to_all_nodes_that_answer() -> None:
+    nodes = Nodes(w1=GOOD, w2=EVIL, w3=SILENT)
+    set_caller(LOCAL_ADMIN, "SpreadImage")
+    with pytest.raises(NotFoundError, match="different images"):
+        await anext(nodes.rpcs.SpreadImage(SpreadImageRequest(name="web")))
+    answers = nodes.rpcs.SpreadImage(SpreadImageRequest(name="web", id=GOOD))
+    assert {one.node: one.error async for one in answers if one.error} == {"host-w3": "Lost it."}
+    assert nodes.images["m1"] == nodes.images["w2"] == GOOD
+    assert b"web:latest" in nodes.audited[0]
+
+
+async def test_images_of_earlier_versions_are_kept() -> None:
+    nodes = Nodes()
+    for container in ({"image": "web:1", "image_pin": f"web:1@{GOOD}"}, {"image": "web:2"}, {"image": "web"}):
+        nodes.store.put(Service(id="s1", spec={"annotations": {"name": "web"}, "task": {"container": container}}))
+    kept = await nodes.rpcs.ListKeptImages(ImageNames(names=["web:latest", "web:0", PINNED]))
+    assert kept.names == ["web:latest", PINNED]

@@ -21,6 +21,7 @@ from swarm_api.dispatcher_pb2 import (
 )
 from swarm_api.dispatcher_pb2_grpc import DispatcherServicer, add_DispatcherServicer_to_server
 from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.types_pb2 import RegistrySource
 from swarm_worker.core.events import Container, ContainerExited, EngineDown, EngineUp, Phase
 from swarm_worker.net.errors import Problem
 from swarm_worker.net.firewall_watch import FirewallWatch
@@ -68,7 +69,7 @@ class FakeEngine:
         self.containers[made.id] = made
         return made
 
-    def pull(self, image: str) -> None:
+    def pull(self, image: str, sources: Sequence[RegistrySource] = ()) -> None:
         self._note(f"pull {image}")
         if not image.startswith("remote/"):
             raise RefusedError("no registry has it")

@@ -118,7 +118,7 @@ async def test_a_missing_image_is_pulled_once_for_all_tasks_that_wait_for_it(tmp
         ),
         (
             ContainerSpec.PULL_POLICY_NEVER,
-            "image web:1 is not on this node, and its pull policy is never: load it on the node",
+            "image web:1 is not on this node, and its pull policy is never",
         ),
     ],
 )

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from swarm_api.spec.validation import problems
 from swarm_worker.engine import node_description
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.node_description import describe
@@ -16,6 +17,9 @@ class Engine(DockerApi):
 
     def info(self) -> dict[str, Any]:
         return {"OSType": "linux", "NCPU": 2}
+
+    def images(self) -> list[dict[str, Any]]:
+        return [{"Id": str(number), "Created": number, "RepoTags": [f"shop:{number}"]} for number in range(10_000)]
 
     def containers(self, filters: dict[str, list[str]]) -> list[dict[str, Any]]:
         assert filters == {"label": ["swarm.task.id"]}
@@ -32,3 +36,8 @@ def test_the_ports_of_tasks_are_not_those_of_other_programs(monkeypatch: pytest.
     monkeypatch.setattr(node_description, "listening_ports", lambda: listening)
     description = describe(Engine("unix:///none"), LastingPorts())
     assert (list(description.tcp_ports), list(description.udp_ports)) == ([22], [8085])
+
+
+def test_of_very_many_images_the_newest_are_reported() -> None:
+    description = describe(Engine("unix:///none"), LastingPorts())
+    assert (description.images[0].names, problems(description)) == (["shop:9999"], [])

@@ -13,7 +13,9 @@ from swarm_worker.core.events import Container, Event, Phase, Step
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.engine.api import SHORT_TIMEOUT_S
 from swarm_worker.engine.http import EngineHttp
+from swarm_worker.images.service import ImageService
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
+from swarm_worker.transfers.service import Transfers
 
 _REMOVAL_TIMEOUT_S = 10.0
 _POLL_INTERVAL_S = 0.05
@@ -40,7 +42,11 @@ class ContainerRpcs:
     an EngineError, whose text is a sentence for the caller.
     """
 
-    def __init__(self, engine: EngineHttp, tasks: Tasks, paths: NodePaths) -> None:
+    def __init__(
+        self, engine: EngineHttp, tasks: Tasks, paths: NodePaths, transfers: Transfers, images: ImageService
+    ) -> None:
+        self._images = images
+        self._transfers = transfers
         self._paths = paths
         self._engine = engine
         self._tasks = tasks

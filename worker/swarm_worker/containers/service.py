@@ -4,47 +4,67 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 
 import grpc
-from swarm_api import containers_pb2, images_pb2, trace_pb2
+from swarm_api import builds_pb2, containers_pb2, images_pb2, node_volumes_pb2, registries_pb2, trace_pb2, volumes_pb2
 from swarm_api.containers_pb2 import ReadLogsRequest, ReadLogsResponse
 from swarm_api.heap import reuse_large_buffers
 from swarm_api.node_paths import NodePaths
 
 from swarm_worker.containers.archives import ArchiveRpcs
 from swarm_worker.containers.base import Tasks
+from swarm_worker.containers.builds import BuildRpcs
 from swarm_worker.containers.commands import CommandRpcs
 from swarm_worker.containers.images import ImageRpcs
 from swarm_worker.containers.logs import LogRpcs
 from swarm_worker.containers.node_logs import read_node_log
 from swarm_worker.containers.ports import PortRpcs
 from swarm_worker.containers.processes import ProcessRpcs
+from swarm_worker.containers.registries import RegistryRpcs
 from swarm_worker.containers.trace import TraceRpcs
 from swarm_worker.containers.usage import UsageRpcs
 from swarm_worker.containers.volumes import VolumeRpcs
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.errors import CallError
+from swarm_worker.images.service import ImageService
 from swarm_worker.manager_link.rpc_methods import call_method
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, UnavailableError
+from swarm_worker.transfers.service import Transfers
 
 _SERVICES = (
+    builds_pb2.DESCRIPTOR.services_by_name["Builds"],
+    registries_pb2.DESCRIPTOR.services_by_name["Registries"],
     containers_pb2.DESCRIPTOR.services_by_name["Containers"],
     images_pb2.DESCRIPTOR.services_by_name["Images"],
     trace_pb2.DESCRIPTOR.services_by_name["NetworkProbes"],
+    volumes_pb2.DESCRIPTOR.services_by_name["Volumes"],
+    node_volumes_pb2.DESCRIPTOR.services_by_name["NodeVolumes"],
 )
 _RPCS = {method.name: method for service in _SERVICES for method in service.methods}
 _CODES = {NotFoundError: grpc.StatusCode.NOT_FOUND, UnavailableError: grpc.StatusCode.UNAVAILABLE}
 
 
-def container_service(docker_host: str, tasks: Tasks, paths: NodePaths) -> "ContainerService":
+def container_service(
+    docker_host: str, tasks: Tasks, paths: NodePaths, transfers: Transfers, images: ImageService
+) -> "ContainerService":
     """The service for the tasks on this engine."""
     reuse_large_buffers()
-    return ContainerService(EngineHttp(DockerApi(docker_host)), tasks, paths)
+    return ContainerService(EngineHttp(DockerApi(docker_host)), tasks, paths, transfers, images)
 
 
 class ContainerService(
-    ArchiveRpcs, CommandRpcs, ImageRpcs, LogRpcs, PortRpcs, ProcessRpcs, TraceRpcs, UsageRpcs, VolumeRpcs
+    ArchiveRpcs,
+    BuildRpcs,
+    CommandRpcs,
+    ImageRpcs,
+    LogRpcs,
+    PortRpcs,
+    ProcessRpcs,
+    RegistryRpcs,
+    TraceRpcs,
+    UsageRpcs,
+    VolumeRpcs,
 ):
-    """Every RPC of containers.proto, images.proto and trace.proto that a node answers."""
+    """Every RPC of these services that a node answers."""
 
     def ReadNodeLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse]:
         """What Raftswarm's own programs log on this node."""

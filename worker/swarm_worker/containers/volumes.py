@@ -1,20 +1,56 @@
 """The data of volumes on this node."""
 
+import asyncio
+import errno
+import json
+import os
+import time
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import aclosing, closing, contextmanager, suppress
+from functools import cached_property
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
+from weakref import WeakValueDictionary
 
+import grpc
 from swarm_api.containers_pb2 import DeleteVolumeDataRequest, DeleteVolumeDataResponse
+from swarm_api.machine_files import on_machine
+from swarm_api.naming import TASK_ID_LABEL, VOLUME_COPY_LABEL
+from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
+from swarm_api.transfers_pb2 import TransferSource
+from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest, RestoreVolumeResponse, VolumeChunk
 
 from swarm_worker.containers.base import ContainerRpcs
-from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.errors import CallError
+from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
+from swarm_worker.transfers.disk import require_room
+from swarm_worker.volumes.copying import DamagedError, Receiver, frames
+from swarm_worker.volumes.reader import ChangedError, disk_usage, read_folder
+from swarm_worker.volumes.staging import Staging
+
+T = TypeVar("T")
+
+_PROGRESS_INTERVAL_S = 1.0
+_EXIT_TIMEOUT_S = 20.0
+_POLL_INTERVAL_S = 0.05
+_AT_REST = ("created", "exited", "dead")  # states of a container
+
+
+class _Volume(NamedTuple):
+    """A volume that is a plain folder of the engine."""
+
+    folder: Path
+    copy_id: str
 
 
 class VolumeRpcs(ContainerRpcs):
-    """DeleteVolumeData."""
+    """DeleteVolumeData, BackupVolume, RestoreVolume, and the RPCs of node_volumes.proto."""
 
     async def DeleteVolumeData(self, request: DeleteVolumeDataRequest) -> DeleteVolumeDataResponse:
         """Delete the engine's volume; one that is gone already is fine."""
         try:
-            await self._delete(f"/volumes/{quote(request.volume, safe='')}")
+            await self._delete(_url(request.volume))
         except RefusedError as error:
             if "in use" not in str(error):
                 raise
@@ -22,3 +58,209 @@ class VolumeRpcs(ContainerRpcs):
                 f"Containers of ended tasks still have the volume {request.volume}; they go with their service."
             ) from error
         return DeleteVolumeDataResponse()
+
+    # Backups
+
+    async def BackupVolume(self, request: BackupVolumeRequest) -> AsyncIterator[VolumeChunk]:
+        """The files of a volume."""
+        folder = (await self._volume(request.volume)).folder
+        with _explained(request.volume, "read"), closing(read_folder(folder, live=request.live)) as chunks:
+            while (chunk := await _on_thread(lambda: next(chunks, None))) is not None:
+                yield chunk
+
+    async def RestoreVolume(self, requests: AsyncIterator[RestoreVolumeRequest]) -> RestoreVolumeResponse:
+        """Replace the files of a volume, or leave it as it is."""
+        first = await anext(requests)
+        name, writing = first.volume, self._writing(first.volume)
+        if writing.locked():
+            raise RefusedError(f"Volume {name} is being restored or moved; wait until that has ended.")
+        async with writing:
+            folder = (await self._created_volume(name, {})).folder
+            staging = Staging(folder, "restoring")
+            with _explained(name, "written"):
+                if not first.replace and await _on_thread(lambda: any(folder.iterdir())):
+                    raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
+                try:
+                    await _stage(staging, requests)
+                    await self._refuse_running(name)
+                    await _on_thread(staging.exchange if first.replace else staging.publish)
+                    await self._refuse_running(name)  # one that started just now may have the old folder
+                finally:
+                    await _on_thread(staging.clear)
+        return RestoreVolumeResponse()
+
+    # Moves
+
+    async def MeasureVolume(self, request: VolumeCopy) -> VolumeCopy:
+        """Which copy this node has, and its size."""
+        folder, copy_id = await self._volume(request.volume)
+        with _explained(request.volume, "read"):
+            return VolumeCopy(volume=request.volume, id=copy_id, size_bytes=await _on_thread(disk_usage, folder))
+
+    async def AdmitVolume(self, request: VolumeCopy) -> VolumeCopy:
+        """Refuse a copy that this node could not take."""
+        with suppress(NotFoundError):
+            _refuse_other(await self._volume(request.volume), request)
+        with _explained(request.volume, "written"):
+            require_room(
+                on_machine(f"{(await self._engine.get('/info'))['DockerRootDir']}/volumes"), request.size_bytes
+            )
+        return request
+
+    async def OfferVolume(self, request: OfferVolumeRequest) -> AsyncIterator[TransferSource]:
+        """Let one node read this volume, and no other, until the call ends."""
+        folder = (await self._volume(request.volume)).folder
+        await self._refuse_running(request.volume)
+        async with self._transfers.offer(request.reader_id, lambda _, offset: frames(folder, offset)) as source:
+            yield source
+            await asyncio.Future()
+
+    async def FetchVolume(self, request: FetchVolumeRequest) -> AsyncIterator[FetchProgress]:
+        """Fetch the rest of a copy.  This ends an earlier call for it, whose manager may be gone without a word."""
+        progress = FetchProgress()
+        self._stop_fetching(request.copy)
+        work = self._fetches[request.copy.volume, request.copy.id] = asyncio.create_task(self._fetch(request, progress))
+        try:
+            while not (await asyncio.wait({work}, timeout=_PROGRESS_INTERVAL_S))[0]:
+                yield progress
+            if work.cancelled():
+                raise UnavailableError("Another call has taken over the copy.")
+            yield work.result()
+        finally:
+            work.cancel()
+
+    async def DiscardVolume(self, request: VolumeCopy) -> VolumeCopy:
+        """Delete exactly this copy."""
+        self._stop_fetching(request)
+        async with self._writing(request.volume):
+            with suppress(NotFoundError):
+                if (await self._volume(request.volume)).copy_id == request.id:
+                    for container in await self._containers_with(request.volume):
+                        if TASK_ID_LABEL in container["Labels"]:  # the engine refuses if it runs
+                            await self._delete(f"/containers/{container['Id']}?v=1")
+                    await self._delete(_url(request.volume))
+        return request
+
+    async def _fetch(self, request: FetchVolumeRequest, shown: FetchProgress) -> FetchProgress:
+        name = request.copy.volume
+        async with self._writing(name):
+            volume = await self._created_volume(name, {**request.labels, VOLUME_COPY_LABEL: request.copy.id})
+            _refuse_other(volume, request.copy)
+            with _explained(name, "written"):
+                receiver = await _on_thread(Receiver, volume.folder)
+                try:
+                    await self._receive(receiver, request.source, shown)
+                finally:
+                    await _on_thread(receiver.close)
+        return receiver.progress
+
+    async def _receive(self, receiver: Receiver, source: TransferSource, shown: FetchProgress) -> None:
+        async with aclosing(self._transfers.read(source, offset=receiver.progress.copied_bytes)) as received:
+            while not receiver.progress.is_complete:
+                shown.copied_bytes = receiver.progress.copied_bytes
+                try:
+                    frame = await anext(received)
+                except StopAsyncIteration:
+                    raise UnavailableError(f"Node {source.node} stopped before the last file.") from None
+                except CallError as error:
+                    kind = RefusedError if error.code is grpc.StatusCode.FAILED_PRECONDITION else UnavailableError
+                    raise kind(f"Reading from {source.node} failed. {error}") from error
+                await _on_thread(receiver.take, frame)
+
+    def _stop_fetching(self, copy: VolumeCopy) -> None:
+        if (work := self._fetches.get((copy.volume, copy.id))) is not None:
+            work.cancel()
+
+    def _writing(self, name: str) -> asyncio.Lock:
+        return self._volume_locks.setdefault(name, asyncio.Lock())
+
+    @cached_property
+    def _fetches(self) -> WeakValueDictionary[tuple[str, str], asyncio.Task[FetchProgress]]:
+        return WeakValueDictionary()
+
+    @cached_property
+    def _volume_locks(self) -> WeakValueDictionary[str, asyncio.Lock]:
+        return WeakValueDictionary()
+
+    # The engine
+
+    async def _volume(self, name: str) -> _Volume:
+        try:
+            found = await self._engine.get(_url(name))
+        except NotFoundError:
+            raise NotFoundError(f"Docker has no volume {name}; it makes one for the first task that starts.") from None
+        if found["Driver"] != "local" or found.get("Options"):
+            raise RefusedError(f"Volume {name} has a driver or options, so its files are not in a folder of Docker.")
+        folder = on_machine(found["Mountpoint"])
+        with _explained(name, "read"):
+            if folder.samefile(self._paths.state_dir):
+                raise RefusedError(f"Volume {name} has the node's own keys and state; see 'swarm-cli cluster backup'.")
+        return _Volume(folder, (found.get("Labels") or {}).get(VOLUME_COPY_LABEL, ""))
+
+    async def _created_volume(self, name: str, labels: Mapping[str, str]) -> _Volume:
+        """The volume; it gets the labels only if it is new."""
+        with suppress(NotFoundError):
+            return await self._volume(name)
+        await self._engine.post("/volumes/create", {"Name": name, "Labels": labels})
+        return await self._volume(name)
+
+    async def _containers_with(self, name: str) -> Any:
+        return await self._engine.get("/containers/json", all="1", filters=json.dumps({"volume": [name]}))
+
+    async def _refuse_running(self, name: str) -> None:
+        """A task is reported as ended when its process exits, which the engine notices later: wait for that."""
+        deadline = time.monotonic() + _EXIT_TIMEOUT_S
+        while running := [one["Id"] for one in await self._containers_with(name) if one["State"] not in _AT_REST]:
+            if time.monotonic() > deadline:
+                raise RefusedError(f"Container {running[0][:12]} runs with the volume {name}; stop it first.")
+            await asyncio.sleep(_POLL_INTERVAL_S)
+
+
+def _url(name: str) -> str:
+    return f"/volumes/{quote(name, safe='')}"
+
+
+def _refuse_other(found: _Volume, wanted: VolumeCopy) -> None:
+    if found.copy_id != wanted.id:
+        raise RefusedError(
+            f"Docker has another volume named {wanted.volume}; if its data are not needed, run 'docker volume rm "
+            f"{wanted.volume}' there."
+        )
+
+
+async def _stage(staging: Staging, requests: AsyncIterator[RestoreVolumeRequest]) -> None:
+    await _on_thread(staging.clear)  # of a restore during which the node died
+    async for request in requests:
+        await _on_thread(staging.write, request.chunk)
+        if request.chunk.is_last:
+            return await _on_thread(staging.sync)
+    raise RefusedError("The files ended before the last one; nothing was restored.")
+
+
+@contextmanager
+def _explained(name: str, done: str) -> Iterator[None]:
+    """Turn the errors of files into sentences for the caller."""
+    try:
+        yield
+    except DamagedError as error:
+        raise UnavailableError(f"Volume {name} arrived damaged: {error.strerror}.") from error
+    except ChangedError as error:
+        raise RefusedError(
+            f"Volume {name} changed while it was read; stop the services that write to it, or accept files of "
+            "different moments with --live."
+        ) from error
+    except OSError as error:
+        where = f" at {os.fsdecode(error.filename)[-200:]!r}" if error.filename else ""
+        remedy = "; make room on the node" if error.errno == errno.ENOSPC else ""
+        raise RefusedError(f"Volume {name} cannot be {done}{where}: {error.strerror}{remedy}.") from error
+
+
+async def _on_thread(work: Callable[..., T], *arguments: object) -> T:
+    """As `asyncio.to_thread`, but a cancellation waits for the work: what follows may touch the same files."""
+    result = asyncio.get_running_loop().run_in_executor(None, work, *arguments)
+    try:
+        return await asyncio.shield(result)
+    finally:
+        while not result.done():
+            with suppress(asyncio.CancelledError):  # the first one is raised afterwards
+                await asyncio.wait({result})

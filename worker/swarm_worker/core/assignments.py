@@ -4,12 +4,14 @@ A session's first message carries the complete set, each further one the changes
 A message with a lower term than an earlier one comes from a leader that was replaced, and is refused.
 """
 
+from collections.abc import Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, SessionMessage
 from swarm_api.objects_pb2 import Task
 from swarm_api.specs_pb2 import NodeSpec
+from swarm_api.types_pb2 import RegistrySource
 
 
 class Verdict(Enum):
@@ -63,9 +65,9 @@ class AssignmentSet:
         self._merge(saved)
 
     def saved(self) -> SessionMessage:
-        """What to keep over a restart: everything except secrets and configs, which stay in memory."""
+        """What to keep over a restart: everything except secrets, configs and logins, which stay in memory."""
         message = SessionMessage(term=self.term, full=True)
-        kept = (item for item in self.items.values() if item.WhichOneof("item") not in ("secret", "config"))
+        kept = (item for item in self.items.values() if item.WhichOneof("item") not in ("secret", "config", "registry"))
         message.set.extend(kept)
         return message
 
@@ -77,6 +79,10 @@ class AssignmentSet:
         """The assigned tasks by id."""
         found = (item.task for item in self.items.values() if item.WhichOneof("item") == "task")
         return {task.id: task for task in found}
+
+    def registry_sources(self, task_id: str) -> Sequence[RegistrySource]:
+        """Where a task's image is pulled from; empty: from its registry, without a login of the cluster."""
+        return self.items.get(f"registry/{task_id}", Assignment()).registry.sources
 
     def files(self) -> frozenset[str]:
         """Keys of the secrets and configs in the set."""

@@ -201,6 +201,14 @@ class PullAdvanced:
 
 
 @dataclass(frozen=True, slots=True)
+class FetchAdvanced:
+    """A task's image is looked for on other nodes, or on its way from them."""
+
+    task_id: str
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
 class UserConnected:
     """The user of a one-off task is connected to its container, which can start now."""
 
@@ -224,5 +232,6 @@ Event = (
     | HooksEnded
     | TimerFired
     | PullAdvanced
+    | FetchAdvanced
     | UserConnected
 )

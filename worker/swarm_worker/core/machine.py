@@ -45,6 +45,7 @@ class Machine:
             events.HooksEnded: self._on_hooks_ended,
             events.TimerFired: self._on_timer,
             events.PullAdvanced: self._on_pull,
+            events.FetchAdvanced: self._on_fetch,
             events.UserConnected: self._on_user,
         }
 
@@ -165,6 +166,13 @@ class Machine:
             return []
         record.pull = TaskStatus.PULL_COMPLETE if event.is_complete else TaskStatus.PULL_STARTED
         record.advance(TaskState.TASK_STATE_PREPARING, "preparing" if event.is_complete else "pulling its image")
+        return self._plan([event.task_id])
+
+    def _on_fetch(self, event: events.FetchAdvanced) -> list[Effect]:
+        record = self.records.get(event.task_id)
+        if record is None:
+            return []
+        record.advance(TaskState.TASK_STATE_PREPARING, f"fetching its image: {event.text}")
         return self._plan([event.task_id])
 
     def _on_refused(self, event: events.StepRefused) -> list[Effect]:

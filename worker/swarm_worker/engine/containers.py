@@ -2,18 +2,18 @@
 
 import contextlib
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
-import docker.utils
 from swarm_api import naming
+from swarm_api.image_names import local_name
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.host_paths import folder_of
 from swarm_api.specs_pb2 import Hook
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import Mount, RegistrySource
 
 from swarm_worker.core.events import Container, Phase
-from swarm_worker.engine import parse, spec
-from swarm_worker.engine.api import LONG_TIMEOUT_S, PULL_IDLE_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
+from swarm_worker.engine import parse, registry, spec
+from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.last_output import with_last_output
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.node_description import describe
@@ -75,13 +75,9 @@ class DockerRuntime:
             self._connect(order, container_id)
         return Container(container_id, order.task.id, Phase.CREATED)
 
-    def pull(self, image: str) -> None:
+    def pull(self, image: str, sources: Sequence[RegistrySource] = ()) -> None:
         """See `Runtime.pull`."""
-        repository, tag = docker.utils.parse_repository_tag(image)
-        with self._api.call(PULL_IDLE_TIMEOUT_S) as client:
-            for line in client.pull(repository, tag=tag or "latest", stream=True, decode=True):
-                if "error" in line:
-                    raise RefusedError(str(line["error"]))
+        registry.pull(self._api, image, sources)
 
     def start(self, container_id: str) -> Container:
         """See `Runtime.start`."""
@@ -138,7 +134,7 @@ class DockerRuntime:
         # The engine drops the image's command only for an entrypoint.
         if container.clear_args and "Entrypoint" not in body:
             with self._api.call(SHORT_TIMEOUT_S) as client:
-                body["Entrypoint"] = client.inspect_image(container.image)["Config"].get("Entrypoint")
+                body["Entrypoint"] = client.inspect_image(local_name(container))["Config"].get("Entrypoint")
         return body
 
     def _partner(self, task: Task) -> str:

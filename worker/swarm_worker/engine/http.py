@@ -6,7 +6,7 @@ import asyncio
 import json
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any
 from urllib.parse import urlencode
 
@@ -19,12 +19,14 @@ from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError,
 _NOT_FOUND, _UNAVAILABLE, _FIRST_ERROR = 404, 503, 400
 _HEADERS_LIMIT = 64 * 1024
 
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
 
 class EngineHttp:
     """Requests to one engine. Every failure is an EngineError."""
 
     def __init__(self, api: DockerApi) -> None:
-        self._api = api
+        self.api = api
         scheme, _, place = api.address.partition("://")
         self._socket = place if scheme == "unix" else None
         self._host = "engine" if scheme == "unix" else place
@@ -58,17 +60,19 @@ class EngineHttp:
         except (aiohttp.ClientError, OSError) as error:
             raise _unavailable(error) from error
 
-    @asynccontextmanager
-    async def upgraded(
-        self, path: str, body: Any = None, **parameters: str
-    ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
+    def upgraded(self, path: str, body: Any = None, **parameters: str) -> AbstractAsyncContextManager[Streams]:
         """A connection that carries the streams of a process after this POST request."""
-        target = f"/{await self._version()}{path}" + (f"?{urlencode(parameters)}" if parameters else "")
+        target = path + (f"?{urlencode(parameters)}" if parameters else "")
         content = b"" if body is None else json.dumps(body).encode()
-        head = (
-            f"POST {target} HTTP/1.1\r\nHost: {self._host}\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
-            f"Content-Type: application/json\r\nContent-Length: {len(content)}\r\n\r\n"
-        )
+        return self.switched(target, "tcp", ["Content-Type: application/json"], content)
+
+    @asynccontextmanager
+    async def switched(
+        self, path: str, protocol: str, headers: list[str], content: bytes = b""
+    ) -> AsyncIterator[Streams]:
+        """A connection that speaks another protocol after this POST request."""
+        lines = [f"POST /{await self._version()}{path} HTTP/1.1", f"Host: {self._host}", "Connection: Upgrade"]
+        head = "\r\n".join([*lines, f"Upgrade: {protocol}", *headers, f"Content-Length: {len(content)}", "", ""])
         try:
             reader, writer = await self._connect()
         except OSError as error:
@@ -88,9 +92,9 @@ class EngineHttp:
             await self._session.close()
 
     async def _version(self) -> str:
-        if self._api.version == (0, 0):
-            await asyncio.to_thread(self._api.negotiate)
-        major, minor = self._api.version
+        if self.api.version == (0, 0):
+            await asyncio.to_thread(self.api.negotiate)
+        major, minor = self.api.version
         return f"v{major}.{minor}"
 
     def _client(self) -> aiohttp.ClientSession:

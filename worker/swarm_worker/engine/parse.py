@@ -108,3 +108,8 @@ def generic_resources(info: Json) -> dict[str, int]:
         if kind:
             found[kind] = found.get(kind, 0) + (int(discrete.get("Value") or 0) if discrete else 1)
     return found
+
+
+def image_names(image: Json, key: str) -> list[str]:
+    """An image's `RepoTags` or `RepoDigests`, without the placeholders of older engines."""
+    return sorted(name for name in image.get(key) or () if not name.startswith("<none>"))

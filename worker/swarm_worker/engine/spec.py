@@ -9,6 +9,7 @@ from typing import Any
 
 from swarm_api import naming
 from swarm_api.defaults import ENGINE_NETWORKS
+from swarm_api.image_names import local_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.privileges import split_option
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
@@ -38,7 +39,7 @@ def create_body(order: CreateOrder, networks: Mapping[str, str], version: ApiVer
     """
     task, spec = order.task, order.task.spec.container
     body: Json = {
-        "Image": spec.image,
+        "Image": local_name(spec),
         "Labels": labels(order),
         "Hostname": spec.hostname,
         "Domainname": spec.domainname,

@@ -34,6 +34,13 @@ def open_tunnel_channel(address: str, credentials: NodeCredentials) -> grpc.aio.
     return grpc.aio.secure_channel(address, tls_credentials(credentials), options)
 
 
+def open_peer_channel(address: str, node_id: str, credentials: NodeCredentials) -> grpc.aio.Channel:
+    """A channel to another node, which must prove this id, and is not trusted with large messages."""
+    options = dict(channel_options(*_OPTIONS, *keepalive(5, 5), connect_timeout_s=CONNECT_TIMEOUT_S))
+    options |= {"grpc.ssl_target_name_override": node_id, "grpc.max_receive_message_length": 2 * 1024 * 1024}
+    return grpc.aio.secure_channel(address, tls_credentials(credentials), list(options.items()))
+
+
 class ChannelPool:
     """One channel for each manager, kept while the certificate stays the same."""
 

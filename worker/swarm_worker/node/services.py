@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 import structlog
-from swarm_api import node_doctor_pb2
+from swarm_api import node_doctor_pb2, transfers_pb2
 from swarm_api.node_file import NodeFile
 from swarm_api.raft_pb2 import RaftLeaveRequest
 from swarm_api.raft_pb2_grpc import RaftMembershipStub
@@ -30,6 +30,7 @@ from swarm_worker.manager_link.tunnels import Tunnels
 from swarm_worker.net.reconciler import Network
 from swarm_worker.node.certificates import Certificates
 from swarm_worker.node.identity import NodeIdentity
+from swarm_worker.node.images import IMAGE_RPCS, Images
 from swarm_worker.node.manager_command import manager_command
 from swarm_worker.node.storage import NodeStore
 from swarm_worker.node.supervisor import Supervisor
@@ -38,15 +39,18 @@ from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import Runtime
+from swarm_worker.transfers.service import Transfers
 
 if TYPE_CHECKING:
     from swarm_worker.containers.service import ContainerService
+    from swarm_worker.images.service import ImageService
 
 LEAVE_RAFT_S = 10.0
 NEW_ROLE_S = 2.0  # for the leader to send a node its role after it has left Raft
 UNLOCK_S = 20.0
 LAST_REPORTS_S = 2.0
 _DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
+_TRANSFERS = transfers_pb2.DESCRIPTOR.services_by_name["Transfers"]
 _FAST_RETRY = (("grpc.initial_reconnect_backoff_ms", 50), ("grpc.max_reconnect_backoff_ms", 100))
 
 #: Makes the container runtime and the networking of a node.
@@ -64,6 +68,10 @@ class NodeServices:
         self._store = store
         node = identity.node
         runtime, network = engine(config, node)
+        self._transfers = Transfers(
+            lambda: identity.credentials, identity.manager_addresses, config.transfer_bytes_per_s
+        )
+        self._images = Images(config, self._transfers, self._open_to_leader, self._describe)
         self.agent = Agent(
             runtime,
             network,
@@ -71,6 +79,7 @@ class NodeServices:
             TaskFiles(config.run_dir),
             node_id=node.node_id,
             cluster_id=node.cluster_id,
+            provide_image=self._images.provide,
         )
         self._containers: ContainerService | None = None
         self._tunnels = Tunnels(lambda address: open_tunnel_channel(address, identity.credentials), self._answer)
@@ -118,6 +127,7 @@ class NodeServices:
                 self._spawn(hang_up(command))
             self._group.create_task(self.agent.run(), name="agent")
             self._group.create_task(self._certificates.run(), name="certificates")
+            self._group.create_task(self._images.collect_garbage(), name="images")
             self._session_task = self._group.create_task(self.session.run(), name="session")
             if endpoint := metrics_endpoint(self._config):
                 from swarm_worker.node.metrics import serve  # most nodes do without, and it takes 10 MB
@@ -131,19 +141,30 @@ class NodeServices:
             from swarm_worker.node.checkup import NodeDoctor  # most nodes are never asked
 
             answers = call_method(NodeDoctor(self._config, self.identity), method, requests)
+        elif rpc in IMAGE_RPCS:
+            answers = self._images.answer(rpc, requests)
+        elif method := _TRANSFERS.methods_by_name.get(rpc):
+            answers = call_method(self._transfers, method, requests)
         else:
             if self._containers is None:
-                self._containers = await asyncio.to_thread(self._load_containers)
+                self._containers = await asyncio.to_thread(self._load_containers, self._images.service)
             answers = self._containers.answer(rpc, requests)
         async with aclosing(answers):
             async for message in answers:
                 yield message
 
-    def _load_containers(self) -> "ContainerService":
+    def _open_to_leader(self) -> grpc.aio.Channel:
+        address = self.session.leader or self.identity.manager_addresses()[0]
+        return open_tunnel_channel(address, self.identity.credentials)
+
+    async def _describe(self) -> None:
+        await self.agent.describe()
+
+    def _load_containers(self, images: "ImageService") -> "ContainerService":
         # Imported here, not above: aiohttp takes several megabytes.
         from swarm_worker.containers.service import container_service
 
-        return container_service(self._config.docker_host, self.agent, self._config)
+        return container_service(self._config.docker_host, self.agent, self._config, self._transfers, images)
 
     # --------------------------------------------------------------------------------------------- role
 

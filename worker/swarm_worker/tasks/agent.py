@@ -14,7 +14,7 @@ import structlog
 from swarm_api.defaults import MAX_PROBLEM_LENGTH, MAX_PROBLEMS
 from swarm_api.dispatcher_pb2 import SessionMessage
 from swarm_api.latencies import Latencies
-from swarm_api.objects_pb2 import NodeDescription, Task, TaskStatus
+from swarm_api.objects_pb2 import Disk, NodeDescription, Task, TaskStatus
 from swarm_api.states import state_name
 from swarm_api.types_pb2 import TaskState
 
@@ -26,7 +26,7 @@ from swarm_worker.core.reports import PendingReports
 from swarm_worker.manager_link.drain import DrainBarrier
 from swarm_worker.net.reconciler import Network, NetworkReconciler
 from swarm_worker.tasks.assignments_file import AssignmentsFile
-from swarm_worker.tasks.executor import FileContent, TaskExecutor
+from swarm_worker.tasks.executor import FileContent, ProvideImage, TaskExecutor, only_pull
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import Runtime, RuntimeEvent
 
@@ -51,6 +51,7 @@ class Agent:
         node_id: str,
         cluster_id: str,
         clock: Callable[[], float] = time.time,
+        provide_image: ProvideImage = only_pull,
     ) -> None:
         self.assignments = AssignmentSet()
         self.reports = PendingReports()
@@ -70,10 +71,12 @@ class Agent:
             network,
             files,
             self._file_content,
+            self.assignments.registry_sources,
             self._own_description,
             self.post,
             node_id=node_id,
             cluster_id=cluster_id,
+            provide_image=provide_image,
         )
         self._timers: dict[str, asyncio.Task[None]] = {}
         self._background: set[asyncio.Task[None]] = set()
@@ -258,7 +261,7 @@ class Agent:
             self._describes_soon = True
             self._spawn(self._describe_soon())
         if self._network.condition != self._network_condition:
-            self._spawn(self._describe())
+            self._spawn(self.describe())
         self._spawn(self._executor.update_resolv_confs([record.task for record in self._machine.records.values()]))
 
     # -------------------------------------------------------------------------------------------- engine
@@ -270,27 +273,30 @@ class Agent:
             self._spawn(self._executor.forget_files(event.task_id))
         if isinstance(event, events.EngineUp) and not was_up:
             self._reconciler.invalidate()
-            self._spawn(self._describe())
+            self._spawn(self.describe())
         elif isinstance(event, events.EngineDown) and (was_up or not self.described.is_set()):
             log.warning("engine down", reason=event.reason)
-            self._spawn(self._describe())
+            self._spawn(self.describe())
 
     async def _describe_loop(self) -> None:
         while True:
             await asyncio.sleep(DESCRIBE_INTERVAL_S)
-            await self._describe()
+            await self.describe()
 
     async def _describe_soon(self) -> None:
         await asyncio.sleep(PROBLEM_DELAY_S)
         self._describes_soon = False
-        await self._describe()
+        await self.describe()
 
-    async def _describe(self) -> None:
+    async def describe(self) -> None:
+        """Look at the machine, and have the managers learn what has changed."""
         description = await self._executor.describe()
         description.MergeFrom(await asyncio.to_thread(self._network.describe))
         self._network_condition = self._network.condition
         description.MergeFrom(self._network_condition)
         description.network_problems.extend(_without(description.engine_error, self._network_problems))
+        if _is_about_the_same(description.disk, self.description.disk):
+            description.disk.CopyFrom(self.description.disk)
         if description != self.description:
             self.description = description
             self.has_updates.set()
@@ -332,6 +338,12 @@ def _call_from_thread(
 ) -> None:
     with contextlib.suppress(RuntimeError):  # the loop is closed: the daemon is ending
         loop.call_soon_threadsafe(handler, event)
+
+
+def _is_about_the_same(disk: Disk, reported: Disk) -> bool:
+    """Whether a change is not worth a commit: disks change all the time."""
+    is_near = abs(disk.free_bytes - reported.free_bytes) < max(reported.free_bytes / 20, reported.size_bytes / 1000)
+    return is_near and (disk.size_bytes, disk.is_full) == (reported.size_bytes, reported.is_full)
 
 
 def _without(engine_error: str, problems: Iterable[str]) -> list[str]:

@@ -11,14 +11,17 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Protocol, TypeVar
 
 import structlog
+from swarm_api.image_names import local_name
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
 from swarm_api.specs_pb2 import ContainerSpec, Hook
+from swarm_api.types_pb2 import RegistrySource
 
 from swarm_worker.core import effects
 from swarm_worker.core.events import (
     Container,
     Event,
+    FetchAdvanced,
     HooksEnded,
     PullAdvanced,
     Step,
@@ -45,6 +48,16 @@ HOOK_POLL_INTERVAL_S = 0.2  # asking, rather than waiting on a thread: a hook ma
 
 T = TypeVar("T")
 log = structlog.get_logger(__name__)
+
+
+#: Has the image of this name on the node: from other nodes, or by the pull that it is given. It says what it is doing.
+#: RefusedError says where it looked; UnavailableError: try again.
+ProvideImage = Callable[[str, Callable[[], Awaitable[None]], Callable[[str], None]], Awaitable[None]]
+
+
+async def only_pull(_image: str, pull: Callable[[], Awaitable[None]], _progress: Callable[[str], None]) -> None:
+    """`ProvideImage` without other nodes."""
+    await pull()
 
 
 class FileContent(Protocol):
@@ -74,17 +87,20 @@ class TaskExecutor:
         addressing: Addressing,
         files: TaskFiles,
         content: Callable[[str], FileContent],
+        sources: Callable[[str], Sequence[RegistrySource]],
         node: Callable[[], Awaitable[NodeDescription]],
         post: Callable[[Event], None],
         *,
         node_id: str,
         cluster_id: str,
+        provide_image: ProvideImage,
     ) -> None:
         """`content` returns a secret or config by its key, `node` this node's description; `post` takes progress."""
         self._runtime = runtime
         self._addressing = addressing
         self._files = files
         self._content = content
+        self._sources = sources  # of a task's image, by the task's id
         self._node = node
         self._post = post
         self._node_id, self._cluster_id = node_id, cluster_id
@@ -92,6 +108,8 @@ class TaskExecutor:
         self._stops = ThreadPoolExecutor(MAX_PARALLEL_STOPS, "stop")
         self._pulls = ThreadPoolExecutor(MAX_PARALLEL_PULLS, "pull")
         self._pulling: dict[str, asyncio.Future[None]] = {}  # by image
+        self._provide_image = provide_image
+        self._providing: dict[tuple[str, str], tuple[asyncio.Future[None], list[str]]] = {}  # with the tasks that wait
 
     async def run(self, effect: effects.EngineEffect) -> Event:
         """Carry out an effect; the event tells the outcome."""
@@ -137,6 +155,8 @@ class TaskExecutor:
 
     def close(self) -> None:
         """Start no further calls. Those under way end by themselves."""
+        for work, _ in self._providing.values():
+            work.cancel()
         for pool in (self._starts, self._stops, self._pulls):
             pool.shutdown(wait=False, cancel_futures=True)
 
@@ -147,17 +167,35 @@ class TaskExecutor:
         await self._run_in(self._starts, refuse_detours, assigned, task)
         await self._run_in(self._starts, provide_sources, task, node.hostname)
         spec = task.spec.container
-        if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS:
+        if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS and local_name(spec) == spec.image:  # not pinned
             await self._pull(task.id, spec.image)
         try:
             return await self._run_in(self._starts, self._create, task, values)
-        except ImageMissingError as missing:
-            if spec.pull_policy == ContainerSpec.PULL_POLICY_NEVER:
-                raise RefusedError(
-                    f"image {spec.image} is not on this node, and its pull policy is never: load it on the node"
-                ) from missing
-        await self._pull(task.id, spec.image)
+        except ImageMissingError:
+            await self._provide(task)
         return await self._run_in(self._starts, self._create, task, values)
+
+    async def _provide(self, task: Task) -> None:
+        """Get a missing image, once for the tasks of a service: another one may have other credentials."""
+        spec = task.spec.container
+        image = local_name(spec)
+        key = (task.service_id, image)
+
+        async def pull() -> None:
+            if spec.pull_policy == ContainerSpec.PULL_POLICY_NEVER:
+                raise RefusedError(f"image {spec.image} is not on this node, and its pull policy is never")
+            await asyncio.gather(*(self._pull(task_id, image) for task_id in waiting))
+
+        def progress(text: str) -> None:
+            for task_id in waiting:
+                self._post(FetchAdvanced(task_id, text))
+
+        if key not in self._providing:
+            self._providing[key] = (asyncio.ensure_future(self._provide_image(image, pull, progress)), [])
+            self._providing[key][0].add_done_callback(lambda _: self._providing.pop(key))
+        work, waiting = self._providing[key]
+        waiting.append(task.id)
+        await asyncio.shield(work)
 
     async def _run_hooks(self, container_id: str, hooks: Sequence[Hook]) -> str:
         """Why the first hook that failed did; empty when all succeeded."""
@@ -204,7 +242,7 @@ class TaskExecutor:
         pull = self._pulling.get(image)
         if pull is None:
             log.info("pulling image", image=image)
-            pull = asyncio.ensure_future(self._run_in(self._pulls, self._runtime.pull, image))
+            pull = asyncio.ensure_future(self._run_in(self._pulls, self._runtime.pull, image, self._sources(task_id)))
             self._pulling[image] = pull
             pull.add_done_callback(lambda _: self._pulling.pop(image, None))
         try:

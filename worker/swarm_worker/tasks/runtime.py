@@ -11,13 +11,14 @@ pools.  Every failure is one of these exceptions:
       NotFoundError       the container or network does not exist (any more)
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.specs_pb2 import Hook
+from swarm_api.types_pb2 import RegistrySource
 
 from swarm_worker.core.events import (
     Container,
@@ -98,8 +99,8 @@ class Runtime(Protocol):
         adopted if it was started, and replaced if it was not.
         """
 
-    def pull(self, image: str) -> None:
-        """Pull the image from its registry; may take minutes. RefusedError says why it failed."""
+    def pull(self, image: str, sources: Sequence[RegistrySource] = ()) -> None:
+        """Pull the image from the first source that has it; may take minutes. RefusedError says why it failed."""
 
     def start(self, container_id: str) -> Container:
         """Start it; returns the container as it is right afterwards."""

@@ -185,9 +185,14 @@ def _references(view: View, change_set: ChangeSet, task: TaskSpec) -> Iterator[N
     partner = shared_service(task)
     if view.id_of_name(SERVICE.number, partner) is not None:  # else the same change creates it
         yield Need("update", SERVICE.noun, partner)  # its localhost is as open to the sidecar as to its own containers
+    yield from (Need("use", "volume", pattern) for pattern in volume_patterns(task))
+
+
+def volume_patterns(task: TaskSpec) -> Iterator[str]:
+    """The names of the volumes that the task mounts, with `*` for each template."""
     for mount in task.container.mounts:
         if mount.type == Mount.TYPE_VOLUME and mount.source:
-            yield Need("use", "volume", _TEMPLATE.sub("*", mount.source))
+            yield _TEMPLATE.sub("*", mount.source)
 
 
 def _created(change_set: ChangeSet, object_id: str) -> Stored | None:

@@ -20,3 +20,9 @@ def local_name(namespace: str, name: str) -> str:
 def namespace_of(name: str) -> str:
     """The outermost namespace that a name belongs to."""
     return name.partition(_SEPARATOR)[0]
+
+
+def namespaces_of(name: str) -> list[str]:
+    """All namespaces that a name is in, from the narrowest to the empty one."""
+    parts = name.split(_SEPARATOR)
+    return [_SEPARATOR.join(parts[:count]) for count in range(len(parts), -1, -1)]

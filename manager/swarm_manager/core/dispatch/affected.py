@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from swarm_api.objects_pb2 import Cluster, Config, Network, Node, Secret, Service, Task
+from swarm_api.registry_logins import REGISTRY_LABEL
 from swarm_api.spec.validation_network import is_encrypted
 
 from swarm_manager.core.allocate.gateways import is_on_every_node
@@ -19,6 +20,8 @@ def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
     for event in events:
         before, after = event.old, event.new
         obj = after or before
+        if _about_registries(before) != _about_registries(after):
+            nodes.update(new.nodes)
         if isinstance(obj, Task):
             nodes |= _nodes_of_task(before, after)  # type: ignore[arg-type]  # both are tasks or None
             networks |= _networks_of_task(before, after)  # type: ignore[arg-type]
@@ -45,6 +48,13 @@ def stops_serving(event: Event) -> bool:
     if not isinstance(old, Task) or not old.networks or not is_serving(old):
         return False
     return not isinstance(new, Task) or not is_serving(new)
+
+
+def _about_registries(obj: object) -> object:
+    """What an object says about how images are pulled."""
+    if isinstance(obj, Cluster):
+        return [*obj.spec.registry_mirrors, *obj.spec.insecure_registries] or None
+    return obj.spec if isinstance(obj, Secret) and REGISTRY_LABEL in obj.spec.annotations.labels else None
 
 
 def _nodes_of_task(before: Task | None, after: Task | None) -> set[str]:

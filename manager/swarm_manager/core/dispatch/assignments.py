@@ -10,7 +10,7 @@ ended the node is only sent that it keeps the container, until the task is forgo
 
 import re
 from collections.abc import Iterator
-from functools import cached_property
+from functools import cache, cached_property, partial
 
 from swarm_api.dispatcher_pb2 import (
     Assignment,
@@ -27,6 +27,7 @@ from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task, 
 from swarm_api.spec.networks import ipv4_config, is_macvlan
 from swarm_api.spec.templates import TemplateError, Values, expand, values_of
 from swarm_api.spec.validation_network import is_encrypted
+from swarm_api.specs_pb2 import ClusterSpec, ContainerSpec
 from swarm_api.types_pb2 import (
     TASK_STATE_ORPHANED,
     TASK_STATE_REMOVE,
@@ -34,6 +35,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_SHUTDOWN,
 )
 
+from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.allocate.gateways import networks_on_every_node
 from swarm_manager.core.allocate.port_ledger import vxlan_port
 from swarm_manager.core.dispatch.assignment_set import NOTHING, Differences, NodeAssignments, Shared
@@ -76,6 +78,7 @@ class Assignments:
             for key, task in keyed_tasks.items()
         }
         own.update((item.key, item) for item in _files(view, tasks))
+        own.update((item.key, item) for item in _registries(view, tasks))
         network_ids = {attachment.network_id for task in tasks for attachment in task.networks} | self._on_every_node
         shared = {}
         for network_id in sorted(network_ids):
@@ -139,6 +142,19 @@ def _files(view: View, tasks: list[Task]) -> Iterator[Assignment]:
             file = ConfigAssignment(id=config_id, name=config.spec.annotations.name)
             file.data, file.templating = config.spec.data, config.spec.templating
             yield Assignment(key=f"config/{config_id}", config=file)
+
+
+def _registries(view: View, tasks: list[Task]) -> Iterator[Assignment]:
+    """How the tasks' images are pulled.  Specs hold no login, so a task that moves has the latest one."""
+    settings = view.cluster.spec if view.cluster else ClusterSpec()
+    if not (view.secrets or settings.registry_mirrors or settings.insecure_registries):
+        return
+    sources = cache(partial(sources_of, view))
+    for task in tasks:
+        if task.spec.container.pull_policy != ContainerSpec.PULL_POLICY_NEVER:
+            found = sources(task.service_annotations.name, task.spec.container.image)
+            if len(found.sources) > 1 or found.sources[0].username or found.sources[0].insecure:
+                yield Assignment(key=f"registry/{task.id}", registry=found)
 
 
 def _network(view: View, network: Network, node_id: str) -> Assignment:

@@ -20,6 +20,7 @@ from swarm_api.objects_pb2 import (
     OBJECT_KIND_NODE,
     OBJECT_KIND_SERVICE,
     OBJECT_KIND_TASK,
+    OBJECT_KIND_VOLUME,
     Config,
     Secret,
     Stack,
@@ -32,6 +33,7 @@ from swarm_manager.core.events.clusters import events_of_cluster
 from swarm_manager.core.events.nodes import events_of_node
 from swarm_manager.core.events.services import events_of_service
 from swarm_manager.core.events.tasks import events_of_tasks
+from swarm_manager.core.events.volumes import events_of_volume
 from swarm_manager.core.state.snapshot import View
 
 _MAX_REASON = 300
@@ -41,6 +43,7 @@ _SPECIAL: dict[int, _Found] = {
     OBJECT_KIND_CLUSTER: events_of_cluster,
     OBJECT_KIND_NODE: events_of_node,
     OBJECT_KIND_SERVICE: events_of_service,
+    OBJECT_KIND_VOLUME: events_of_volume,
 }
 
 

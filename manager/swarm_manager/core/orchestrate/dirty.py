@@ -15,12 +15,14 @@ from swarm_api.objects_pb2 import (
     Service,
     Task,
     UpdateStatus,
+    Volume,
 )
 from swarm_api.spec.modes import is_job
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 from swarm_manager.core.orchestrate.rebalance import wants_moves
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
+from swarm_manager.core.schedule.volumes import closed_nodes
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
@@ -45,6 +47,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             dirty.add(event.id)
         if isinstance(event.old, Service) and event.old.spec.task.placement.affinities:
             dirty.add(FREED)  # it may not keep others from its nodes any more
+        if isinstance(event.old, Volume):
+            dirty |= _opened_or_closed(event.old, event.new if isinstance(event.new, Volume) else Volume())
         if isinstance(event.old, Task):
             dirty.add(event.old.service_id)
             if is_live(event.old) and not (isinstance(event.new, Task) and is_live(event.new)):
@@ -52,6 +56,12 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
         if isinstance(event.new, Task):
             dirty.add(event.new.service_id)
     return dirty
+
+
+def _opened_or_closed(old: Volume, new: Volume) -> frozenset[str]:
+    """The nodes whose tasks must release the volume, or that waiting tasks may get or do without now."""
+    placed = {data.node_id for data in old.data} ^ {data.node_id for data in new.data}
+    return (closed_nodes(old) ^ closed_nodes(new)) | placed
 
 
 def _only_starts(event: Event, view: View) -> bool:

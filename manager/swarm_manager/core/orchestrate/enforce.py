@@ -17,6 +17,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.schedule.network_faults import should_move
+from swarm_manager.core.schedule.volumes import must_release_volume
 from swarm_manager.core.state.objects import is_assigned
 from swarm_manager.core.state.snapshot import View
 
@@ -27,6 +28,7 @@ class Stay(Enum):
     MAY_STAY = "may stay"
     LOST = "lost"  # the node is down or removed, or the task's network ended with its partner: replace it at once
     MUST_LEAVE = "must leave"  # the node works, but does not admit the task any more
+    MUST_STOP = "must stop"  # a volume of the task is being moved
 
 
 class NodeRules:
@@ -58,6 +60,8 @@ class NodeRules:
             return Stay.MAY_STAY if self._keeps_disconnected or waits else Stay.LOST
         if has_lost_partner(view, task):
             return Stay.LOST
+        if view.volumes and must_release_volume(view, task, node):
+            return Stay.MUST_STOP
         if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.admit(node):
             return Stay.MUST_LEAVE
         if self._is_replicated and should_move(view, task):

@@ -26,6 +26,7 @@ def heal(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, is_outdate
     if _is_quiet(reconciler, slot, rules):
         return
     _replace_lost(reconciler, slot, rules)
+    _release_volumes(reconciler, slot, rules)
     _replace_ended(reconciler, slot, is_outdated)
     _move_from_node(reconciler, slot, rules, is_outdated)
     finish_replacement(reconciler, slot)
@@ -103,10 +104,20 @@ def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -
             if task.node_id not in reconciler.txn.nodes:
                 reconciler.set_observed(slot, task, TASK_STATE_ORPHANED, "its node was removed")
         return
-    for task in lost:
+    _replace_now(reconciler, slot, lost)
+
+
+def _release_volumes(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:
+    """Replace tasks whose volumes are being moved, whatever the restart policy: they have not failed."""
+    tasks = [t for t in slot.wanted() if is_live(t) and rules.verdict(reconciler.txn, t) is Stay.MUST_STOP]
+    _replace_now(reconciler, slot, tasks)
+
+
+def _replace_now(reconciler: ServiceReconciler, slot: Slot, tasks: list[Task]) -> None:
+    for task in tasks:
         reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
-    if lost and not slot.wanted():
-        reconciler.create(slot, replaces=lost[-1])
+    if tasks and not slot.wanted():
+        reconciler.create(slot, replaces=tasks[-1])
 
 
 def _replace_ended(reconciler: ServiceReconciler, slot: Slot, is_outdated: Test) -> None:

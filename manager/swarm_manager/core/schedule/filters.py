@@ -21,7 +21,7 @@ from swarm_api.types_pb2 import Platform
 from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.schedule.affinities import AffinityMatch, match_affinities, services_avoiding
 from swarm_manager.core.schedule.nodes import NodeInfo, demand_of, host_port_keys, host_ports
-from swarm_manager.core.schedule.volumes import nodes_with_data
+from swarm_manager.core.schedule.volumes import nodes_closed_to, nodes_with_data
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, port_key
 from swarm_manager.core.state.snapshot import View
 
@@ -43,6 +43,10 @@ def filters_for(
     """The filters a task needs, the cheapest first. Their answers follow the counts in `NodeInfo` and `gateways`."""
     placement = task.spec.placement
     filters = list(_resources(task))
+    if any(facts.has_full_disk for facts in view.facts.values()):
+        filters.append(
+            Filter(lambda info: not info.facts.has_full_disk, "has a full disk", "have full disks", is_static=True)
+        )
     if platforms := list(placement.platforms):
         names = " or ".join(f"{p.os or 'any'}/{p.architecture or 'any'}" for p in platforms)
         filters.append(
@@ -63,6 +67,7 @@ def filters_for(
             filters.append(Filter(affinity.is_met, f"fails the affinity {text}", f"fail the affinity {text}"))
     filters += [_without_service(name, node_ids) for name, node_ids in services_avoiding(view, task)]
     filters += [_with_data(name, node_ids) for name, node_ids in nodes_with_data(view, task)]
+    filters += [_without_move(name, node_ids) for name, node_ids in nodes_closed_to(view, task)]
     filters += [_free_port(view, key) for key in host_port_keys(task)]
     filters += _encryption(view, task)
     filters += _gateways(view, task, gateways or GatewayRoom(view))
@@ -145,6 +150,11 @@ def _without_service(name: str, node_ids: frozenset[str]) -> Filter:
 def _with_data(volume: str, node_ids: frozenset[str]) -> Filter:
     words = f"the data of volume {volume}"
     return Filter(lambda info: info.id in node_ids, f"lacks {words}", f"lack {words}", is_static=True)
+
+
+def _without_move(volume: str, node_ids: frozenset[str]) -> Filter:
+    words = f"busy with a move of volume {volume}"
+    return Filter(lambda info: info.id not in node_ids, f"is {words}", f"are {words}", is_static=True)
 
 
 def _free_port(view: View, key: str) -> Filter:

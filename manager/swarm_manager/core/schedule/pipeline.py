@@ -4,6 +4,7 @@ import heapq
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
+from swarm_api.image_names import listed_name, local_name
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task, TaskStatus
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,
@@ -94,7 +95,8 @@ class _Placer:
             filters += avoid_faults(self._txn, first, self._all(), filters)
             cluster = self._txn.cluster
             default = cluster.spec.default_strategy if cluster is not None else 0
-            strategy = strategy_for(first.spec.placement.strategy, default, first.id)
+            image = listed_name(local_name(first.spec.container))
+            strategy = strategy_for(first.spec.placement.strategy, default, first.id, image)
             rules = soft_rules(first, affinities)
             if previous := node_with_folders(self._txn, first):
                 rules.append(lambda info: info.id == previous)

@@ -2,6 +2,7 @@
 
 import hashlib
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from swarm_api.specs_pb2 import Placement
 
@@ -14,14 +15,26 @@ Strategy = Callable[[NodeInfo], Key]
 FAILURES_TO_AVOID = 3
 
 
-def spread(info: NodeInfo) -> Key:
-    """The node with the fewest tasks of this service, then the fewest tasks in total, then the most free memory."""
-    return (info.failures >= FAILURES_TO_AVOID, info.of_service, info.tasks, -info.memory_bytes)
+def spread(image: str, info: NodeInfo) -> Key:
+    """The node with the fewest tasks of this service, then in total, then with the image, then the most free memory."""
+    return (
+        info.failures >= FAILURES_TO_AVOID,
+        info.of_service,
+        info.tasks,
+        image not in info.facts.images,
+        -info.memory_bytes,
+    )
 
 
-def binpack(info: NodeInfo) -> Key:
-    """The node with the most tasks, then the least free memory and cpu."""
-    return (info.failures >= FAILURES_TO_AVOID, -info.tasks, info.memory_bytes, info.nano_cpus)
+def binpack(image: str, info: NodeInfo) -> Key:
+    """The node with the most tasks, then the least free memory and cpu, then with the image."""
+    return (
+        info.failures >= FAILURES_TO_AVOID,
+        -info.tasks,
+        info.memory_bytes,
+        info.nano_cpus,
+        image not in info.facts.images,
+    )
 
 
 def random_by(seed: str) -> Strategy:
@@ -34,13 +47,16 @@ def random_by(seed: str) -> Strategy:
     return key
 
 
-_STRATEGIES: dict[int, Strategy] = {Placement.STRATEGY_SPREAD: spread, Placement.STRATEGY_BINPACK: binpack}
+_STRATEGIES: dict[int, Callable[[str, NodeInfo], Key]] = {
+    Placement.STRATEGY_SPREAD: spread,
+    Placement.STRATEGY_BINPACK: binpack,
+}
 
 
-def strategy_for(wanted: int, default: int, seed: str) -> Strategy:
+def strategy_for(wanted: int, default: int, seed: str, image: str) -> Strategy:
     """The strategy of the service, else of the cluster, else spread. The random one derives its order from `seed`."""
     chosen = wanted or default
-    return random_by(seed) if chosen == Placement.STRATEGY_RANDOM else _STRATEGIES.get(chosen, spread)
+    return random_by(seed) if chosen == Placement.STRATEGY_RANDOM else partial(_STRATEGIES.get(chosen, spread), image)
 
 
 def with_soft_rules(strategy: Strategy, rules: Sequence[Callable[[NodeInfo], bool]]) -> Strategy:

@@ -16,10 +16,11 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from swarm_api.kinds import VOLUME
-from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume
+from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.templates import expand, expand_mount, values_of
 from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.states import is_moving
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
 
 from swarm_manager.core.state.objects import copy_of
@@ -74,7 +75,9 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
         data = [one for name in names for one in _data_of(view, name)]
         is_new = is_new and not data
         own = [one for one in data if user_of(task) in one.users]
-        makes_its_own = any(one.users[0].startswith(f"{task.service_annotations.name}/") for one in data)
+        makes_its_own = any(
+            user.startswith(f"{task.service_annotations.name}/") for one in data for user in one.users[:1]
+        )
         if own or (data and not makes_its_own):
             name = names.pop() if len(names) == 1 else mount.source
             yield name, frozenset(one.node_id for one in own or data)
@@ -83,6 +86,32 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
             if data := _data_of(view, name):
                 yield name, frozenset(one.node_id for one in data)
                 return
+
+
+def closed_nodes(volume: Volume) -> frozenset[str]:
+    """The nodes on which no task may have the volume: both ends of its move, and those with a leftover of one."""
+    closed = {leftover.node_id for leftover in volume.leftovers}
+    if is_moving(volume):
+        closed.add(volume.move.target_node_id)
+        if volume.move.phase != VolumeMove.PHASE_CHECKING:
+            closed.add(volume.move.source_node_id)
+    return frozenset(closed)
+
+
+def nodes_closed_to(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
+    """Each volume of the task that has `closed_nodes`, with these."""
+    for mount in filter(_is_local, task.spec.container.mounts):
+        for name in sorted(_possible_names(view, task, mount.source)):
+            if (volume := view.named(VOLUME, name)) is not None and (closed := closed_nodes(volume)):
+                yield name, closed
+
+
+def must_release_volume(view: View, task: Task, node: Node) -> bool:
+    """Whether the task has a volume that is closed on its node."""
+    if not has_local_volumes(task.spec):
+        return False
+    volumes = (view.named(VOLUME, name) for name in local_volumes(task, node))
+    return any(volume is not None and node.id in closed_nodes(volume) for volume in volumes)
 
 
 def _data_of(view: View, name: str) -> list[Volume.NodeData]:

@@ -1,5 +1,6 @@
 """What the scheduler needs to know of each node. Snapshots keep it as an index, updated with each change."""
 
+import sys
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
@@ -27,6 +28,8 @@ class NodeFacts(NamedTuple):
     generic: Mapping[str, int]
     listening: frozenset[str] = frozenset()  # ports of other programs, by `port_key`
     has_network_faults: bool = False
+    images: frozenset[str] = frozenset()  # their names
+    has_full_disk: bool = False
 
 
 class NodeLoad(NamedTuple):
@@ -52,6 +55,8 @@ def facts_of(node: Node) -> NodeFacts:
         usable.generic,
         frozenset(_listening(node)),
         bool(node.description.network_faults.ByteSize()),
+        frozenset(sys.intern(name) for image in node.description.images for name in image.names),
+        node.description.disk.is_full,
     )
 
 

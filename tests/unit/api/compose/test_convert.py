@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from google.protobuf import text_format
+from swarm_api.builds_pb2 import BuildOptions
 from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.load import load
@@ -313,7 +314,7 @@ def test_a_large_folder_stays_a_path_of_the_nodes(converted: Convert, tmp_path: 
     assert f"{tmp_path}/films must exist on the node of each task" in result.warnings[0]
 
 
-def test_a_build_becomes_arguments_of_docker_build(converted: Convert, tmp_path: Path) -> None:
+def test_the_keys_of_a_build(converted: Convert, tmp_path: Path) -> None:
     text = """
 services:
   web:
@@ -326,12 +327,10 @@ secrets: {key: {environment: KEY}}
     result = converted(text, B="two", KEY="k")
     web, named, inline = result.builds
     assert (web.service, web.image, web.is_named) == ("s_web", "s-web", False)
-    assert " ".join(web.arguments).replace(str(tmp_path), "HERE") == (
-        "--build-arg A=1 --build-arg B=two --label x=y --target out --no-cache --secret id=key,env=KEY "
-        "--file HERE/web/Prod HERE/web"
-    )
-    assert (named.image, named.is_named, named.arguments) == ("n:1", True, (str(tmp_path),))
-    assert (inline.dockerfile, inline.arguments) == ("FROM x", ("--file", "-", str(tmp_path)))
+    assert web.options == BuildOptions(args={"A": "1", "B": "two"}, labels={"x": "y"}, target="out", no_cache=True)
+    assert (web.context, web.dockerfile, web.secrets) == (f"{tmp_path}/web", f"{tmp_path}/web/Prod", {"key": "k"})
+    assert (named.image, named.is_named, named.dockerfile) == ("n:1", True, f"{tmp_path}/Dockerfile")
+    assert (inline.inline, inline.context) == ("FROM x", str(tmp_path))
     assert [one.task.container.image for one in result.request.services] == ["s-web", "n:1", "s-inline"]
 
 

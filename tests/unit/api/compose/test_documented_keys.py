@@ -116,4 +116,5 @@ def test_another_word_is_not_taken_for_true(tmp_path: Path) -> None:
 def test_paths_of_a_build_begin_in_the_folder_of_the_file(tmp_path: Path) -> None:
     build = {"dockerfile": "/etc/D", "additional_contexts": {"a": "lib", "b": "docker-image://x"}}
     (made,) = converted({"services": {"web": {"build": build}}}, tmp_path).builds
-    assert {"/etc/D", f"a={tmp_path}/lib", "b=docker-image://x"} < set(made.arguments)
+    assert made.dockerfile == "/etc/D"
+    assert made.local_flags == (f"--build-context=a={tmp_path}/lib", "--build-context=b=docker-image://x")

@@ -1,0 +1,168 @@
+"""`build`, `pull`, `push` and `images` of docker compose."""
+
+import os
+from collections.abc import Sequence
+from dataclasses import replace
+
+import click
+from google.protobuf.duration_pb2 import Duration
+from swarm_api.client.errors import PreconditionError
+from swarm_api.compose.convert import Conversion, convert
+from swarm_api.compose.selection import selected
+from swarm_api.defaults import BUILD_TIMEOUT_S
+from swarm_api.image_names import local_name, pinned_digest, pinned_name
+from swarm_api.kinds import name_of
+from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER
+
+from swarm_cli.actions.build_images import Builder, build_all
+from swarm_cli.actions.pin_images import Pins
+from swarm_cli.commands.project import deployed_services, local_option, some_services
+from swarm_cli.errors import CliError
+from swarm_cli.flags.common import each, reading_options, wide_option
+from swarm_cli.flags.param_type import DURATION
+from swarm_cli.flags.project import ProjectChoice, project_options
+from swarm_cli.render.output import echo, warn
+from swarm_cli.render.text import Column, Table
+from swarm_cli.session import current
+
+
+@click.command()
+@some_services
+@project_options
+@click.option("--build-arg", "args", multiple=True, metavar="NAME[=VALUE]", help="Set a build argument.")
+@click.option("--ssh", multiple=True, metavar="default|ID=PATH", help="Let the build use an ssh agent or key.")
+@click.option("--no-cache", is_flag=True, help="Run all steps again.")
+@click.option("--pull", "fresh", is_flag=True, help="Look for newer base images.")
+@click.option("--push", "then_push", is_flag=True, help="Push the images to their registries afterwards.")
+@click.option("--node", default="", metavar="NODE", help="Node that builds. Default: the same one for each build.")
+@local_option
+@click.option("--timeout", type=DURATION, help=f"Time that a node gives each build. Default: {BUILD_TIMEOUT_S // 60}m.")
+@click.option("--quiet", "-q", is_flag=True, help="Do not print the progress.")
+def build(
+    services: tuple[str, ...],
+    project: ProjectChoice,
+    args: tuple[str, ...],
+    ssh: tuple[str, ...],
+    no_cache: bool,
+    fresh: bool,
+    then_push: bool,
+    node: str,
+    local: bool,
+    timeout: Duration | None,
+    quiet: bool,
+) -> None:
+    """Build the images of this folder's compose project on a node.
+
+    No service changes until the next 'up'. SERVICE is a name in the compose file. Default: all services.
+    """
+    if local and (node or timeout):
+        raise click.UsageError("--node and --timeout are for builds on nodes; leave out --local")
+    conversion = _converted(project, services)
+    agents = {name: path for name, _, path in (text.partition("=") for text in ssh)}
+    builds = [replace(one, ssh={**one.ssh, **agents}) for one in conversion.builds]
+    if not builds:
+        warn("No service has a 'build' key, so nothing is built.")
+    for one in builds:
+        one.options.no_cache |= no_cache
+        one.options.pull |= fresh
+        for name, is_given, value in (text.partition("=") for text in args):
+            if is_given or name in os.environ:
+                one.options.args[name] = value if is_given else os.environ[name]
+    for one, digest in build_all(current(), builds, Builder(local, node, timeout, quiet)):
+        echo(f"Built {one.image} {digest}")
+    if then_push:
+        _push(conversion)
+
+
+@click.command()
+@some_services
+@project_options
+@click.option("--ignore-buildable", is_flag=True, help="Leave out the images that the file can build.")
+@click.option("--ignore-pull-failures", is_flag=True, help="Only warn about images that cannot be pulled.")
+@click.option("--quiet", "-q", is_flag=True, help="Do not print the digests.")
+def pull(
+    services: tuple[str, ...], project: ProjectChoice, ignore_buildable: bool, ignore_pull_failures: bool, quiet: bool
+) -> None:
+    """Bring the latest images of this folder's compose project into the cluster.
+
+    No service changes until the next 'up'. SERVICE is a name in the compose file. Default: all services.
+    """
+    conversion, pins = _converted(project, services), Pins(current())
+    buildable = {one.image for one in conversion.builds}
+    left_out = {one.image for one in conversion.builds if ignore_buildable or one.is_forced or not one.is_named}
+    wanted = {
+        spec.annotations.name: container.image
+        for spec in conversion.request.services
+        if (container := spec.task.container).pull_policy != ContainerSpec.PULL_POLICY_NEVER
+        and container.image not in left_out
+    }
+
+    def pull_one(service: str) -> None:
+        image = wanted[service]
+        try:
+            digest = current().client.registries.resolve(service, image, pull=True)
+        except PreconditionError as error:
+            if not ignore_pull_failures and image not in buildable:
+                raise
+            warn(str(error))
+            return
+        pins.note(service, image, digest)
+        if not quiet:
+            echo(f"Pulled {image} {digest}")
+
+    each(list(wanted), "pull", pull_one)
+
+
+@click.command()
+@some_services
+@project_options
+def push(services: tuple[str, ...], project: ProjectChoice) -> None:
+    """Push the images that this folder's compose project has built to their registries.
+
+    As in compose, that concerns services with both 'build' and 'image'. SERVICE is a name in the compose file. Default:
+    all services.
+    """
+    _push(_converted(project, services))
+
+
+def _push(conversion: Conversion) -> None:
+    pins, wanted = Pins(current()), {one.service: one.image for one in conversion.builds if one.is_named}
+    if not wanted:
+        warn("No service has both 'build' and 'image', so nothing is pushed.")
+
+    def push_one(service: str) -> None:
+        image = wanted[service]
+        digest = pins.noted(service, image)
+        holders = pins.holders(pinned_name(image, digest))
+        if not holders:
+            raise CliError(f"No node has the image {image}; 'swarm-cli build' builds it.")
+        managers = {one.id for one in current().client.nodes.list() if one.role == NODE_ROLE_MANAGER}
+        node = max(holders, key=lambda one: one.node_id in managers)  # it is sent the login
+        current().client.registries.publish(service, image, digest, node.node_id)
+        echo(f"Pushed {image}")
+
+    each(list(wanted), "push", push_one)
+
+
+@click.command()
+@some_services
+@project_options
+@reading_options
+@wide_option
+def images(services: tuple[str, ...], project: ProjectChoice) -> None:
+    """List the images that the services of this folder's compose project run, and the nodes that have them."""
+    pins, rows = Pins(current()), []
+    table = Table([Column("SERVICE"), Column("IMAGE"), Column("DIGEST"), Column("NODES", may_wrap=True)])
+    for service in deployed_services(project, services):
+        container = service.spec.task.container
+        digest = pinned_digest(container.image, container.image_pin)
+        nodes = [one.node for one in pins.holders(local_name(container))]
+        rows.append({"service": name_of(service), "image": container.image, "digest": digest, "nodes": nodes})
+        table.add(name_of(service), container.image, digest.partition(":")[2][:12], ", ".join(nodes))
+    current().show({"images": rows}, lambda: table)
+
+
+def _converted(project: ProjectChoice, services: Sequence[str]) -> Conversion:
+    loaded = project.load(services, is_for_convert=True)
+    return convert(selected(loaded, services, with_dependencies=False) if services else loaded, loaded.name)

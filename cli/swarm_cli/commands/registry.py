@@ -1,0 +1,94 @@
+"""`swarm-cli registry`: the cluster's logins to registries."""
+
+import click
+from swarm_api.client.errors import AlreadyExistsError
+from swarm_api.client.resources import make_filter
+from swarm_api.image_names import DOCKER_HUB, registry_host
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Secret
+from swarm_api.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name, login_namespace, login_secret
+
+from swarm_cli.errors import CliError, InputError
+from swarm_cli.flags.common import quiet_option, reading_options, wide_option
+from swarm_cli.local.password import read_password
+from swarm_cli.render.output import echo
+from swarm_cli.render.text import Column, Table
+from swarm_cli.session import current
+
+_MAX_TOKEN_BYTES = 16 * 1024  # those of cloud registries have a few thousand
+
+_server = click.argument("host", metavar="[REGISTRY]", default=DOCKER_HUB, type=registry_host)
+_namespace = click.option(
+    "--namespace", default="", metavar="NAME", help="Namespace whose services use the login. Default: all services."
+)
+
+
+@click.group()
+def registry() -> None:
+    """Manage logins to registries."""
+
+
+@registry.command()
+@_server
+@click.option("--username", "-u", required=True, metavar="NAME", help="User name.")
+@click.option("--password-stdin", is_flag=True, help="Read the password or token from standard input.")
+@_namespace
+def login(host: str, username: str, password_stdin: bool, namespace: str) -> None:
+    """Log the cluster in to a registry.
+
+    The login is checked, and kept as a secret. Log in again to replace it; no task restarts. The default REGISTRY is
+    Docker Hub.
+    """
+    client, password = current().client, read_password(from_stdin=password_stdin, max_bytes=_MAX_TOKEN_BYTES)
+    spec = login_secret(namespace, host, username, password)
+    if login_namespace(spec.annotations.name) != namespace:
+        raise InputError(f"The namespace {namespace} is too long to have a login; use one that contains it.")
+    client.registries.check_login(host, username, password)
+    try:
+        client.secrets.create(spec)
+    except AlreadyExistsError:
+        if (host, namespace) not in _logins():
+            raise
+        client.secrets.update(spec.annotations.name, spec)
+    echo(f"Logged in to {host} as {username}.")
+
+
+@registry.command()
+@_server
+@_namespace
+def logout(host: str, namespace: str) -> None:
+    """Remove a login from the cluster and its nodes."""
+    if (secret := _logins().get((host, namespace))) is None:
+        whose = f"The namespace {namespace}" if namespace else "The cluster"
+        raise CliError(f"{whose} has no login to {host}; 'swarm-cli registry ls' lists the logins.")
+    current().client.secrets.remove(secret.id)
+    echo(f"Logged out of {host}.")
+
+
+@registry.command("ls")
+@reading_options
+@quiet_option
+@wide_option
+def list_() -> None:
+    """List registries with their logins and mirrors."""
+    settings = current().client.cluster().spec
+    users = {key: secret.spec.annotations.labels.get(USER_LABEL, "") for key, secret in _logins().items()}
+    configured = {*settings.insecure_registries, *(one.registry for one in settings.registry_mirrors)}
+    users |= {(host, ""): "" for host in configured - {host for host, _ in users}}
+    table, rows = Table([Column(title) for title in ("REGISTRY", "NAMESPACE", "USER", "MIRRORS", "INSECURE")]), []
+    for (host, namespace), user in sorted(users.items()):
+        mirrors = [one.mirror for one in settings.registry_mirrors if one.registry == host]
+        insecure = host in settings.insecure_registries
+        rows.append({"registry": host, "namespace": namespace, "user": user, "mirrors": mirrors, "insecure": insecure})
+        table.add(host, namespace or "*", user, ", ".join(mirrors), "yes" if insecure else "no")
+    current().show({"registries": rows}, lambda: table)
+
+
+def _logins() -> dict[tuple[str, str], Secret]:
+    """The logins by registry and namespace."""
+    found = {}
+    for secret in current().client.secrets.list(make_filter(labels={REGISTRY_LABEL: ""})):
+        host, namespace = secret.spec.annotations.labels[REGISTRY_LABEL], login_namespace(name_of(secret))
+        if name_of(secret) == login_name(namespace, host):
+            found[host, namespace] = secret
+    return found

@@ -1,0 +1,164 @@
+"""The backup of a volume as a file: a tar archive in the POSIX format, compressed with gzip, as GNU tar writes one.
+
+The checksum of gzip shows a file that is damaged or cut short; tar has none for data.
+"""
+
+import gzip
+import os
+import stat
+import tarfile
+import tempfile
+import zlib
+from collections.abc import Iterable, Iterator
+from decimal import Decimal
+from itertools import chain, groupby
+from typing import IO, Any
+
+from swarm_api.volume_chunks import PART_BYTES, chunks_of, parts_of
+from swarm_api.volumes_pb2 import FilePart, VolumeChunk
+
+from swarm_cli.errors import CliError
+
+_TYPES = {
+    stat.S_IFREG: tarfile.REGTYPE,
+    stat.S_IFDIR: tarfile.DIRTYPE,
+    stat.S_IFLNK: tarfile.SYMTYPE,
+    stat.S_IFIFO: tarfile.FIFOTYPE,
+    stat.S_IFCHR: tarfile.CHRTYPE,
+    stat.S_IFBLK: tarfile.BLKTYPE,
+}
+_MODES = {kind: mode for mode, kind in _TYPES.items()}
+_ATTRIBUTE = "SCHILY.xattr."
+
+# Writing
+
+
+def write_archive(chunks: Iterable[VolumeChunk], target: IO[bytes]) -> None:
+    """Write the files, except sockets, which tar does not have.  If `chunks` raises, the archive is not valid."""
+    packer = zlib.compressobj(1, wbits=zlib.MAX_WBITS + 16)  # with gzip's header and checksum
+    parts = (part for chunk in chunks for part in chunk.parts if stat.S_IFMT(part.mode) in _TYPES)
+    for _, file in groupby(parts, key=lambda part: part.path):
+        target.writelines(map(packer.compress, _member(file)))
+    target.write(packer.compress(bytes(2 * tarfile.BLOCKSIZE)) + packer.flush())
+
+
+def _member(parts: Iterator[FilePart]) -> Iterator[bytes]:
+    first = next(parts)
+    info = _header(first)
+    if first.is_sparse:
+        yield from _sparse_member(info, chain([first], parts))
+    else:
+        yield info.tobuf(encoding="utf-8")
+        yield from (part.data for part in chain([first], parts))
+    yield bytes(-info.size % tarfile.BLOCKSIZE)
+
+
+def _sparse_member(info: tarfile.TarInfo, parts: Iterable[FilePart]) -> Iterator[bytes]:
+    """GNU's format 1.0.  The list of extents precedes the data, which wait in a temporary file until it is known."""
+    with tempfile.TemporaryFile() as data:
+        extents = [(part.offset, data.write(part.data)) for part in parts if part.data] + [(info.size, 0)]
+        listed = b"%d\n" % len(extents) + b"".join(b"%d\n%d\n" % extent for extent in extents)
+        listed += bytes(-len(listed) % tarfile.BLOCKSIZE)
+        sparse = {"major": "1", "minor": "0", "name": info.name, "realsize": str(info.size)}
+        info.pax_headers = {**info.pax_headers, **{f"GNU.sparse.{key}": value for key, value in sparse.items()}}
+        info.name, info.size = "./GNUSparseFile.0/data", len(listed) + data.tell()
+        # The size goes into the last block in GNU's notation: tarfile misreads a sparse file with an extended one.
+        plain = tarfile.TarInfo(info.name)
+        plain.size, plain.mode, plain.uid, plain.gid = info.size, info.mode, info.uid, info.gid
+        info.size = 0
+        yield info.tobuf(encoding="utf-8")[: -tarfile.BLOCKSIZE] + _as_posix(plain.tobuf(tarfile.GNU_FORMAT)) + listed
+        info.size = plain.size
+        data.seek(0)
+        yield from iter(lambda: data.read(PART_BYTES), b"")
+
+
+def _as_posix(header: bytes) -> bytes:
+    """A header of GNU's format with the magic of the POSIX one, and the checksum that it then has."""
+    blank = header[:148] + b" " * 8 + header[156:].replace(tarfile.GNU_MAGIC, tarfile.POSIX_MAGIC)
+    return blank[:148] + b"%06o\0" % sum(blank) + blank[155:]
+
+
+def _header(part: FilePart) -> tarfile.TarInfo:
+    info = tarfile.TarInfo(f"./{_text(part.path)}")
+    info.type = tarfile.LNKTYPE if part.same_as else _TYPES[stat.S_IFMT(part.mode)]
+    info.linkname = f"./{_text(part.same_as)}" if part.same_as else _text(part.link_target)
+    info.mode, info.uid, info.gid, info.size = stat.S_IMODE(part.mode), part.uid, part.gid, part.size_bytes
+    info.devmajor, info.devminor = os.major(part.device), os.minor(part.device)
+    info.pax_headers = {
+        "mtime": f"{Decimal(part.modified_ns).scaleb(-9):f}",
+        **{
+            _ATTRIBUTE + _text(one.name).replace("%", "%25").replace("=", "%3D"): _text(one.value)
+            for one in part.attributes
+        },
+    }
+    return info
+
+
+def _text(raw: bytes) -> str:
+    return raw.decode(errors="surrogateescape")
+
+
+# Reading
+
+
+def read_archive(source: IO[bytes]) -> Iterator[VolumeChunk]:
+    """The files; CliError in place of the last chunk if the archive is damaged."""
+    try:
+        yield from chunks_of(_all_parts(source))
+    except (OSError, EOFError, ValueError, ArithmeticError, zlib.error, tarfile.TarError) as error:
+        raise CliError(f"The backup is damaged, or not a .tar.gz file ({error}); nothing was restored.") from error
+
+
+def _all_parts(source: IO[bytes]) -> Iterator[FilePart]:
+    folders = []  # come last, as writing into one changes its time
+    with gzip.open(source) as plain, tarfile.open(fileobj=plain, mode="r|", encoding="utf-8") as archive:
+        for info in archive:
+            part = _described(info)
+            if info.isdir():
+                folders.append(part)
+            elif info.isreg():
+                yield from _with_data(archive, info, part)
+            else:
+                yield part
+        while rest := plain.read(PART_BYTES):  # gzip checks at the end
+            if rest.strip(b"\0"):  # tarfile takes a header that it cannot read for the end
+                raise ValueError("it has data after its last file")
+    yield from sorted(folders, key=lambda folder: folder.path, reverse=True)  # each after those in it
+
+
+def _with_data(archive: Any, info: Any, part: FilePart) -> Iterator[FilePart]:
+    def read(_: int, length: int) -> bytes:
+        data: bytes = archive.fileobj.read(length)  # the extents follow each other
+        if len(data) < length:
+            raise EOFError("it ends inside a file")
+        return data
+
+    part.size_bytes = info.size
+    archive.fileobj.seek(info.offset_data)
+    return parts_of(part, [(0, info.size)] if info.sparse is None else info.sparse, read)
+
+
+def _described(info: tarfile.TarInfo) -> FilePart:
+    part = FilePart(
+        path=_path(info.name),
+        mode=_MODES.get(info.type, stat.S_IFREG) | stat.S_IMODE(info.mode),
+        uid=info.uid,
+        gid=info.gid,
+        modified_ns=int(Decimal(info.pax_headers.get("mtime", info.mtime)).scaleb(9)),
+        link_target=_raw(info.linkname) if info.issym() else b"",
+        same_as=_path(info.linkname) if info.islnk() else b"",
+        device=os.makedev(info.devmajor, info.devminor),
+    )
+    for key, value in info.pax_headers.items():
+        if key.startswith(_ATTRIBUTE):
+            name = key.removeprefix(_ATTRIBUTE).replace("%3D", "=").replace("%25", "%")
+            part.attributes.add(name=_raw(name), value=_raw(value))
+    return part
+
+
+def _path(name: str) -> bytes:
+    return _raw("/".join(word for word in name.split("/") if word not in ("", ".")))
+
+
+def _raw(text: str) -> bytes:
+    return text.encode(errors="surrogateescape")

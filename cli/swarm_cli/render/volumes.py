@@ -1,0 +1,47 @@
+"""Volumes and their moves."""
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Volume, VolumeMove
+from swarm_api.states import is_moving
+from swarm_api.volumes_pb2 import VolumeSize
+
+from swarm_cli.render.text import Column, Table
+from swarm_cli.render.times import ago, size
+
+_COLUMNS = (Column("NAME"), Column("NODES"), Column("USED BY"), Column("DRIVER", rank=2), Column("CREATED", rank=1))
+_SIZE_COLUMNS = (Column("NAME"), Column("NODE"), Column("SIZE"))
+_PHASES = {VolumeMove.PHASE_CHECKING: "checking both nodes", VolumeMove.PHASE_STOPPING: "stopping its tasks"}
+
+
+def volume_table(volumes: Iterable[Volume], nodes: Mapping[str, str]) -> Table:
+    """One row for each volume; `nodes` are names by id."""
+    table = Table(_COLUMNS)
+    for one in volumes:
+        users = ", ".join(sorted({user.partition("/")[0] for data in one.data for user in data.users}))
+        driver = f"{one.spec.driver or 'local'} {one.spec.driver_opts.get('type', '')}".strip()
+        table.add(name_of(one), _places(one, nodes), users, driver, ago(one.meta.created_at), of=one)
+    return table
+
+
+def size_table(sizes: Sequence[VolumeSize], nodes: Mapping[str, str]) -> Table:
+    """One row for each volume on each node."""
+    table = Table(_SIZE_COLUMNS)
+    for one in sizes:
+        text = f"unknown: {one.error}" if one.error else size(one.size_bytes)
+        table.add(one.volume, nodes.get(one.node_id, one.node_id), text, of=one)
+    return table
+
+
+def move_text(move: VolumeMove) -> str:
+    """How far a move that is under way has come, and what holds it up."""
+    copied = f"copied {size(min(move.copied_bytes, move.size_bytes))} of {size(move.size_bytes)}"
+    return f"{_PHASES.get(move.phase, copied)}; {move.message}".removesuffix("; ")
+
+
+def _places(volume: Volume, nodes: Mapping[str, str]) -> str:
+    text = ", ".join(sorted(nodes.get(data.node_id, data.node_id) for data in volume.data))
+    if is_moving(volume):
+        text += f" (to {nodes.get(volume.move.target_node_id, 'a removed node')}: {move_text(volume.move)})"
+    return text + "".join(f" (leftover on {nodes.get(one.node_id, one.node_id)})" for one in volume.leftovers)

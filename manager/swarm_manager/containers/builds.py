@@ -1,0 +1,111 @@
+"""The Builds service: decides who may build what and where, and relays the build to that node.
+
+A build runs the caller's code on a node as a task does, so it takes the permission for its service and follows that
+service's policy.  Its result is named by its digest.  Other names decide what other people's services run, so they are
+given only for callers who may put images on the node.
+"""
+
+import hashlib
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+
+from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildStart
+from swarm_api.kinds import NODE
+from swarm_api.naming import BUILDER_LABEL, node_name
+from swarm_api.objects_pb2 import Node
+from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED, PRIVILEGE_POLICY_RESTRICTED
+from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, Platform
+
+from swarm_manager.containers.registries import require_image_for, working_nodes
+from swarm_manager.containers.use_audit import Record, UseAudit
+from swarm_manager.control.permitted import find, may_change, require
+from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.access.namespaces import namespace_of
+from swarm_manager.core.access.policies import deciding_namespace, policy_of
+from swarm_manager.core.access.registries import source_of
+from swarm_manager.core.schedule.filters import platform_fits
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.errors import DeniedError, RefusedError
+from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.open_streams import open_stream
+from swarm_manager.store.interface import Store
+
+
+class BuildRpcs:
+    """Every RPC of builds.proto."""
+
+    def __init__(self, store: Store, nodes: NodeCalls, record: Record) -> None:
+        self._store = store
+        self._nodes = nodes
+        self._audit = UseAudit(store, record)
+
+    async def BuildImage(self, requests: AsyncIterator[BuildImageRequest]) -> AsyncIterator[bytes]:
+        """Build an image on a node, for as long as the caller may."""
+        first = await anext(requests, BuildImageRequest())
+        node = admit(await self._store.catch_up(), first.start)
+        stream = open_stream()
+        stream.checks.append(lambda: _require_build(self._store.snapshot, first.start))
+        async with (
+            self._audit.recorded(node, verb="build image on", program=first.start.image),
+            aclosing(self._nodes.call(node.id, "BuildImage", serialized(first, requests), stream.over)) as answers,
+        ):
+            yield BuildImageResponse(node=node_name(node)).SerializeToString()
+            async for answer in answers:
+                yield answer
+
+
+def admit(view: View, start: BuildStart) -> Node:
+    """The node for the caller's build, which gets its tags and logins here; a ManagerError when it is refused."""
+    _require_build(view, start)
+    node = _builder(view, start)
+    if start.options.tags:
+        require(view, ["update"], "node", permission_name(node))
+    if may_change(view)(node):
+        start.options.tags.append(start.image)
+    start.options.args["BUILDKIT_CACHE_MOUNT_NS"] = namespace_of(start.service)
+    for registry in start.registries:
+        registry.CopyFrom(source_of(view, start.service, registry.host))
+    return node
+
+
+def _require_build(view: View, start: BuildStart) -> None:
+    require_image_for(view, start.service, start.image, *start.options.tags)
+    policy, _ = policy_of(view.cluster, start.service)
+    if policy == PRIVILEGE_POLICY_PRIVILEGED or grants(view).may("update", "policy", ""):
+        return
+    if start.options.network not in ("", "default", "none"):
+        what, needed = f"a build in the network {start.options.network}", "privileged"
+    elif policy == PRIVILEGE_POLICY_RESTRICTED:  # the engine itself fetches what a Dockerfile names, from the node
+        what, needed = "builds on nodes", "baseline"
+    else:
+        return
+    raise DeniedError(
+        f"the policy of {start.service} does not allow {what}; an admin can build it, or allow it with 'swarm-cli "
+        f"cluster update --policy {needed} --namespace {deciding_namespace(view.cluster, start.service)}'"
+    )
+
+
+def _builder(view: View, start: BuildStart) -> Node:
+    """Always the same node for a namespace, because it has the cache; a manager only if there is no other."""
+    marked = {node.id for node in view.nodes.values() if node.spec.annotations.labels.get(BUILDER_LABEL) == "true"}
+    able = [
+        node
+        for node in working_nodes(view)
+        if (node.id in marked if marked else node.spec.availability == NODE_AVAILABILITY_ACTIVE)
+    ]
+    if start.node:
+        wanted = find(view, NODE, start.node)
+        able = [node for node in able if node.id == wanted.id]
+    if not able:
+        who = f"Node {start.node} cannot" if start.node else "No node can"
+        need = f"have the label {BUILDER_LABEL}=true" if marked else "active"
+        raise RefusedError(f"{who} build: it must be ready and {need}; see 'swarm-cli node ls'.")
+    system, architecture, *_ = f"{start.options.platform}/".split("/")
+    platforms = [Platform(os=system, architecture=architecture)]
+
+    def rank(node: Node) -> tuple[bool, bool, bool, bytes]:
+        lot = hashlib.sha256(f"{namespace_of(start.service)}/{node.id}".encode()).digest()
+        return not platform_fits(node, platforms), node.description.disk.is_full, node.role == NODE_ROLE_MANAGER, lot
+
+    return min(able, key=rank)

@@ -1,0 +1,121 @@
+"""Which nodes have an image, whose word counts for its name, and their offers to another node.
+
+Layers may come from anyone, because the receiver checks them against the image's id.  But a worker must not choose the
+id that a name stands for on other nodes; docs/decisions/0036-layers-from-anyone-names-from-few.md has the rules.
+"""
+
+import asyncio
+import random
+from collections import Counter
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+
+from google.protobuf.message import DecodeError
+from swarm_api.image_names import DOCKER_HUB, digest_in, is_digest, parse_image
+from swarm_api.images_pb2 import FindImageResponse, ImageOnNode
+from swarm_api.node_images_pb2 import OfferImageRequest
+from swarm_api.objects_pb2 import Node
+from swarm_api.transfers_pb2 import TransferSource
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_READY
+
+from swarm_manager.containers.transfers import located
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
+from swarm_manager.errors import ManagerError
+from swarm_manager.rpc.status import StatusError
+from swarm_manager.store.lookup import first_few
+
+MAX_SOURCES = 3
+ASKED_AT_ONCE = 32
+ANSWER_TIMEOUT_S = 30.0
+#: How a call to a node fails.
+NODE_ERRORS = (ManagerError, StatusError, DecodeError, TimeoutError)
+_REMEDY = "'swarm-cli image push' puts yours on the nodes"
+
+#: The id that each node has for a name; empty: none. A node that did not answer is left out.
+Claims = Mapping[str, str]
+
+
+def has_engine(node: Node) -> bool:
+    """Whether the node can be asked about images."""
+    return node.status.state == NODE_STATE_READY and not node.description.engine_error
+
+
+def is_manager(node: Node) -> bool:
+    """Whether the node is trusted with the whole cluster anyway."""
+    return node.role == node.spec.role == NODE_ROLE_MANAGER
+
+
+async def survey(nodes: NodeCalls, node_ids: Iterable[str], name: str) -> Claims:
+    """Ask nodes which image they have under a name or an id."""
+    claims: dict[str, str] = {}
+    turns = asyncio.Semaphore(ASKED_AT_ONCE)
+
+    async def ask(node_id: str) -> None:
+        with suppress(*NODE_ERRORS):
+            async with turns, asyncio.timeout(ANSWER_TIMEOUT_S):
+                found = ImageOnNode.FromString(await answer_of(nodes, node_id, "LookUpImage", ImageOnNode(name=name)))
+            claims[node_id] = found.id if is_digest(found.id) else ""
+
+    await asyncio.gather(*map(ask, node_ids))
+    return claims
+
+
+def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> FindImageResponse:
+    """The id that a name stands for, and how sure that is. `others` are all nodes that could have it."""
+    ids = Counter(filter(None, claims.values()))
+    of_managers = {found for node_id, found in claims.items() if found and is_manager(view.nodes.get(node_id, Node()))}
+    if "@" not in name:  # only a pull gives an image such a name
+        if digest_in(name) in ids:
+            return FindImageResponse(id=digest_in(name), trust=FindImageResponse.TRUST_FULL)
+        if len(of_managers) == 1 and not is_digest(name):
+            return FindImageResponse(id=of_managers.pop(), trust=FindImageResponse.TRUST_FULL)
+    silent = [node_id for node_id in others if node_id not in claims]
+    answer = FindImageResponse(id=max(ids, key=ids.__getitem__, default=""), summary=_summary(view, claims, silent))
+    all_answered = not any(has_engine(view.nodes.get(node_id, Node())) for node_id in silent)
+    if len(ids) == 1 and all_answered and not digest_in(name) and parse_image(name).registry == DOCKER_HUB:
+        answer.trust = FindImageResponse.TRUST_WORKERS
+    return answer
+
+
+def holders_of(claims: Claims, image_id: str) -> list[str]:
+    """The nodes that say that they have an image."""
+    return [node_id for node_id, found in claims.items() if found and found == image_id]
+
+
+def some_of(node_ids: Collection[str]) -> list[str]:
+    """A few by chance, so that readers spread over them."""
+    return random.sample(sorted(node_ids), min(MAX_SOURCES, len(node_ids)))
+
+
+@asynccontextmanager
+async def offers(
+    view: View, nodes: NodeCalls, holders: Collection[str], request: OfferImageRequest
+) -> AsyncIterator[list[TransferSource]]:
+    """The offers of a few of the holders, which stand meanwhile; one that fails is left out."""
+
+    async def offer(node_id: str) -> TransferSource | None:
+        with suppress(*NODE_ERRORS):
+            answers = await calls.enter_async_context(aclosing(nodes.call(node_id, "OfferImage", serialized(request))))
+            async with asyncio.timeout(ANSWER_TIMEOUT_S):
+                return located(view, node_id, TransferSource.FromString(await anext(answers, b"")))
+        return None
+
+    async with AsyncExitStack() as calls:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(offer(node_id)) for node_id in some_of(holders)]
+        yield [source for task in tasks if (source := task.result())]
+
+
+def _summary(view: View, claims: Claims, silent: Collection[str]) -> str:
+    def names(node_ids: Iterable[str]) -> str:
+        return first_few(sorted(map(view.name_of_node, node_ids)))
+
+    holders = {node_id: found for node_id, found in claims.items() if found}
+    if len(set(holders.values())) > 1:
+        found = f"{names(holders)} have different images of this name"
+    elif holders:
+        found = f"it is on {names(holders)}, but no manager or registry confirms that copy"
+    else:
+        found = f"it is not on {names(claims)} either" if claims else "no other node has it"
+    return f"{found}{f' ({names(silent)} could not be asked)' if silent else ''}; {_REMEDY}"

@@ -1,0 +1,83 @@
+"""The Registries service: adds the logins that the caller may use, and has a node's engine ask the registry."""
+
+from google.protobuf.message import Message
+from swarm_api.image_names import is_registry, parse_image
+from swarm_api.kinds import NODE
+from swarm_api.naming import name_error
+from swarm_api.objects_pb2 import Node
+from swarm_api.registries_pb2 import CheckLoginRequest, PublishImageRequest, ResolveImageRequest
+from swarm_api.spec.validation_container import image_problems
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_READY
+
+from swarm_manager.containers.use_audit import Record, UseAudit
+from swarm_manager.control.permitted import find, require
+from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.access.registries import is_insecure, login_of, source_of, sources_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
+from swarm_manager.errors import BadRequestError, RefusedError
+from swarm_manager.rpc.auth import method
+from swarm_manager.store.interface import Store
+
+
+class RegistryRpcs:
+    """Every RPC of registries.proto."""
+
+    def __init__(self, store: Store, nodes: NodeCalls, record: Record) -> None:
+        self._store = store
+        self._nodes = nodes
+        self._audit = UseAudit(store, record)
+
+    async def CheckLogin(self, request: CheckLoginRequest) -> bytes:
+        """Whether a registry accepts a login."""
+        view, login = await self._store.catch_up(), request.login
+        if not is_registry(login.host):
+            raise BadRequestError(f"{login.host!r} is not a registry: write HOST[:PORT], such as registry.example.com")
+        login.insecure = is_insecure(view, login.host)
+        return await self._recorded(self._trusted_node(view), request, "check login from", login.host)
+
+    async def ResolveImage(self, request: ResolveImageRequest) -> bytes:
+        """The digest that an image has in its registry."""
+        view = await self._store.catch_up()
+        require_image_for(view, request.service, request.image)
+        request.sources.CopyFrom(sources_of(view, request.service, request.image))
+        if request.pull:
+            return await self._recorded(self._trusted_node(view), request, "pull image to", request.image)
+        return await answer_of(self._nodes, self._trusted_node(view).id, method(), request)
+
+    async def PublishImage(self, request: PublishImageRequest) -> bytes:
+        """Send an image from a node to its registry."""
+        view = await self._store.catch_up()
+        require_image_for(view, request.service, request.image)
+        node, host = find(view, NODE, request.node_id), parse_image(request.image).registry
+        require(view, ["update"], "node", permission_name(node))
+        if (login := login_of(view, request.service, host)) is not None:
+            require(view, ["use"], "secret", permission_name(login))  # services are given it for reading only
+        request.registry.CopyFrom(source_of(view, request.service, host))
+        return await self._recorded(node, request, "push image from", request.image)
+
+    async def _recorded(self, node: Node, request: Message, verb: str, what: str) -> bytes:
+        async with self._audit.recorded(node, verb=verb, program=what):
+            return await answer_of(self._nodes, node.id, method(), request)
+
+    def _trusted_node(self, view: View) -> Node:
+        """A manager's node, at best this one: it has all logins already, and a worker could lie about a digest."""
+        found = [node for node in working_nodes(view) if node.role == NODE_ROLE_MANAGER]
+        if not found:
+            raise RefusedError("No manager has an engine that could ask the registry; 'swarm-cli node ls' says why.")
+        return min(found, key=lambda node: (node.id != self._store.raft.node_id, node.id))
+
+
+def require_image_for(view: View, service: str, *images: str) -> None:
+    """Raise a ManagerError unless the names are valid, and the caller may choose the image of this service."""
+    require(view, ["update", "create"], "service", service)
+    problems = (
+        problem.replace("task.container.image", "The image") for one in images for problem in image_problems(one)
+    )
+    if problem := name_error(service, "service") or next(problems, ""):
+        raise BadRequestError(problem)
+
+
+def working_nodes(view: View) -> list[Node]:
+    """The nodes that are ready and have an engine."""
+    return [n for n in view.nodes.values() if n.status.state == NODE_STATE_READY and not n.description.engine_error]

@@ -1,0 +1,41 @@
+"""Where the image of a service is looked for, and with which logins."""
+
+from swarm_api.image_names import parse_image
+from swarm_api.kinds import SECRET
+from swarm_api.objects_pb2 import Secret
+from swarm_api.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name
+from swarm_api.types_pb2 import RegistrySource, RegistrySources
+
+from swarm_manager.core.access.namespaces import namespaces_of
+from swarm_manager.core.state.snapshot import View
+
+
+def sources_of(view: View, service: str, image: str) -> RegistrySources:
+    """The mirrors of the image's registry, then the registry.  Each gets only its own login."""
+    registry = parse_image(image).registry
+    mirrors = view.cluster.spec.registry_mirrors if view.cluster else ()
+    hosts = [*(one.mirror for one in mirrors if one.registry == registry), registry]
+    return RegistrySources(sources=[source_of(view, service, host) for host in hosts])
+
+
+def source_of(view: View, service: str, host: str) -> RegistrySource:
+    """How the service of this name talks to a registry."""
+    source = RegistrySource(host=host, insecure=is_insecure(view, host))
+    if (login := login_of(view, service, host)) is not None:
+        source.username = login.spec.annotations.labels.get(USER_LABEL, "")
+        source.password = login.spec.data.decode(errors="replace")
+    return source
+
+
+def login_of(view: View, service: str, host: str) -> Secret | None:
+    """The login of the service's narrowest namespace that has one."""
+    for namespace in namespaces_of(service):
+        secret = view.named(SECRET, login_name(namespace, host))
+        if secret is not None and secret.spec.annotations.labels.get(REGISTRY_LABEL) == host:  # hosts may share a name
+            return secret
+    return None
+
+
+def is_insecure(view: View, host: str) -> bool:
+    """Whether the registry may speak plain HTTP, or have any certificate."""
+    return view.cluster is not None and host in view.cluster.spec.insecure_registries

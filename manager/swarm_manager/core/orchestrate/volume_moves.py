@@ -1,0 +1,104 @@
+"""The move of volumes to another node, as changes to the state.  `leader/volume_mover.py` does the work in between.
+
+Theory of operation
+    CHECKING -> STOPPING -> COPYING -> DONE, or from any of the first three to FAILED.
+
+    `Volume.data` names the source until the one commit that makes the move DONE, and the target from then on, so tasks
+    never have two places to choose from.  That commit follows the target's word that the whole copy is on its disk.
+    From STOPPING on, the planner stops the tasks on the source, and their replacements wait (`closed_nodes`).
+
+    The commit that ends a move also notes the copy that has lost, the source's or the target's, as a leftover.  No task
+    gets it, and it is deleted whenever its node can be reached.
+
+    Volumes that a task mounts together share one move, and change their phase in one commit.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from swarm_api.kinds import SERVICE, VOLUME, name_of
+from swarm_api.objects_pb2 import Node, Service, Task, Volume, VolumeMove
+from swarm_api.spec.modes import is_job, is_on_every_node
+from swarm_api.spec.network_modes import shared_service
+
+from swarm_manager.core.schedule.filters import filters_for
+from swarm_manager.core.schedule.nodes import NodeInfo
+from swarm_manager.core.schedule.volumes import local_volumes
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
+from swarm_manager.core.state.snapshot import View
+
+
+def finish(volume: Volume) -> None:
+    """Make the target's copy the volume's data."""
+    move = volume.move
+    for data in volume.data:
+        if data.node_id == move.source_node_id:
+            data.node_id = move.target_node_id
+    volume.leftovers.add(node_id=move.source_node_id, copy_id=move.source_copy_id)
+    move.phase, move.message, move.copied_bytes = VolumeMove.PHASE_DONE, "", move.size_bytes
+
+
+def fail(volume: Volume, why: str) -> None:
+    """End the move, with the data where they were."""
+    move = volume.move
+    if move.phase == VolumeMove.PHASE_COPYING:
+        volume.leftovers.add(node_id=move.target_node_id, copy_id=move.id)
+    move.phase, move.message = VolumeMove.PHASE_FAILED, why
+
+
+def volumes_of_move(view: View, move_id: str) -> list[Volume]:
+    """The volumes that share a move, by name."""
+    return sorted((volume for volume in view.volumes.values() if volume.move.id == move_id), key=name_of)
+
+
+def writers(view: View, volumes: Sequence[Volume]) -> list[Task]:
+    """The tasks on the source that have one of the moving volumes and have not ended."""
+    source, names = view.nodes[volumes[0].move.source_node_id], set(map(name_of, volumes))
+    placed = (task for task in view.tasks_on_node(source.id).values() if is_live(task) and is_assigned(task))
+    return [task for task in placed if names.intersection(local_volumes(task, source))]
+
+
+def obstacles(view: View, volumes: Sequence[Volume]) -> Iterator[tuple[Service, str]]:
+    """The services that could not follow the moving volumes, each with the rest of a sentence that says why."""
+    move, names = volumes[0].move, set(map(name_of, volumes))
+    source, target = view.nodes[move.source_node_id], view.nodes[move.target_node_id]
+    users = list(_users(view, volumes, source))
+    running = {task.service_id for task in writers(view, volumes)}
+    for service, task in users:
+        mounted = local_volumes(task, source)
+        if is_on_every_node(service.spec) or mounted != local_volumes(task, target):
+            yield service, "has a volume of its own on each node"
+        elif is_job(service.spec) and service.id in running:
+            yield service, "is a job that is running; wait for its end"
+        elif others := [name for name in mounted if name not in names and _is_on(view, name, source)]:
+            yield service, f"also mounts {', '.join(others)}; name all its volumes in one command"
+        elif shared_service(task.spec) not in ("", *(name_of(user) for user, _ in users)):
+            yield service, "shares the network of a service that stays"
+        elif why := _why_unfit(view, task, target):
+            yield service, f"could not run there, as that node {why}"
+
+
+def _users(view: View, volumes: Sequence[Volume], source: Node) -> Iterator[tuple[Service, Task]]:
+    """What the next task of each slot that uses the data would be; its service may be stopped now."""
+    slots = {user for volume in volumes for data in volume.data if data.node_id == source.id for user in data.users}
+    for name, _, slot in (user.partition("/") for user in sorted(slots)):
+        service = view.named(SERVICE, name)
+        if service is not None and not service.pending_delete:
+            task = Task(service_id=service.id, service_annotations=service.spec.annotations, spec=service.spec.task)
+            task.slot = int(slot) if slot.isdigit() else 0
+            task.endpoint.CopyFrom(service.endpoint)
+            if set(map(name_of, volumes)).intersection(local_volumes(task, source)):
+                yield service, task
+
+
+def _is_on(view: View, name: str, node: Node) -> bool:
+    volume = view.named(VOLUME, name)
+    return volume is not None and any(data.node_id == node.id for data in volume.data)
+
+
+def _why_unfit(view: View, task: Task, node: Node) -> str:
+    """What keeps the task from the node, apart from its volumes, and from affinities to tasks that may move with it."""
+    bare = copy_of(task)
+    del bare.spec.container.mounts[:]
+    info = NodeInfo(node.id, view.facts[node.id], view.load_of(node.id))
+    info.of_service = sum(t.service_id == task.service_id and is_live(t) for t in view.tasks_on_node(node.id).values())
+    return next((test.one for test in filters_for(view, bare, affinities=()) if not test.admits(info)), "")

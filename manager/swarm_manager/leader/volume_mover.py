@@ -1,0 +1,236 @@
+"""Takes the steps of moves of volumes (`core/orchestrate/volume_moves.py`), and deletes their leftovers.
+
+Each step reads the state, asks nodes for something that may be repeated, and commits the outcome if the move is still
+in the same phase.  So a new leader continues where the last one stopped.
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import aclosing, suppress
+from functools import partial
+from typing import Any, TypeVar
+
+import grpc
+import structlog
+from google.protobuf.message import DecodeError, Message
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
+from swarm_api.kinds import VOLUME, name_of
+from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
+from swarm_api.objects_pb2 import Volume, VolumeMove
+from swarm_api.states import is_moving
+from swarm_api.transfers_pb2 import TransferSource
+
+from swarm_manager.containers.transfers import located
+from swarm_manager.core.orchestrate.volume_moves import fail, finish, obstacles, volumes_of_move, writers
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.errors import ManagerError, RefusedError, TooOldError, UnavailableError
+from swarm_manager.rpc.status import StatusError
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Store
+
+M = TypeVar("M", bound=Message)
+_Work = Callable[[], Coroutine[Any, Any, None]]
+
+_log = structlog.get_logger("volumes")
+STALL_TIMEOUT_S = 60.0  # of failures without progress; then the tasks start again where they were
+RETRY_S = 1.0
+_MAX_RETRY_S = 60.0
+_CALL_TIMEOUT_S = 600.0  # to count or delete millions of files
+_POLL_INTERVAL_S = 0.05  # while tasks stop
+_MIN_PROGRESS_INTERVAL_S = 0.5  # between commits, however often a node reports
+_MAX_BYTES = 2**60  # whatever a node claims
+_FINAL = (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.INTERNAL)
+
+
+class VolumeMover:
+    """Has a task for each move and each leftover, and does nothing while there are none."""
+
+    def __init__(self, store: Store, nodes: NodeCalls) -> None:
+        self._store = store
+        self._nodes = nodes
+        self._term = 0
+
+    async def run(self, term: int) -> None:
+        """Work until cancelled."""
+        self._term = term
+        running: dict[object, asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as group:
+            while True:
+                wanted = dict(self._work())
+                for key in running.keys() - wanted.keys():
+                    running.pop(key).cancel()
+                for key in wanted.keys() - running.keys():
+                    running[key] = group.create_task(wanted[key]())
+                await self._volumes_changed()
+
+    def _work(self) -> Iterator[tuple[object, _Work]]:
+        for volume in self._store.snapshot.volumes.values():
+            if is_moving(volume):
+                yield volume.move.id, partial(self._move, volume.move.id)
+            for one in volume.leftovers:
+                yield (volume.id, one.node_id, one.copy_id), partial(self._discard, volume.id, one)
+
+    async def _volumes_changed(self) -> None:
+        with suppress(TooOldError):
+            async for batches in self._store.follow(self._store.snapshot.index):
+                if any(event.kind == VOLUME.number for batch in batches for event in batch.events):
+                    return
+
+    # Moves
+
+    async def _move(self, move_id: str) -> None:
+        clock = asyncio.get_running_loop().time
+        furthest, advanced_at = (0, 0), clock()
+        while volumes := self._moving(move_id):
+            move = volumes[0].move
+            try:
+                await self._step(volumes)
+            except (RefusedError, UnavailableError) as error:
+                reached = (move.phase, sum(volume.move.copied_bytes for volume in self._moving(move_id)))
+                # Without the source its tasks cannot run either, so nothing is gained by giving up.
+                waits = self._is_down(move.source_node_id)
+                if reached > furthest or waits:
+                    furthest, advanced_at = max(reached, furthest), clock()
+                gives_up = (isinstance(error, RefusedError) and not waits) or clock() - advanced_at > STALL_TIMEOUT_S
+                await self._change(move, partial(fail if gives_up else _hold_up, why=str(error)[:MAX_PROBLEM_LENGTH]))
+                await asyncio.sleep(RETRY_S)
+
+    async def _step(self, volumes: Sequence[Volume]) -> None:
+        view, move = self._store.snapshot, volumes[0].move
+        if move.source_node_id not in view.nodes or move.target_node_id not in view.nodes:
+            await self._change(move, partial(fail, why="One of the two nodes was removed from the cluster."))
+        elif move.phase == VolumeMove.PHASE_CHECKING:
+            if any(obstacles(view, volumes)):
+                raise RefusedError("A service cannot follow the volume any more; move it again to see why.")
+            await self._check(volumes)
+        elif writers(view, volumes):
+            self._require_up(move.source_node_id)
+            await asyncio.sleep(_POLL_INTERVAL_S)
+        elif move.phase == VolumeMove.PHASE_STOPPING:
+            await self._note(move, {volume.id: VolumeMove(phase=VolumeMove.PHASE_COPYING) for volume in volumes})
+        else:
+            for volume in volumes:
+                await self._copy(volume)
+            self._require_up(move.target_node_id)
+            await self._change(move, finish)
+
+    async def _check(self, volumes: Sequence[Volume]) -> None:
+        move, total_bytes, news = volumes[0].move, 0, {}
+        for volume in volumes:
+            found = await self._measure(move.source_node_id, volume)
+            total_bytes = min(total_bytes + found.size_bytes, _MAX_BYTES)
+            wanted = VolumeCopy(volume=name_of(volume), id=move.id, size_bytes=total_bytes)
+            await self._ask(move.target_node_id, "AdmitVolume", wanted)
+            news[volume.id] = VolumeMove(
+                phase=VolumeMove.PHASE_STOPPING, source_copy_id=found.id[: len(move.id)], size_bytes=found.size_bytes
+            )
+        await self._note(move, news)
+
+    async def _copy(self, volume: Volume) -> None:
+        """Return when the target has the whole volume on its disk."""
+        move, clock = volume.move, asyncio.get_running_loop().time
+        offer = OfferVolumeRequest(volume=name_of(volume), reader_id=move.target_node_id)
+        async with aclosing(self._answers(move.source_node_id, "OfferVolume", offer, TransferSource)) as offered:
+            fetch = FetchVolumeRequest(
+                copy=VolumeCopy(volume=name_of(volume), id=move.id),
+                labels=volume.spec.annotations.labels,
+                source=located(self._store.snapshot, move.source_node_id, await anext(offered)),
+            )
+            noted_at = 0.0
+            async with aclosing(self._answers(move.target_node_id, "FetchVolume", fetch, FetchProgress)) as answers:
+                while not (progress := await anext(answers)).is_complete:
+                    self._require_up(move.source_node_id)
+                    if clock() - noted_at > _MIN_PROGRESS_INTERVAL_S:
+                        noted_at = clock()
+                        await self._note(move, {volume.id: VolumeMove(copied_bytes=progress.copied_bytes)})
+
+    def _moving(self, move_id: str) -> list[Volume]:
+        return list(filter(is_moving, volumes_of_move(self._store.snapshot, move_id)))
+
+    async def _note(self, move: VolumeMove, news: Mapping[str, VolumeMove]) -> None:
+        """Set these fields of the moves of these volumes, by their ids."""
+
+        def change(volume: Volume) -> None:
+            volume.move.MergeFrom(news.get(volume.id, VolumeMove()))
+            volume.move.message = ""
+
+        await self._change(move, change)
+
+    async def _change(self, move: VolumeMove, change: Callable[[Volume], None]) -> None:
+        """Change all volumes of the move, if it is still in the same phase."""
+        volumes = [copy_of(volume) for volume in self._moving(move.id) if volume.move.phase == move.phase]
+        for volume in volumes:
+            change(volume)
+        await self._commit(volumes)
+
+    # Leftovers
+
+    async def _discard(self, volume_id: str, leftover: Volume.Leftover) -> None:
+        delay_s = RETRY_S
+        while (found := self._store.snapshot.volumes.get(volume_id)) and leftover in found.leftovers:
+            if self._is_down(leftover.node_id):
+                await asyncio.sleep(RETRY_S)
+                continue
+            try:
+                if leftover.node_id in self._store.snapshot.nodes:
+                    await self._require_data(found)
+                    copy = VolumeCopy(volume=name_of(found), id=leftover.copy_id)
+                    await self._ask(leftover.node_id, "DiscardVolume", copy)
+            except ManagerError as error:
+                _log.warning("the leftover of a move stays for now", volume=name_of(found), why=str(error))
+                await asyncio.sleep(delay_s)
+                delay_s = min(2 * delay_s, _MAX_RETRY_S)
+                continue
+            volume = copy_of(found)
+            volume.leftovers.remove(leftover)
+            await self._commit([volume])
+
+    async def _require_data(self, volume: Volume) -> None:
+        """Raise unless the copy that won is still there: its node may have been lost since, and this be the last."""
+        move = volume.move
+        await self._measure(move.target_node_id if move.phase == VolumeMove.PHASE_DONE else move.source_node_id, volume)
+
+    # Nodes and the state
+
+    async def _measure(self, node_id: str, volume: Volume) -> VolumeCopy:
+        return await self._ask(node_id, "MeasureVolume", VolumeCopy(volume=name_of(volume)))
+
+    async def _ask(self, node_id: str, method: str, request: VolumeCopy) -> VolumeCopy:
+        async with aclosing(self._answers(node_id, method, request, VolumeCopy)) as answers:
+            return await anext(answers)
+
+    async def _answers(self, node_id: str, method: str, request: Message, answer: type[M]) -> AsyncGenerator[M]:
+        """A node's answers.  A missing one is an UnavailableError if it is worth asking again, else RefusedError."""
+        self._require_up(node_id)
+        node = f"Node {self._store.snapshot.name_of_node(node_id)}"
+        try:
+            async with aclosing(self._nodes.call(node_id, method, serialized(request))) as answers:
+                while True:
+                    async with asyncio.timeout(_CALL_TIMEOUT_S):
+                        raw = await anext(answers)
+                    yield answer.FromString(raw)
+        except StatusError as error:
+            raise (RefusedError if error.code in _FINAL else UnavailableError)(f"{node}: {error}") from error
+        except (TimeoutError, DecodeError, StopAsyncIteration) as error:
+            raise UnavailableError(f"{node} gives no valid answer.") from error
+
+    def _is_down(self, node_id: str) -> bool:
+        return node_id in self._store.snapshot.nodes and self._store.snapshot.node_is_gone(node_id)
+
+    def _require_up(self, node_id: str) -> None:
+        if self._store.snapshot.node_is_gone(node_id):
+            raise UnavailableError(f"Node {self._store.snapshot.name_of_node(node_id)} is down.")
+
+    async def _commit(self, volumes: Sequence[Volume]) -> None:
+        """Store all of them, or none if one was changed since it was read: the caller then decides again."""
+        if all(volume == self._store.snapshot.volumes.get(volume.id) for volume in volumes):
+            return
+        changes = ChangeSetBuilder()
+        for volume in volumes:
+            changes.update(volume)
+        await self._store.propose(changes.change_set, self._term)
+
+
+def _hold_up(volume: Volume, why: str) -> None:
+    volume.move.message = why

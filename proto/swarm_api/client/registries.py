@@ -1,0 +1,39 @@
+"""The client's requests about registries."""
+
+from typing import Any
+
+import grpc
+from google.protobuf.message import Message
+
+from swarm_api.client.channel import ManagerConnection, broken_stream
+from swarm_api.registries_pb2 import CheckLoginRequest, PublishImageRequest, ResolveImageRequest
+from swarm_api.registries_pb2_grpc import RegistriesStub
+from swarm_api.types_pb2 import RegistrySource
+
+
+class Registries:
+    """Registries, as the nodes reach them.  PreconditionError says what a registry answered."""
+
+    def __init__(self, connection: ManagerConnection) -> None:
+        self._connection = connection
+
+    def check_login(self, host: str, username: str, password: str) -> None:
+        """Return if the registry accepts the login."""
+        login = RegistrySource(host=host, username=username, password=password)
+        self._call("CheckLogin", CheckLoginRequest(login=login))
+
+    def resolve(self, service: str, image: str, *, pull: bool = False) -> str:
+        """The image's digest now, asked with the logins of the service's namespace; with `pull`, a node fetches it."""
+        return str(self._call("ResolveImage", ResolveImageRequest(service=service, image=image, pull=pull)).digest)
+
+    def publish(self, service: str, image: str, digest: str, node_id: str) -> None:
+        """Send an image from a node to its registry."""
+        self._call("PublishImage", PublishImageRequest(service=service, image=image, digest=digest, node_id=node_id))
+
+    def _call(self, method: str, request: Message) -> Any:
+        """One attempt without a deadline: a transfer may take minutes, and the node gives up when it stalls."""
+        self._connection.refuse_new_feature(request)
+        try:
+            return getattr(RegistriesStub(self._connection.channel(self._connection.current())), method)(request)
+        except grpc.RpcError as error:
+            raise broken_stream(error) from None

@@ -1,0 +1,166 @@
+"""What is built, which digest a service gets, and what a build takes from this machine."""
+
+import io
+import os
+import shutil
+import tarfile
+from pathlib import Path
+
+import pytest
+from swarm_api.builds_pb2 import AgentRequest
+from swarm_api.compose.convert import convert
+from swarm_api.compose.load import load
+from swarm_api.image_names import local_name
+from swarm_cli.local.build_context import BuildContext, Ignored
+from swarm_cli.local.ssh_agents import ssh_agents
+from swarm_manager.core.state.objects import copy_of
+
+from testbed.process import run
+from tests.unit.cli.conftest import Run
+from tests.unit.cli.test_documented_commands import DOCS, commands
+from tests.unit.engines_with_images import EnginesWithImages
+from tests.unit.served_cluster import ServedCluster
+
+OLD, NEW = "sha256:" + "1" * 64, "sha256:" + "2" * 64
+RNN = DOCS.parent / "examples" / "rnn"
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "shop").mkdir()
+    monkeypatch.chdir(tmp_path / "shop")
+    Path("Dockerfile").write_text("FROM base.example.com/debian\nRUN curl other.example.com\n")
+
+
+@pytest.fixture
+def engines(cluster: ServedCluster) -> EnginesWithImages:
+    cluster.nodes.engines.registry = {}
+    return cluster.nodes.engines
+
+
+def write(services: str) -> None:
+    Path("compose.yaml").write_text(f"services: {{{services}}}")
+
+
+def runs(cluster: ServedCluster, service: str = "shop_web") -> str:
+    return local_name(cluster.service(service).spec.task.container).replace("sha256-", "sha256:")
+
+
+def test_a_digest_stays_until_a_pull(cluster: ServedCluster, engines: EnginesWithImages, swarm: Run) -> None:
+    write("web: {image: 'web:1'}")
+    for in_registry, command, wanted in [
+        (OLD, "up", OLD),
+        (NEW, "up", OLD),
+        (NEW, "pull", OLD),
+        (NEW, "up", NEW),
+        (OLD, "up --pull always", OLD),
+        (NEW, "up", OLD),
+        (NEW, "service update --force shop_web", OLD),
+        (NEW, "service update --image web:1 shop_web", NEW),
+        (NEW, "service rollback shop_web", OLD),
+        (NEW, "up --pull never", "1"),
+    ]:
+        engines.registry = {"web:1": in_registry}
+        assert (swarm(*command.split()).code, runs(cluster)) == (0, f"web:{wanted}"), command
+
+
+def test_a_registry_that_fails_is_a_warning(cluster: ServedCluster, engines: EnginesWithImages, swarm: Run) -> None:
+    engines.registry = {"web:1": OLD}
+    swarm("service", "create", "-d", "web:1")
+    engines.registry = {}
+    assert "keeps its digest" in swarm("service", "update", "--image", "web:1", "web").err
+    assert "is not pinned" in swarm("service", "update", "--image", "web:2", "web").err
+    assert runs(cluster, "web") == "web:2"
+
+
+def test_the_example_builds_what_no_node_has(engines: EnginesWithImages, swarm: Run) -> None:
+    engines.names = ["rnn-front:1", "rnn-redis:1"]
+    shutil.copy(RNN / "docker-compose.yml", ".")
+    assert "No node has the image rnn-worker:1, and it cannot be built" in swarm("up", "-d").err
+    shutil.copytree(RNN, ".", dirs_exist_ok=True)
+    for _ in range(2):
+        assert swarm("up", "-d").code == 0
+        assert [one.image for one in engines.builds] == ["rnn-worker:1"]
+    assert swarm("up", "--dry-run").code == 0
+
+
+def test_services_share_a_build(cluster: ServedCluster, engines: EnginesWithImages, swarm: Run) -> None:
+    write("job: {image: app}, web: {image: app, build: ., pull_policy: build}")
+    swarm("up")
+    swarm("up")
+    assert len(engines.builds) == 2
+    assert runs(cluster) == runs(cluster, "shop_job") != "app"
+    assert [one.host for one in engines.builds[0].registries] == ["base.example.com", "docker.io"]
+
+
+@pytest.mark.parametrize("page", ["services/building.md", "services/registries.md"])
+def test_the_documented_commands_run(
+    page: str, engines: EnginesWithImages, swarm: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write("web: {image: 'web:1', build: .}")
+    for command in commands(page):
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"token" * 500)))
+        assert (done := swarm(*command)).code == 0, (command, done.err)
+    assert engines.builds
+
+
+@pytest.mark.parametrize(
+    ("rules", "ignored", "sent"),
+    [
+        ("*.md\n!README.md", "a.md", "README.md d/a.md"),
+        ("**/*.py[co]", "a.pyc d/e/a.pyo", "a.py"),
+        ("/build/\n# a\n ./b? ", "build/x b1", "d/build a b12"),
+        ("*\n!src\nsrc/*/tmp", ".git/x src/a/tmp/x", "src/a src/tmp"),
+        ("a/**/z\nc\\*\nd+", "a/z a/b/c/z c* d+", "a/bz cc dd"),
+    ],
+)
+def test_dockerignore(rules: str, ignored: str, sent: str) -> None:
+    assert [path for path in f"{ignored} {sent}".split() if path in Ignored(rules)] == ignored.split()
+
+
+def test_a_context_follows_no_link_and_opens_no_pipe() -> None:
+    write("web: {build: .}")
+    Path(".dockerignore").write_text("*\n!link\n!pipe\n!deep/kept")
+    Path("link").symlink_to("/etc")
+    os.mkfifo("pipe")
+    Path("deep").mkdir()
+    Path("deep/secret").touch()
+    Path("deep/kept").write_bytes(data := os.urandom(1_000_001))
+    context = BuildContext(convert(load(["compose.yaml"]), "shop").builds[0])
+    assert max(map(len, context)) < 513 * 1024
+    with tarfile.open(fileobj=io.BytesIO(b"".join(context))) as archive:
+        assert archive.getnames() == [context.dockerfile, "deep/kept", "link"]
+        assert (archive.extractfile("deep/kept").read(), archive.getmember("link").linkname) == (data, "/etc")
+
+
+def test_a_node_cannot_change_the_users_ssh_agent() -> None:
+    list_keys, remove_all, failure = b"\x0b", b"\x13", b"\x05"
+    run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "key"])
+    with ssh_agents({"git": "key"}) as ask:
+        assert ask(AgentRequest(agent="git", message=remove_all)) == failure
+        assert ask(AgentRequest(agent="default", message=list_keys)) == failure
+        assert b"ssh-ed25519" in ask(AgentRequest(agent="git", message=list_keys))
+
+
+def test_a_lost_build_is_not_replaced_by_the_registrys_image(
+    cluster: ServedCluster, engines: EnginesWithImages, swarm: Run
+) -> None:
+    write("web: {image: app, build: .}")
+    engines.registry = {"app": OLD}
+    swarm("up", "--build")
+    built = runs(cluster)
+    engines.names.clear()
+    for flags, builds in ((["--no-build"], 1), ([], 2)):
+        swarm("up", *flags)
+        assert (runs(cluster), len(engines.builds)) == (built, builds)
+
+
+def test_an_image_that_was_removed_since_its_report_is_built(
+    cluster: ServedCluster, engines: EnginesWithImages, swarm: Run
+) -> None:
+    write("web: {image: 'web:1', build: .}")
+    node = copy_of(cluster.node("n1"))
+    node.description.images.add(names=["web:1"])
+    cluster.put(node)
+    swarm("up")
+    assert len(engines.builds) == 1

@@ -1,0 +1,206 @@
+"""Moves of volumes: the commands, the API, the planner and the leader's loop, with nodes that only keep names."""
+
+import asyncio
+import itertools
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from typing import Any
+
+import grpc
+import pytest
+from google.protobuf.message import Message
+from swarm_api.kinds import VOLUME
+from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
+from swarm_api.objects_pb2 import Volume, VolumeMove
+from swarm_api.states import is_moving
+from swarm_api.transfers_pb2 import TransferSource
+from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.leader import volume_mover
+from swarm_manager.rpc.status import StatusError
+
+from tests.unit.cli.conftest import Run
+from tests.unit.cli.test_documented_commands import commands
+from tests.unit.served_cluster import ServedCluster, in_background, on_loop
+
+NAMES = ("db_data", "db_log")
+MOUNTS = [f"--mount=source={name},target=/{name}" for name in NAMES]
+STEPS = 24  # before and after each of a move's calls
+
+
+class Nodes:
+    """`NodeCalls`.  At every step, a task that has not ended must be where whole copies are."""
+
+    def __init__(self, cluster: ServedCluster) -> None:
+        self.cluster = cluster
+        self.copies = {("n2", name): "" for name in NAMES}
+        self.whole = set(self.copies)
+        self.at_step: dict[int, Callable[[], object]] = {}
+        self.fetch_fails: grpc.StatusCode | None = None
+        self.steps = itertools.count()
+        self.leader: asyncio.Task[None] | None = None
+
+    async def call(
+        self, node_id: str, method: str, requests: AsyncIterator[bytes], over: asyncio.Event | None = None
+    ) -> AsyncGenerator[bytes, None]:
+        await self._step()
+        answer = self._answer(node_id, method, await anext(requests))
+        await self._step()
+        yield answer.SerializeToString()
+
+    async def _step(self) -> None:
+        assert {(node, name) for node in self.writers() for name in NAMES} <= self.whole
+        self.at_step.pop(next(self.steps), lambda: None)()
+        await asyncio.sleep(0)
+
+    def _answer(self, node_id: str, method: str, raw: bytes) -> Message:
+        if method == "OfferVolume":
+            return TransferSource(ticket=OfferVolumeRequest.FromString(raw).reader_id)
+        if method == "FetchVolume":
+            fetch = FetchVolumeRequest.FromString(raw)
+            assert fetch.source.ticket == node_id and (fetch.source.node_id, fetch.copy.volume) in self.whole
+            assert not self.writers()
+            self.copies[node_id, fetch.copy.volume] = fetch.copy.id
+            if self.fetch_fails:
+                raise StatusError(self.fetch_fails, "No space left on device.")
+            self.whole.add((node_id, fetch.copy.volume))
+            return FetchProgress(is_complete=True)
+        copy = VolumeCopy.FromString(raw)
+        key = (node_id, copy.volume)
+        if method == "DiscardVolume" and self.copies.get(key) == copy.id:
+            del self.copies[key]
+            self.whole.discard(key)
+        if method == "MeasureVolume" and key not in self.copies:
+            raise StatusError(grpc.StatusCode.NOT_FOUND, "No such volume.")
+        return VolumeCopy(id=self.copies.get(key, ""))
+
+    def writers(self) -> list[str]:
+        return [task.node_id for task in self.cluster.snapshot.tasks.values() if is_live(task) and is_assigned(task)]
+
+    def volume(self) -> Volume:
+        found = self.cluster.snapshot.named(VOLUME, NAMES[0])
+        assert found is not None
+        return found
+
+    def elect(self) -> None:
+        """The leader dies, and another one knows only the state."""
+        if self.leader:
+            self.leader.cancel()
+        self.leader = asyncio.create_task(volume_mover.VolumeMover(self.cluster, self).run(self.cluster.term))
+
+    def lead_until(self, is_reached: Callable[[], Any]) -> None:
+        async def lead() -> None:
+            self.elect()
+            assert self.leader
+            try:
+                async with asyncio.timeout(60):
+                    while not is_reached():
+                        await asyncio.sleep(0.001)
+                        if self.leader.done():
+                            self.leader.result()
+            finally:
+                self.leader.cancel()
+
+        in_background(lead()).result()
+
+    def ends_on(self, node_id: str) -> None:
+        self.lead_until(lambda: not any(is_moving(v) or v.leftovers for v in self.cluster.snapshot.volumes.values()))
+        assert set(self.copies) == self.whole == {(node_id, name) for name in NAMES}
+        assert self.writers() == [data.node_id for data in self.volume().data] == [node_id]
+
+
+@pytest.fixture(autouse=True)
+def three_nodes(cluster: ServedCluster) -> None:
+    cluster.add_node("n2")
+    cluster.add_node("n3")
+
+
+@pytest.fixture
+def nodes(cluster: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch) -> Nodes:
+    """The service db runs on n2 with two volumes; it is never restarted after a failure."""
+    monkeypatch.setattr(volume_mover, "RETRY_S", 0.001)
+    for name in NAMES:
+        swarm("volume", "create", name)
+    swarm("volume", "move", *NAMES, "n2")
+    swarm("service", "create", "-d", "--name", "db", "--restart-condition", "none", *MOUNTS, "postgres")
+    return Nodes(cluster)
+
+
+def move(swarm: Run, node: str) -> str:
+    return swarm("volume", "move", "-d", *NAMES, node).err
+
+
+def test_the_leader_dies_at_each_step(swarm: Run, nodes: Nodes) -> None:
+    for step, target in zip(range(STEPS), itertools.cycle(["n3", "n2"])):
+        nodes.steps, nodes.at_step = itertools.count(), {step: nodes.elect}
+        assert not move(swarm, target)
+        nodes.ends_on(target)
+        assert not nodes.at_step
+
+
+@pytest.mark.parametrize("lost", ["source", "target"])
+def test_a_node_is_lost_at_each_step_and_returns(cluster: ServedCluster, swarm: Run, nodes: Nodes, lost: str) -> None:
+    def lose() -> None:
+        node_id = getattr(nodes.volume().move, f"{lost}_node_id")
+        cluster.core.lose(node_id)
+        cluster.core.run()
+
+    for step, target in zip(range(STEPS), itertools.cycle(["n3", "n2"])):
+        nodes.steps, nodes.at_step = itertools.count(), {step: lose}
+        assert not move(swarm, target)
+        nodes.lead_until(lambda: not nodes.at_step and (nodes.volume().move.message or not is_moving(nodes.volume())))
+        on_loop(cluster.core.connect, getattr(nodes.volume().move, f"{lost}_node_id"))
+        on_loop(cluster.core.run)
+        nodes.ends_on(target)
+
+
+@pytest.mark.parametrize("code", [grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.UNAVAILABLE])
+def test_after_a_failure_the_task_runs_where_it_was(
+    swarm: Run, nodes: Nodes, code: grpc.StatusCode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(volume_mover, "STALL_TIMEOUT_S", 0.01 if code is grpc.StatusCode.UNAVAILABLE else 999)
+    nodes.fetch_fails = code
+    move(swarm, "n3")
+    nodes.ends_on("n2")
+    assert nodes.volume().move.message == "Node n3: No space left on device."
+
+
+def test_a_second_person_is_refused_and_may_cancel(swarm: Run, nodes: Nodes) -> None:
+    nodes.fetch_fails = grpc.StatusCode.UNAVAILABLE
+    move(swarm, "n3")
+    nodes.lead_until(lambda: nodes.volume().move.message)
+    assert "is being moved to n3" in move(swarm, "n1")
+    assert "is being moved to n3" in swarm("volume", "rm", "--force", "db_log").err
+    assert "busy with a move of volume db_data" in swarm("service", "ps", "db").out
+    assert swarm("volume", "cancel", "db_log").code == 0
+    assert "leftover on n3" in swarm("volume", "ls").out
+    assert "has yet to delete" in move(swarm, "n3")
+    nodes.ends_on("n2")
+
+
+def test_a_leftover_stays_if_it_is_the_last_copy_and_no_task_gets_it(swarm: Run, nodes: Nodes) -> None:
+    nodes.at_step = {15: lambda: [nodes.copies.pop(("n3", name)) for name in NAMES], STEPS: lambda: None}
+    move(swarm, "n3")
+    nodes.lead_until(lambda: not nodes.at_step)
+    assert nodes.volume().move.phase == VolumeMove.PHASE_DONE
+    assert set(nodes.copies) == {("n2", name) for name in NAMES}
+    swarm("service", "scale", "-d", "db=3")
+    assert set(nodes.writers()) == {"n1", "n3"}
+
+
+@pytest.mark.usefixtures("nodes")
+def test_a_move_that_tasks_could_not_follow_is_refused(swarm: Run) -> None:
+    assert "service db also mounts db_log" in swarm("volume", "move", "db_data", "n3").err
+    swarm("service", "update", "-d", "--constraint-add", "node.hostname!=n3", "db")
+    assert "that node fails node.hostname" in move(swarm, "n3")
+    swarm("service", "scale", "-d", "db=2")
+    assert "has data on n1, n2; name one of these with --from" in move(swarm, "n3")
+    assert "n1 has other data" in swarm("volume", "move", "--from", "n2", *NAMES, "n1").err
+
+
+def test_the_documented_commands_run(swarm: Run) -> None:
+    swarm("volume", "create", "db_data")
+    swarm("volume", "move", "db_data", "n2")
+    for command in commands("services/volumes.md"):
+        if "--size" not in command:  # needs an engine: tests/e2e/test_volumes.py
+            done = swarm(*command)
+            assert done.code == 0, (command, done.err)
+    assert swarm("volume", "ls", "-q").out.split() == ["db_data", "media"]

@@ -1,0 +1,45 @@
+"""What nodes answer about builds and registries, for a cluster in this process."""
+# ruff: noqa: N802 - the names of RPCs
+
+import hashlib
+from collections.abc import AsyncIterator
+
+from google.protobuf.message import Message
+from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildStart
+from swarm_api.image_names import pinned_name
+from swarm_api.images_pb2 import Image, NodeImages
+from swarm_api.registries_pb2 import CheckLoginResponse, PublishImageResponse, ResolveImageRequest, ResolveImageResponse
+from swarm_manager.errors import RefusedError
+
+
+class EnginesWithImages:
+    """A method for each RPC; all nodes have the same images."""
+
+    def __init__(self) -> None:
+        self.registry: dict[str, str] | None = None  #: digests by name; None: it has all images, and names no digests
+        self.names: list[str] = []
+        self.builds: list[BuildStart] = []
+
+    async def BuildImage(self, requests: AsyncIterator[bytes]) -> Message:
+        start, content = BuildImageRequest.FromString(await anext(requests)).start, hashlib.sha256()
+        while part := BuildImageRequest.FromString(await anext(requests)).context:
+            content.update(part)
+        digest = f"sha256:{content.hexdigest()}"
+        self.builds.append(start)
+        self.names.append(pinned_name(start.image, digest))
+        return BuildImageResponse(digest=digest)
+
+    async def ResolveImage(self, requests: AsyncIterator[bytes]) -> Message:
+        image = ResolveImageRequest.FromString(await anext(requests)).image
+        if self.registry is not None and image not in self.registry:
+            raise RefusedError(f"No registry has {image}.")
+        return ResolveImageResponse(digest=(self.registry or {}).get(image, ""))
+
+    async def ListImages(self, _: object) -> Message:
+        return NodeImages(images=[Image(names=[name]) for name in self.names])
+
+    async def CheckLogin(self, _: object) -> Message:
+        return CheckLoginResponse()
+
+    async def PublishImage(self, _: object) -> Message:
+        return PublishImageResponse()

@@ -1,0 +1,174 @@
+"""Builds with this node's BuildKit.  The context goes straight to the engine: the worker unpacks nothing."""
+
+import asyncio
+import base64
+import contextlib
+import json
+import shutil
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Any
+
+from swarm_api.buildkit_pb2 import Status
+from swarm_api.builds_pb2 import AgentRequest, BuildImageRequest, BuildImageResponse, BuildStart
+from swarm_api.defaults import BUILD_CACHE_BYTES, BUILD_DISK_RESERVE_BYTES, BUILD_TIMEOUT_S
+from swarm_api.image_names import pinned_name
+from swarm_api.machine_files import on_machine
+
+from swarm_worker.containers.base import ContainerRpcs
+from swarm_worker.engine.api import LONG_TIMEOUT_S
+from swarm_worker.engine.build_session import build_session
+from swarm_worker.engine.http import EngineHttp
+from swarm_worker.tasks.runtime import EngineError, RefusedError
+
+_POLL_INTERVAL_S = 0.2
+_LONGEST_LINE_BYTES = 4 * 2**20  # of the engine's progress
+_LONGEST_OUTPUT = 64 * 1024  # characters in one answer
+_PRUNE_ATTEMPTS = 30
+
+
+class BuildRpcs(ContainerRpcs):
+    """Every RPC of builds.proto."""
+
+    async def BuildImage(self, requests: AsyncIterator[BuildImageRequest]) -> AsyncIterator[BuildImageResponse]:
+        """Build an image; it ends with its caller, with its time, and before the disk is full."""
+        start = (await anext(requests)).start
+        disk = on_machine((await self._engine.get("/info"))["DockerRootDir"])
+        build = _Build(self._engine, start, requests)
+        work = asyncio.create_task(build.run(self._paths.run_dir, disk))
+        try:
+            while (answer := await build.answers.get()) is not None:
+                yield answer
+            yield BuildImageResponse(digest=await self._name(await work, start))
+        except RefusedError as error:
+            raise RefusedError(f"The image {start.image} could not be built: {error}") from error
+        finally:
+            work.cancel()
+            self._background.start(self._trim_cache(disk))
+
+    async def _name(self, engine_id: str, start: BuildStart) -> str:
+        """Give a new image its names; its digest."""
+        for name in start.options.tags:
+            await self._engine.post(f"/images/{engine_id}/tag", repo=name)
+        digest = await self._images.adopt(engine_id)
+        await self._engine.post(f"/images/{engine_id}/tag", repo=pinned_name(start.image, digest))
+        await self._images.describe()
+        return digest
+
+    async def _trim_cache(self, disk: Path) -> None:
+        """Keep the cache within its limit; on a full disk, empty it as soon as BuildKit has let go of the build."""
+        for _ in range(_PRUNE_ATTEMPTS):
+            kept = str(0 if _is_full(disk) else BUILD_CACHE_BYTES)
+            query = {"all": "1", "keep-storage": kept, "reserved-space": kept}  # renamed in Docker 28
+            with contextlib.suppress(EngineError):  # the next build tries again
+                async with self._engine.request("POST", "/build/prune", params=query, timeout_s=LONG_TIMEOUT_S) as done:
+                    await done.read()
+            if not _is_full(disk):
+                return
+            await asyncio.sleep(1)
+
+
+def _is_full(disk: Path) -> bool:
+    """Whether a build must stop; never for an engine whose disk the worker does not see."""
+    return disk.exists() and shutil.disk_usage(disk).free < BUILD_DISK_RESERVE_BYTES
+
+
+async def _guard(disk: Path, timeout_s: float) -> None:
+    """Raise RefusedError when the time or the disk is used up."""
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + timeout_s
+    while clock() < deadline:
+        if _is_full(disk):
+            free = f"less than {BUILD_DISK_RESERVE_BYTES >> 20} MiB free"
+            raise RefusedError(f"the node's disk has {free}; make room, or use 'swarm-cli build --node NODE'")
+        await asyncio.sleep(_POLL_INTERVAL_S)
+    raise RefusedError(f"it took more than {timeout_s:g} s; 'swarm-cli build --timeout' gives it longer")
+
+
+class _Build:
+    """One build."""
+
+    def __init__(self, engine: EngineHttp, start: BuildStart, requests: AsyncIterator[BuildImageRequest]) -> None:
+        self.answers: asyncio.Queue[BuildImageResponse | None] = asyncio.Queue(1)  # None: `run` has ended
+        self._engine = engine
+        self._start = start
+        self._requests = requests
+        self._reading = asyncio.Lock()  # the requests have the context, then one answer for each request to an agent
+        self._shown: set[tuple[str, bool]] = set()
+
+    async def run(self, run_dir: Path, disk: Path) -> str:
+        """Build the image; what the engine calls it."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                guard = group.create_task(_guard(disk, self._start.timeout.ToMilliseconds() / 1000 or BUILD_TIMEOUT_S))
+                async with build_session(self._engine, run_dir, self._start, self._ask_agent) as session_id:
+                    image_id = await self._solve(session_id)
+                guard.cancel()
+        except ExceptionGroup as failed:
+            await self.answers.put(None)
+            raise failed.exceptions[0] from None
+        await self.answers.put(None)
+        return image_id
+
+    async def _solve(self, session_id: str) -> str:
+        image_id, query = "", [("session", session_id), *_query(self._start)]
+        context = b"".join([part async for part in self._context()]) if self._start.remote_context else self._context()
+        request = self._engine.request("POST", "/build", params=query, data=context, read_bufsize=_LONGEST_LINE_BYTES)
+        async with request as response:
+            async for line in response.content:
+                message: dict[str, Any] = json.loads(line)
+                if "error" in message:
+                    raise RefusedError(str(message["error"])[-1000:])
+                if message.get("id") == "moby.image.id":
+                    image_id = message["aux"]["ID"]
+                elif message.get("id") == "moby.buildkit.trace":
+                    text = "".join(self._output(Status.FromString(base64.b64decode(message.get("aux") or ""))))
+                    for at in range(0, len(text), _LONGEST_OUTPUT):
+                        await self.answers.put(BuildImageResponse(output=text[at : at + _LONGEST_OUTPUT]))
+        if not image_id:
+            raise RefusedError("Docker ended the build without an image")
+        return image_id
+
+    async def _context(self) -> AsyncIterator[bytes]:
+        async with self._reading:
+            async for request in self._requests:
+                if not request.context:
+                    return
+                if not self._start.remote_context:
+                    yield request.context
+        raise RefusedError("its context is incomplete")
+
+    async def _ask_agent(self, request: AgentRequest) -> bytes:
+        async def exchange() -> bytes:
+            async with self._reading:
+                await self.answers.put(BuildImageResponse(agent_request=request))
+                return (await anext(self._requests, BuildImageRequest())).agent_answer
+
+        return await asyncio.shield(exchange())  # the answer to a step that has ended must not go to the next one
+
+    def _output(self, status: Status) -> Iterator[str]:
+        for step in status.vertexes:
+            if step.HasField("started") and (step.digest, step.cached) not in self._shown:
+                self._shown.add((step.digest, step.cached))
+                yield f"=> {'CACHED ' if step.cached else ''}{step.name}\n"
+        yield from (log.msg.decode(errors="replace") for log in status.logs)
+
+
+def _query(start: BuildStart) -> Iterator[tuple[str, str]]:
+    options = start.options
+    values = {
+        "version": "2",  # BuildKit, which every supported engine has
+        "dockerfile": start.dockerfile,
+        "remote": start.remote_context,
+        "buildargs": json.dumps(dict(options.args)),
+        "labels": json.dumps(dict(options.labels)),
+        "cachefrom": json.dumps(list(options.cache_from)),
+        "target": options.target,
+        "networkmode": options.network,
+        "platform": options.platform,
+        "shmsize": options.shm_size_bytes,
+        "nocache": options.no_cache,
+        "pull": options.pull,
+    }
+    yield from ((name, str(value)) for name, value in values.items() if value)
+    yield from (("extrahosts", entry) for entry in options.extra_hosts)

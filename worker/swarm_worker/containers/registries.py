@@ -1,0 +1,59 @@
+"""What this node's engine asks registries for users."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+from swarm_api.image_names import DIGEST, DOCKER_HUB, parse_image, pinned_name
+from swarm_api.registries_pb2 import (
+    CheckLoginRequest,
+    CheckLoginResponse,
+    PublishImageRequest,
+    PublishImageResponse,
+    ResolveImageRequest,
+    ResolveImageResponse,
+)
+
+from swarm_worker.containers.base import ContainerRpcs
+from swarm_worker.engine import registry
+from swarm_worker.tasks.runtime import EngineError, RefusedError
+
+_THREADS = ThreadPoolExecutor(8, "registry")  # a slow registry must not hold the event loop's own
+
+
+class RegistryRpcs(ContainerRpcs):
+    """Every RPC of registries.proto."""
+
+    async def CheckLogin(self, request: CheckLoginRequest) -> CheckLoginResponse:
+        """Log in; the engine keeps nothing of it."""
+        login = request.login
+        with registry.reachable(login) as host:
+            try:
+                await self._engine.post("/auth", registry.auth_of(login, "" if host == DOCKER_HUB else host))
+            except EngineError as error:
+                why = str(error).replace(host, login.host)
+                raise RefusedError(f"The login of {login.username} to {login.host} failed: {why}") from error
+        return CheckLoginResponse()
+
+    async def ResolveImage(self, request: ResolveImageRequest) -> ResolveImageResponse:
+        """The image's digest in its registry."""
+        api, image, sources = self._engine.api, request.image, request.sources.sources
+        run = asyncio.get_running_loop().run_in_executor
+        try:
+            digest = parse_image(image).version
+            if not DIGEST.fullmatch(digest):
+                digest = await run(_THREADS, registry.resolve, api, image, sources)
+            if request.pull:
+                await run(_THREADS, registry.pull, api, pinned_name(image, digest), sources)
+                await self._images.adopt(pinned_name(image, digest))
+        except RefusedError as error:
+            raise RefusedError(f"The image {image} cannot be pulled: {error}") from error
+        return ResolveImageResponse(digest=digest)
+
+    async def PublishImage(self, request: PublishImageRequest) -> PublishImageResponse:
+        """Send an image to its registry."""
+        local, run = pinned_name(request.image, request.digest), asyncio.get_running_loop().run_in_executor
+        try:
+            await run(_THREADS, registry.push, self._engine.api, local, request.image, request.registry)
+        except RefusedError as error:
+            raise RefusedError(f"The image {request.image} cannot be pushed: {error}") from error
+        return PublishImageResponse()

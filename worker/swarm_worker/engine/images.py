@@ -1,0 +1,99 @@
+"""The images in Docker's engine. Everything blocks, may be called from any thread, and raises EngineError."""
+
+import contextlib
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import docker.utils
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.image_archive import PIECE_BYTES
+from swarm_api.images_pb2 import Image
+
+from swarm_worker.engine import parse
+from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
+from swarm_worker.engine.node_description import data_folder
+from swarm_worker.tasks.runtime import ImageMissingError, NotFoundError, RefusedError
+
+_ARCHIVE_TIMEOUT_S = 1800  # the engine is silent while it packs or unpacks a whole image
+
+
+class Storage(NamedTuple):
+    """How an engine keeps its images."""
+
+    is_containerd: bool
+    folder: Path | None  # None: it is not on this machine
+
+
+class Inspected(NamedTuple):
+    """One image."""
+
+    engine_id: str
+    names: list[str]
+    layers: list[str]
+    size_bytes: int
+
+
+class DockerImages:
+    """The images of one engine."""
+
+    def __init__(self, api: DockerApi) -> None:
+        self._api = api
+
+    def storage(self) -> Storage:
+        """How the engine keeps them now."""
+        with self._api.call(SHORT_TIMEOUT_S) as client:
+            info = client.info()
+        return Storage("io.containerd.snapshotter" in str(info.get("DriverStatus")), data_folder(self._api, info))
+
+    def all(self) -> list[Image]:
+        """All, without the intermediate ones of builds."""
+        with self._api.call(LONG_TIMEOUT_S) as client:
+            used = {container["ImageID"] for container in client.containers(all=True)}
+            return [
+                Image(
+                    engine_id=one["Id"],
+                    names=parse.image_names(one, "RepoTags"),
+                    digests=parse.image_names(one, "RepoDigests"),
+                    size_bytes=max(one["Size"], 0),
+                    created_at=Timestamp(seconds=max(one["Created"], 0)),
+                    has_containers=one["Id"] in used,
+                )
+                for one in client.images()
+            ]
+
+    def inspect(self, name: str) -> Inspected | None:
+        """The image of this name or engine id; None if there is none."""
+        with contextlib.suppress(ImageMissingError, NotFoundError), self._api.call(SHORT_TIMEOUT_S) as client:
+            found = client.inspect_image(name)
+            layers = found["RootFS"].get("Layers") or []
+            return Inspected(found["Id"], parse.image_names(found, "RepoTags"), layers, found["Size"])
+        return None
+
+    def save(self, engine_id: str) -> Iterator[bytes]:
+        """What `docker save` writes."""
+        with self._api.call(_ARCHIVE_TIMEOUT_S) as client:
+            yield from client.get_image(engine_id, chunk_size=PIECE_BYTES)
+
+    def load(self, archive: Iterable[bytes]) -> str:
+        """Load an archive with one image that has no name; its engine id."""
+        with self._api.call(_ARCHIVE_TIMEOUT_S) as client:
+            lines = list(client.load_image(archive, quiet=True))
+        said = " ".join(str(line.get("error") or line.get("stream", "")).strip() for line in lines)
+        found = re.search(r"Loaded image ID: (sha256:\w+)", said)
+        if found is None or "Error" in said:  # the containerd store reports a failure to unpack as progress
+            raise RefusedError(f"Docker refuses the image: {said}")
+        return found[1]
+
+    def tag(self, engine_id: str, name: str) -> None:
+        """Give an image a name, which another one may have had."""
+        repository, tag = docker.utils.parse_repository_tag(name)
+        with self._api.call(LONG_TIMEOUT_S) as client:
+            client.tag(engine_id, repository, tag)
+
+    def remove(self, image: Image) -> None:
+        """Remove an image with its names; RefusedError if a container has it."""
+        for name in (*image.names, image.engine_id):
+            with contextlib.suppress(ImageMissingError, NotFoundError), self._api.call(LONG_TIMEOUT_S) as client:
+                client.remove_image(name)

@@ -1,0 +1,154 @@
+"""Makes the engine use the cluster's logins, mirrors and insecure registries, without a change to its own settings.
+
+The engine does all the talking, so its certificates, proxies and checks of digests apply.  For a mirror it is given
+the image's name there.  An insecure registry is relayed through a port on loopback, which every engine takes for
+insecure.  Afterwards the image gets the name that was asked for.
+"""
+
+import contextlib
+import select
+import socket
+import socketserver
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, TypeVar
+from urllib.parse import urlsplit
+
+import docker.utils
+from swarm_api.image_names import parse_image
+from swarm_api.types_pb2 import RegistrySource
+
+from swarm_worker.engine.api import LONG_TIMEOUT_S, PULL_IDLE_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
+from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
+
+_PART_SIZE_BYTES = 256 * 1024
+_POLL_INTERVAL_S = 0.05
+_LONGEST_REASON = 400  # characters; a registry chooses the text
+_LOGIN_REFUSALS = ("unauthorized", "no basic auth credentials", "authorization failed")
+
+T = TypeVar("T")
+Auth = dict[str, str] | None  # None: the login of the node's own Docker configuration
+
+
+def pull(api: DockerApi, image: str, sources: Sequence[RegistrySource]) -> None:
+    """Get an image from the first source that has it; RefusedError says what each answered."""
+    if "@" in image:  # only the registry itself can give an image such a name
+        sources = [RegistrySource(host=one.host, username=one.username, password=one.password) for one in sources[-1:]]
+    name = parse_image(image)
+
+    def pull_as(remote: str, auth: Auth) -> None:
+        with api.call(PULL_IDLE_TIMEOUT_S) as client:
+            _follow(client.pull(remote, stream=True, decode=True, auth_config=auth))
+        if "@" not in image:
+            _tag(api, remote, image)
+        if remote != name.at(name.registry):
+            _untag(api, remote)
+
+    _ask_in_turn(api, image, sources, pull_as)
+
+
+def resolve(api: DockerApi, image: str, sources: Sequence[RegistrySource]) -> str:
+    """The digest of an image at the first source that has it; RefusedError says what each answered."""
+
+    def digest_of(remote: str, auth: Auth) -> str:
+        with api.call(SHORT_TIMEOUT_S) as client:
+            return str(client.inspect_distribution(remote, auth_config=auth)["Descriptor"]["digest"])
+
+    return _ask_in_turn(api, image, sources, digest_of)
+
+
+def push(api: DockerApi, local: str, image: str, registry: RegistrySource) -> None:
+    """Send the image that the node calls `local` to the registry, as `image`."""
+
+    def push_as(remote: str, auth: Auth) -> None:
+        _tag(api, local, remote)
+        try:
+            with api.call(PULL_IDLE_TIMEOUT_S) as client:
+                _follow(client.push(remote, stream=True, decode=True, auth_config=auth or {}))
+        finally:
+            if registry.insecure:
+                _untag(api, remote)
+
+    _ask_in_turn(api, image, [registry], push_as)
+
+
+def _ask_in_turn(api: DockerApi, image: str, sources: Sequence[RegistrySource], ask: Callable[[str, Auth], T]) -> T:
+    name, reasons = parse_image(image), []
+    for source in sources or [RegistrySource(host=name.registry)]:
+        with reachable(source) as host:
+            try:
+                return ask(name.at(host), auth_of(source, host))
+            except UnavailableError:
+                api.negotiate()  # raises if it is the engine that is silent
+                reasons.append(f"{source.host}: it does not answer")
+            except EngineError as error:
+                reasons.append(_reason(source, str(error).replace(host, source.host)))
+    raise RefusedError("; ".join(reasons))
+
+
+def _reason(source: RegistrySource, text: str) -> str:
+    if not any(words in text.lower() for words in _LOGIN_REFUSALS):
+        return f"{source.host}: {text[:_LONGEST_REASON]}"
+    what = f"refuses the login of {source.username}" if source.username else "needs a login, or lacks the image"
+    return f"{source.host} {what}: run 'swarm-cli registry login {source.host}'"
+
+
+def auth_of(source: RegistrySource, host: str) -> Auth:
+    """The login as the engine takes it, for the host that `reachable` gave."""
+    return (
+        {"username": source.username, "password": source.password, "serveraddress": host} if source.username else None
+    )
+
+
+def _follow(lines: Iterable[dict[str, Any]]) -> None:
+    for line in lines:
+        if "error" in line:
+            raise RefusedError(str(line["error"]))
+
+
+def _tag(api: DockerApi, image: str, name: str) -> None:
+    with api.call(LONG_TIMEOUT_S) as client:
+        client.tag(image, *docker.utils.parse_repository_tag(name))
+
+
+def _untag(api: DockerApi, name: str) -> None:
+    with contextlib.suppress(NotFoundError, RefusedError), api.call(LONG_TIMEOUT_S) as client:
+        client.remove_image(name)
+
+
+@contextlib.contextmanager
+def reachable(source: RegistrySource) -> Iterator[str]:
+    """The host under which the engine talks to the source meanwhile."""
+    if not source.insecure:
+        yield source.host
+        return
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            with contextlib.suppress(OSError):  # the engine reports the closed connection
+                _relay(self.request, source.host)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, args=(_POLL_INTERVAL_S,), name="registry", daemon=True).start()
+        try:
+            yield f"127.0.0.1:{server.server_address[1]}"
+        finally:
+            server.shutdown()
+
+
+def _relay(engine: socket.socket, host: str) -> None:
+    engine.settimeout(PULL_IDLE_TIMEOUT_S)
+    address = urlsplit(f"//{host}")
+    is_tls = engine.recv(1, socket.MSG_PEEK) == b"\x16"
+    port = address.port or (443 if is_tls else 80)
+    with socket.create_connection((address.hostname, port), SHORT_TIMEOUT_S) as registry:
+        ends = {engine.fileno(): (engine, registry), registry.fileno(): (registry, engine)}
+        poll = select.poll()
+        for number in ends:
+            poll.register(number, select.POLLIN)
+        while ready := poll.poll(PULL_IDLE_TIMEOUT_S * 1000):
+            for sender, receiver in (ends[number] for number, _ in ready):
+                if not (data := sender.recv(_PART_SIZE_BYTES)):
+                    return
+                receiver.sendall(data)

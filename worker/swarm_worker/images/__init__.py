@@ -1,0 +1,4 @@
+"""This node's images: those that it offers to other nodes, fetches from them, and removes.
+
+It is imported when an image is first missing or asked for.
+"""

@@ -1,0 +1,126 @@
+"""Layers on their way to this node. No sender is trusted: a layer counts when it has its digest."""
+
+import asyncio
+import hashlib
+from collections import Counter
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from contextlib import aclosing
+from pathlib import Path
+
+import structlog
+from google.protobuf.message import DecodeError
+from swarm_api.image_archive import MAX_MANIFEST_BYTES, BadImageError
+from swarm_api.image_names import digest_of
+from swarm_api.images_pb2 import ImageManifest
+from swarm_api.transfers_pb2 import TransferSource
+
+from swarm_worker.errors import CallError
+from swarm_worker.images.store import MANIFEST, in_thread
+from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.transfers.sender import MAX_STREAMS_OF_READER
+
+PROGRESS_INTERVAL_S = 1.0  # each report of a task is a commit
+
+#: `transfers.service.Transfers.read`
+Read = Callable[[TransferSource, str, int], AsyncGenerator[bytes, None]]
+Progress = Callable[[str], None]
+
+log = structlog.get_logger(__name__)
+
+
+class Layer:
+    """A file that is named by the digest that it is to have. What it has stays for the next attempt."""
+
+    def __init__(self, path: Path, size_bytes: int) -> None:
+        """Blocks."""
+        self.digest, self.size_bytes = path.name, size_bytes
+        self._path = path
+        path.touch()
+        with path.open("rb") as file:
+            self._hash = hashlib.file_digest(file, "sha256")
+            self.offset = file.tell()
+
+    async def receive(self, pieces: AsyncIterator[bytes]) -> None:
+        """Take pieces until it is complete.  BadImageError: they end early, or are wrong; then it is empty again."""
+        while self.offset < self.size_bytes:
+            if not (data := await anext(pieces, b"")):
+                raise BadImageError(f"layer {self.digest[7:19]} is incomplete")
+            await in_thread(self._append, data)
+        if f"sha256:{self._hash.hexdigest()}" != self.digest:
+            await in_thread(self._path.write_bytes, b"")
+            self._hash, self.offset = hashlib.sha256(), 0
+            raise BadImageError(f"layer {self.digest[7:19]} does not match its digest")
+
+    def _append(self, data: bytes) -> None:
+        with self._path.open("r+b") as file:
+            file.seek(self.offset)
+            file.write(data)
+        self._hash.update(data)
+        self.offset += len(data)
+
+
+async def read_manifest(read: Read, source: TransferSource, image_id: str) -> ImageManifest:
+    """The manifest of an image, whose sizes are only the sender's word.  Raises CallError and BadImageError."""
+    data = b""
+    async with aclosing(read(source, MANIFEST, 0)) as pieces:
+        while len(data) <= MAX_MANIFEST_BYTES and (piece := await anext(pieces, b"")):
+            data += piece
+    try:
+        manifest = ImageManifest.FromString(data)
+    except DecodeError as error:
+        raise BadImageError(f"the manifest from {source.node} cannot be read") from error
+    if digest_of(manifest.config) != image_id:
+        raise BadImageError(f"the config from {source.node} does not match the image's id")
+    return manifest
+
+
+class Download:
+    """Reads several layers at a time, each from the source that has the least to do. One that fails is dropped."""
+
+    def __init__(self, read: Read, sources: Sequence[TransferSource], layers: Sequence[Layer]) -> None:
+        self._read = read
+        self._sources = {source.node: source for source in sources}
+        self._layers = layers
+        self._streams: Counter[str] = Counter()  # of every source that was used
+        self._failures: dict[str, str] = {}
+        self._turns = asyncio.Semaphore(MAX_STREAMS_OF_READER)
+
+    async def run(self, progress: Progress) -> None:
+        """Complete the layers.  RefusedError: no source is left.  OSError: this node's disk fails."""
+        tasks = pending = {asyncio.create_task(self._complete(layer)) for layer in self._layers}
+        try:
+            while pending:
+                done, pending = await asyncio.wait(pending, timeout=PROGRESS_INTERVAL_S)
+                await asyncio.gather(*done)
+                progress(f"{self._amount()}, {len(tasks) - len(pending)} of {len(tasks)} layers done")
+        finally:
+            for task in pending:
+                task.cancel()
+
+    def _amount(self) -> str:
+        have, size = sum(one.offset for one in self._layers), sum(one.size_bytes for one in self._layers)
+        nodes = " and ".join(sorted(self._streams.keys() - self._failures.keys()))
+        return f"{have / 1e6:.0f} of {size / 1e6:.0f} MB from {nodes}"
+
+    async def _complete(self, layer: Layer) -> None:
+        async with self._turns:
+            while usable := [node for node in self._sources if node not in self._failures]:
+                if await self._receive(layer, min(usable, key=self._streams.__getitem__)):
+                    return
+        raise RefusedError("; ".join(f"from {node}: {why}" for node, why in sorted(self._failures.items())))
+
+    async def _receive(self, layer: Layer, node: str) -> bool:
+        began_at = layer.offset
+        self._streams[node] += 1
+        try:
+            async with aclosing(self._read(self._sources[node], layer.digest, began_at)) as pieces:
+                await layer.receive(pieces)
+        except (CallError, BadImageError) as error:
+            log.warning("layer not received", node=node, layer=layer.digest, offset=layer.offset, reason=str(error))
+            if layer.offset >= began_at:  # else the wrong bytes may have been those of the sender before
+                self._failures[node] = str(error).rstrip(".")
+            return False
+        finally:
+            self._streams[node] -= 1
+        log.info("layer received", node=node, layer=layer.digest, resumed_at=began_at, size_bytes=layer.size_bytes)
+        return True

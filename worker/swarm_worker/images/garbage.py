@@ -1,0 +1,54 @@
+"""Removes images that the cluster brought to this node, and that nothing needs any more."""
+
+import shutil
+import time
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from pathlib import Path
+
+import structlog
+from swarm_api.image_names import all_names
+from swarm_api.images_pb2 import Image
+
+from swarm_worker.images.store import ImageStore, in_thread
+from swarm_worker.tasks.runtime import RefusedError
+
+GRACE_S = 3600.0  # for the deploy that follows a push or a build, and the attempt that resumes a download
+
+log = structlog.get_logger(__name__)
+
+
+async def collect(
+    store: ImageStore, kept_of: Callable[[list[str]], Awaitable[Collection[str]]], max_age_s: float, limit_bytes: int
+) -> None:
+    """Remove garbage once. `kept_of` asks the managers; if it raises, no image is removed."""
+    await in_thread(_sweep, store.incoming)
+    await in_thread(store.forget_removed)
+    managed = [image for image in await in_thread(store.all) if image.is_managed]
+    kept = await kept_of([name for image in managed for name in all_names(image)]) if managed else ()
+    unused = []
+    for image in managed:
+        if image.has_containers or any(name in kept for name in all_names(image)):
+            await in_thread(store.manage, image.engine_id)
+        else:
+            unused.append((time.time() - store.used_at_s(image), image))
+    for image in garbage(unused, max_age_s, limit_bytes):
+        try:
+            await in_thread(store.engine.remove, image)
+            log.info("unused image removed", id=image.id, names=list(image.names))
+        except RefusedError as error:
+            log.info("unused image stays", id=image.id, reason=str(error))
+
+
+def garbage(unused: Sequence[tuple[float, Image]], max_age_s: float, limit_bytes: int) -> Iterator[Image]:
+    """Of images with the seconds since their last use, the oldest: until none is too old, and the rest fit."""
+    total_bytes = sum(image.size_bytes for _, image in unused)
+    for age_s, image in sorted(unused, key=lambda one: -one[0]):
+        if age_s > max_age_s or (total_bytes > limit_bytes and age_s > GRACE_S):
+            total_bytes -= image.size_bytes
+            yield image
+
+
+def _sweep(incoming: Path) -> None:
+    for folder in incoming.glob("*"):
+        if all(path.stat().st_mtime < time.time() - GRACE_S for path in (folder, *folder.iterdir())):
+            shutil.rmtree(folder, ignore_errors=True)

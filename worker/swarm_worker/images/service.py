@@ -1,0 +1,124 @@
+"""What managers ask of this node about images (images.proto)."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from weakref import WeakValueDictionary
+
+from swarm_api.image_archive import sizes_of
+from swarm_api.image_names import digest_of
+from swarm_api.images_pb2 import (
+    ImageManifest,
+    ImageOnNode,
+    ImageProgress,
+    ListImagesRequest,
+    NodeImages,
+    UploadImageRequest,
+    UploadImageResponse,
+)
+from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
+from swarm_api.transfers_pb2 import TransferSource
+
+from swarm_worker.engine.node_description import disk_of
+from swarm_worker.errors import CallError
+from swarm_worker.images.download import Download, Layer, Progress, read_manifest
+from swarm_worker.images.store import Export, ImageStore, in_thread
+from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.transfers.service import Transfers
+
+
+class ImageService:
+    """The images of this node, on the event loop. Its methods raise as those of `ImageStore` do."""
+
+    def __init__(self, store: ImageStore, transfers: Transfers, describe: Callable[[], Awaitable[None]]) -> None:
+        """`describe` tells the managers which images the node has now."""
+        self.store = store
+        self.describe = describe
+        self._transfers = transfers
+        self._exports: dict[str, Export] = {}  # by the image's id
+        self._receiving: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    async def adopt(self, name: str) -> str:
+        """Take over an image that was built here; its id."""
+        await in_thread(self.store.manage, name)
+        await self.describe()
+        return (await self.LookUpImage(ImageOnNode(name=name))).id
+
+    async def fetch(self, image_id: str, sources: Sequence[TransferSource], progress: Progress) -> None:
+        """Get an image from other nodes, unless it is here. It gets no name. RefusedError says why that failed."""
+        if await in_thread(self.store.find, image_id):
+            return
+        failure = ""
+        for first in range(len(sources)):  # with wrong sizes from the first, all others would seem to fail
+            try:
+                manifest = await read_manifest(self._transfers.read, sources[first], image_id)
+                async with self._received(manifest) as layers:
+                    await Download(self._transfers.read, sources[first:], layers).run(progress)
+            except (CallError, OSError, RefusedError) as error:
+                failure = failure or str(error)
+            else:
+                return
+        raise RefusedError(failure or "no node that has the image answers")
+
+    async def ListImages(self, _: ListImagesRequest) -> AsyncIterator[NodeImages]:
+        """All images, and the disk that they are on."""
+        disk = await in_thread(lambda: disk_of(self.store.engine.storage().folder))
+        await self.describe()
+        yield NodeImages(images=await in_thread(self.store.all), disk=disk)
+
+    async def LookUpImage(self, request: ImageOnNode) -> ImageOnNode:
+        """The id of an image, if it is here."""
+        found = await in_thread(self.store.find, request.name)
+        return ImageOnNode(id=await in_thread(self.store.id_of, found) if found else "")
+
+    async def OfferImage(self, request: OfferImageRequest) -> AsyncIterator[TransferSource]:
+        """Let another node read an image until the call ends."""
+        export = self._exports.setdefault(request.id, Export(self.store, request.id))
+        export.readers += 1
+        try:
+            async with self._transfers.offer(request.reader_id, export.read) as source:
+                yield source
+                await asyncio.Future()
+        finally:
+            export.readers -= 1
+            if not export.readers:
+                await asyncio.shield(in_thread(self._exports.pop(request.id).close))
+
+    async def FetchImage(self, request: FetchImageRequest) -> AsyncIterator[ImageProgress]:
+        """Get an image from other nodes, and name it."""
+        texts: asyncio.Queue[str] = asyncio.Queue()
+        fetching = asyncio.create_task(self.fetch(request.id, request.sources, texts.put_nowait))
+        fetching.add_done_callback(lambda _: texts.put_nowait(""))
+        try:
+            while text := await texts.get():
+                yield ImageProgress(text=text)
+            await fetching
+        finally:
+            fetching.cancel()
+        await in_thread(self.store.name, request.id, request.name)
+        await self.describe()
+
+    async def UploadImage(self, requests: AsyncIterator[UploadImageRequest]) -> AsyncIterator[UploadImageResponse]:
+        """Get an image from a user. It gets no name."""
+        async with self._received((await anext(requests)).manifest) as layers:
+            missing = [UploadImageResponse.Layer(digest=layer.digest, offset=layer.offset) for layer in layers]
+            yield UploadImageResponse(missing=missing)
+            pieces = (request.data async for request in requests)
+            for layer in layers:
+                await layer.receive(pieces)
+
+    @asynccontextmanager
+    async def _received(self, manifest: ImageManifest) -> AsyncIterator[list[Layer]]:
+        """The layers that are missing; the image is loaded when the caller has completed them.
+
+        Images with the same base take turns, so that it is fetched once.
+        """
+        sizes, image_id = sizes_of(manifest), digest_of(manifest.config)
+        folder = self.store.incoming / image_id
+        async with self._receiving.setdefault(next(iter(sizes), ""), asyncio.Lock()):
+            if await in_thread(self.store.find, image_id):
+                yield []
+                return
+            missing = await in_thread(self.store.prepare, manifest.config, sizes, folder)
+            yield [await in_thread(Layer, folder / digest, sizes[digest]) for digest in missing]
+            await in_thread(self.store.load, manifest.config, folder, missing)

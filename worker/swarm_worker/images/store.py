@@ -1,0 +1,213 @@
+"""The engine's images under the ids that the cluster uses, and what this node remembers about them."""
+
+import asyncio
+import contextlib
+import json
+import shutil
+import threading
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict, dataclass, field
+from itertools import takewhile
+from pathlib import Path
+from typing import TypeVar, TypeVarTuple
+
+import structlog
+from swarm_api.atomic_file import write_private
+from swarm_api.ids import new_id
+from swarm_api.image_archive import SavedImage, layers_of, loadable
+from swarm_api.image_names import digest_in, digest_of, is_digest
+from swarm_api.images_pb2 import Image, ImageManifest
+
+from swarm_worker.engine.images import DockerImages, Inspected
+from swarm_worker.engine.overlay2 import Overlay2Image
+from swarm_worker.tasks.runtime import EngineError, NotFoundError
+from swarm_worker.transfers.disk import require_room
+
+MANIFEST = "manifest"  # the part of an offer that is not a layer
+
+T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
+_threads = ThreadPoolExecutor(16, "image")  # loads take minutes, and must not hold up the event loop's own few
+log = structlog.get_logger(__name__)
+
+
+async def in_thread(function: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+    """The result of something that blocks."""
+    return await asyncio.get_running_loop().run_in_executor(_threads, function, *arguments)
+
+
+@dataclass(slots=True)
+class _Note:
+    id: str = ""  # the containerd store tells it only in an export
+    used_at_s: float = 0.0  # 0: the cluster did not bring the image here
+    names: list[str] = field(default_factory=list)  # that the cluster gave it
+
+
+class ImageStore:
+    """Its methods block, may be called from any thread, and raise EngineError, OSError, and CallError without room."""
+
+    def __init__(self, engine: DockerImages, folder: Path) -> None:
+        self.engine = engine
+        self.incoming = folder / "incoming"  # a folder of layers for each image that is on its way
+        self._exports = folder / "exports"
+        self._file = folder / "notes.json"
+        self._lock = threading.Lock()
+        self._notes: dict[str, _Note] = {}  # by engine id
+        shutil.rmtree(self._exports, ignore_errors=True)
+        with contextlib.suppress(OSError, ValueError, TypeError):  # without notes, nothing counts as garbage
+            self._notes = {key: _Note(**note) for key, note in json.loads(self._file.read_bytes()).items()}
+
+    def find(self, name: str) -> Inspected | None:
+        """The image of this name or id."""
+        known = [engine_id for engine_id, note in self._notes.copy().items() if note.id == name]
+        return next(filter(None, map(self.engine.inspect, (*known, name))), None)
+
+    def get(self, name: str) -> Inspected:
+        """The same; NotFoundError if there is none."""
+        found = self.find(name)
+        if found is None:
+            raise NotFoundError(f"The node has no image {name}.")
+        return found
+
+    def id_of(self, image: Inspected) -> str:
+        """What all nodes call the image."""
+        if not self.engine.storage().is_containerd:
+            return image.engine_id
+        if not self._note(image.engine_id).id:
+            with self._saved(image) as saved, self._changing(image.engine_id) as note:
+                note.id = digest_of(saved.config)
+        return self._note(image.engine_id).id
+
+    def all(self) -> list[Image]:
+        """All images. One that someone has given another name on the machine is theirs."""
+        images = self.engine.all()
+        for image in images:
+            note = self._note(image.engine_id)
+            image.id = note.id or image.engine_id
+            image.is_managed = bool(note.used_at_s) and all(one in note.names or digest_in(one) for one in image.names)
+        return images
+
+    def used_at_s(self, image: Image) -> float:
+        """When a managed image came, or was last seen in use."""
+        return self._note(image.engine_id).used_at_s
+
+    def manage(self, name: str) -> None:
+        """Note that the cluster brought this image here, and uses it now."""
+        image = self.get(name)
+        with self._changing(image.engine_id) as note:
+            note.used_at_s, note.names = time.time(), image.names
+
+    def name(self, image_id: str, name: str) -> None:
+        """Give an image a name."""
+        engine_id = self.get(image_id).engine_id
+        if not is_digest(name):
+            self.engine.tag(engine_id, name)
+        if self._note(engine_id).used_at_s:
+            with self._changing(engine_id) as note:
+                note.used_at_s, note.names = time.time(), sorted({*note.names, name})
+
+    def forget_removed(self) -> None:
+        """Drop the notes of images that are gone; the file follows with the next change."""
+        for engine_id in list(self._notes):
+            if self.engine.inspect(engine_id) is None:
+                with self._lock:
+                    self._notes.pop(engine_id, None)
+
+    def prepare(self, config: bytes, sizes: Mapping[str, int], folder: Path) -> list[str]:
+        """Make a folder for the layers that `load` needs; the digests of those that must come from elsewhere."""
+        layers, storage = layers_of(config), self.engine.storage()
+        images = filter(None, (self.engine.inspect(one.engine_id) for one in self.engine.all()))
+        base = max(images, key=lambda one: _in_common(one.layers, layers), default=None)
+        shared = _in_common(base.layers, layers) if base else 0
+        needed = list(dict.fromkeys(layers if storage.is_containerd else layers[shared:]))
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        size_bytes = sum(sizes[digest] for digest in needed)
+        require_room(folder, size_bytes)
+        if storage.folder:  # the engine copies the archive, then unpacks it
+            is_same_disk = storage.folder.stat().st_dev == folder.stat().st_dev
+            require_room(storage.folder, size_bytes * (3 if is_same_disk else 2))
+        if storage.is_containerd and base and shared:  # this store loads only archives with all layers
+            with contextlib.suppress(EngineError, OSError), self._saved(base) as saved:  # else they are fetched, too
+                for digest in layers[:shared]:
+                    _write(folder / digest, saved.layer(digest))
+                    needed = [other for other in needed if other != digest]
+        return needed
+
+    def load(self, config: bytes, folder: Path, missing: Sequence[str]) -> None:
+        """Load an image from a folder that `prepare` made, and that now has the missing layers; then remove that."""
+        layers = layers_of(config) if self.engine.storage().is_containerd else missing
+        engine_id = self.engine.load(loadable(config, {digest: folder / digest for digest in layers}))
+        shutil.rmtree(folder, ignore_errors=True)
+        with self._changing(engine_id) as note:
+            note.id, note.used_at_s = digest_of(config), time.time()
+
+    def open(self, image_id: str, stack: contextlib.ExitStack) -> tuple[Overlay2Image | SavedImage, ImageManifest]:
+        """An image whose layers can be read until the stack is closed."""
+        image, storage = self.get(image_id), self.engine.storage()
+        if storage.folder and not storage.is_containerd:
+            with contextlib.suppress(OSError):  # another storage driver
+                direct = Overlay2Image(storage.folder, image.engine_id)
+                return direct, direct.manifest()
+        saved = stack.enter_context(self._saved(image))
+        return saved, saved.manifest()
+
+    @contextlib.contextmanager
+    def _saved(self, image: Inspected) -> Iterator[SavedImage]:
+        self._exports.mkdir(mode=0o700, parents=True, exist_ok=True)
+        require_room(self._exports, image.size_bytes)
+        path = self._exports / new_id()
+        try:
+            _write(path, self.engine.save(image.engine_id))
+            yield SavedImage(path)
+        finally:
+            path.unlink(missing_ok=True)
+
+    def _note(self, engine_id: str) -> _Note:
+        return self._notes.get(engine_id) or _Note()
+
+    @contextlib.contextmanager
+    def _changing(self, engine_id: str) -> Iterator[_Note]:
+        with self._lock:
+            yield self._notes.setdefault(engine_id, _Note())
+            try:
+                self._file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                write_private(self._file, json.dumps(self._notes, default=asdict).encode(), durable=False)
+            except OSError as error:
+                log.warning("the notes on images could not be saved", error=str(error))
+
+
+class Export:
+    """An image for the nodes that read it at the same time. It is opened with the first read."""
+
+    def __init__(self, store: ImageStore, image_id: str) -> None:
+        self.readers = 0
+        self._store, self._image_id = store, image_id
+        self._opened: tuple[Overlay2Image | SavedImage, ImageManifest] | None = None
+        self._stack = contextlib.ExitStack()
+        self._lock = threading.Lock()
+
+    def read(self, part: str, offset: int) -> Generator[bytes, None, None]:
+        """The manifest or a layer (`transfers.sender.Read`)."""
+        try:
+            with self._lock:
+                image, manifest = self._opened = self._opened or self._store.open(self._image_id, self._stack)
+        except EngineError as error:
+            raise OSError(str(error).rstrip(".")) from error
+        yield from [manifest.SerializeToString()[offset:]] if part == MANIFEST else image.layer(part, offset)
+
+    def close(self) -> None:
+        """Free the disk that it takes; blocks."""
+        with self._lock:
+            self._stack.close()
+
+
+def _in_common(ours: Sequence[str], theirs: Sequence[str]) -> int:
+    """How many of their lowest layers two images share: an engine reuses a layer only on top of the same ones."""
+    return sum(takewhile(bool, map(str.__eq__, ours, theirs)))
+
+
+def _write(path: Path, pieces: Iterable[bytes]) -> None:
+    with path.open("wb") as file:
+        file.writelines(pieces)

@@ -1,0 +1,91 @@
+"""Gets the image that a task lacks.
+
+Theory of operation
+    First come the nodes that are known to have it, then its registry, then all nodes.  Layers are taken from anyone,
+    because they are checked.  The question is who says which image a name stands for.  If only workers do, the image is
+    loaded without its name, and then pulled: the engine finds that it has the layers, and the registry names it.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+
+import grpc
+from swarm_api.client.manager_channel import is_retried
+from swarm_api.image_names import listed_name
+from swarm_api.images_pb2 import FindImageRequest, FindImageResponse
+from swarm_api.images_pb2_grpc import ImagesStub
+
+from swarm_worker.images.download import Progress
+from swarm_worker.images.service import ImageService
+from swarm_worker.images.store import in_thread
+from swarm_worker.manager_link.channels import reason_of
+from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
+
+_SEARCHES = 2  # of all nodes: offers end with the manager that arranged them, and a lost node is not down at once
+
+
+class Supply:
+    """The search for one image."""
+
+    def __init__(
+        self, images: ImageService, leader: Callable[[], grpc.aio.Channel], name: str, progress: Progress
+    ) -> None:
+        """`leader` opens a channel."""
+        self._images = images
+        self._leader = leader
+        self._name = listed_name(name)
+        self._progress = progress
+        self._outcome = ""  # of the last search on other nodes
+
+    async def run(self, pull: Callable[[], Awaitable[None]], *, trusts_workers: bool) -> None:
+        """Have the image under its name; raises as `tasks.executor.ProvideImage` says."""
+        async with self._found(everywhere=False) as found:
+            if await self._take(found, FindImageResponse.TRUST_FULL):
+                return
+            try:
+                await pull()
+            except RefusedError as error:
+                refusal = str(error).rstrip(".")
+            else:
+                with suppress(NotFoundError):  # creating the container tells
+                    await in_thread(self._images.store.manage, self._name)
+                return
+        enough = FindImageResponse.TRUST_WORKERS if trusts_workers else FindImageResponse.TRUST_FULL
+        for _ in range(_SEARCHES):
+            async with self._found(everywhere=True) as found:
+                if not found.id:
+                    break
+                if found.trust >= enough and await self._take(found, enough):
+                    return
+        raise RefusedError(f"{refusal}; {self._outcome}")
+
+    async def _take(self, found: FindImageResponse, enough: int) -> bool:
+        """Fetch what was found, and name it if there is enough trust; whether the image is here now."""
+        if not found.id:
+            return False
+        try:
+            await self._images.fetch(found.id, found.sources, self._progress)
+        except RefusedError as error:
+            self._outcome = f"fetching it from other nodes failed: {error}"
+            return False
+        if found.trust < enough:
+            return False
+        if not await in_thread(self._images.store.engine.inspect, self._name):  # else a user has pushed one meanwhile
+            await in_thread(self._images.store.name, found.id, self._name)
+        return True
+
+    @asynccontextmanager
+    async def _found(self, *, everywhere: bool) -> AsyncIterator[FindImageResponse]:
+        """The leader's answer, whose offers stand meanwhile. A pull does not depend on one."""
+        self._progress("looking for it on other nodes")
+        async with self._leader() as channel:
+            call = ImagesStub(channel).FindImage(FindImageRequest(name=self._name, everywhere=everywhere))
+            try:
+                answer = await call.read()
+            except grpc.aio.AioRpcError as error:
+                if everywhere and is_retried(error):
+                    raise UnavailableError(f"No manager says where the image is: {reason_of(error)}.") from error
+                answer = FindImageResponse(summary=f"other nodes could not be asked: {reason_of(error)}")
+            found = answer if isinstance(answer, FindImageResponse) else FindImageResponse()
+            self._outcome = found.summary
+            yield found

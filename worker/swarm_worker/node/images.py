@@ -1,0 +1,96 @@
+"""Connects the package `images` to the node, and imports it only when it is needed."""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import aclosing
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+import grpc
+import structlog
+from swarm_api import images_pb2, node_images_pb2
+from swarm_api.images_pb2_grpc import ImagesStub
+from swarm_api.objects_pb2 import ImageNames
+
+from swarm_worker.config import Config
+from swarm_worker.errors import CallError
+from swarm_worker.manager_link.rpc_methods import call_method
+from swarm_worker.tasks.runtime import EngineError
+from swarm_worker.transfers.service import Transfers
+
+if TYPE_CHECKING:
+    from swarm_worker.images.service import ImageService
+
+COLLECT_INTERVAL_S = 600.0
+_ASK_TIMEOUT_S = 30.0
+_OF_USERS = images_pb2.DESCRIPTOR.services_by_name["Images"]
+IMAGE_RPCS = {
+    **node_images_pb2.DESCRIPTOR.services_by_name["NodeImageStore"].methods_by_name,
+    **{name: _OF_USERS.methods_by_name[name] for name in ("ListImages", "UploadImage")},
+}
+
+log = structlog.get_logger(__name__)
+
+
+class Images:
+    """All that the node does with images."""
+
+    def __init__(
+        self,
+        config: Config,
+        transfers: Transfers,
+        leader: Callable[[], grpc.aio.Channel],
+        describe: Callable[[], Awaitable[None]],
+    ) -> None:
+        """`leader` opens a channel; `describe` tells the managers which images the node has now."""
+        self._config = config
+        self._transfers = transfers
+        self._leader = leader
+        self._describe = describe
+
+    @cached_property
+    def service(self) -> "ImageService":
+        """The images in the node's engine."""
+        from swarm_worker.engine.api import DockerApi
+        from swarm_worker.engine.images import DockerImages
+        from swarm_worker.images.service import ImageService
+        from swarm_worker.images.store import ImageStore
+
+        store = ImageStore(DockerImages(DockerApi(self._config.docker_host)), self._config.images_dir)
+        return ImageService(store, self._transfers, self._describe)
+
+    async def provide(self, name: str, pull: Callable[[], Awaitable[None]], progress: Callable[[str], None]) -> None:
+        """See `tasks.executor.ProvideImage`."""
+        from swarm_worker.images.supply import Supply
+
+        trusts_workers = self._config.image_names_from == "nodes"
+        await Supply(self.service, self._leader, name, progress).run(pull, trusts_workers=trusts_workers)
+        await self._describe()
+
+    async def answer(self, rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+        """The serialized answers to one of `IMAGE_RPCS`; CallError when it fails."""
+        try:
+            async with aclosing(call_method(self.service, IMAGE_RPCS[rpc], requests)) as answers:
+                async for answer in answers:
+                    yield answer
+        except (EngineError, OSError) as error:
+            raise CallError(grpc.StatusCode.FAILED_PRECONDITION, str(error)) from error
+
+    async def collect_garbage(self) -> None:
+        """Remove unused images from time to time, until cancelled."""
+        config = self._config
+        while True:
+            await asyncio.sleep(max(1.0, min(COLLECT_INTERVAL_S, config.unused_images_age_s)))
+            if not config.images_dir.exists():
+                continue
+            from swarm_worker.images.garbage import collect
+
+            try:
+                await collect(self.service.store, self._kept, config.unused_images_age_s, config.unused_images_bytes)
+            except (EngineError, OSError, grpc.aio.AioRpcError) as error:
+                log.info("unused images stay for now", reason=str(error))
+
+    async def _kept(self, names: list[str]) -> set[str]:
+        async with self._leader() as channel:
+            kept = await ImagesStub(channel).ListKeptImages(ImageNames(names=names), timeout=_ASK_TIMEOUT_S)
+        return set(kept.names)

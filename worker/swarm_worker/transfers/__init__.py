@@ -1,0 +1,1 @@
+"""Bytes from node to node (transfers.proto): directly where the nodes reach each other, else through a manager."""

@@ -1,0 +1,1 @@
+"""The files of volumes as streams of chunks, and back.  Everything here blocks, and fails with OSError."""

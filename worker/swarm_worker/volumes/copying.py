@@ -1,0 +1,99 @@
+"""Both ends of a volume's copy to another node: checked, and resumable after either end was lost.
+
+Theory of operation
+    A frame is a chunk after the SHA-256 of that chunk and the digest before it, so each digest covers all so far.  The
+    receiver writes only what matches.  Now and then it syncs its disk and notes how far it is.  To resume, the sender
+    reads its files from the start but leaves out the frames that the receiver has.  If the first frame that it sends
+    matches, both have the same files up to there; if not, the receiver starts again with nothing.
+"""
+
+import errno
+import hashlib
+from collections.abc import Generator
+from contextlib import closing
+from pathlib import Path
+
+from google.protobuf.message import DecodeError
+from swarm_api.atomic_file import sync_folder, write_private
+from swarm_api.node_volumes_pb2 import FetchProgress
+from swarm_api.volumes_pb2 import VolumeChunk
+
+from swarm_worker.volumes.reader import read_folder
+from swarm_worker.volumes.staging import Staging
+
+CHECKPOINT_CHUNKS = 512  # about 128 MiB
+_DIGEST_BYTES = 32
+
+
+class DamagedError(OSError):
+    """A frame does not match its digest; another attempt may succeed."""
+
+
+def frames(folder: Path, offset: int = 0) -> Generator[bytes]:
+    """The frames of a folder.  Those within the first `offset` bytes are empty: they only show that work goes on."""
+    digest = b""
+    with closing(read_folder(folder)) as chunks:
+        for chunk in chunks:
+            content = chunk.SerializeToString()
+            digest = _chained(digest, content)
+            yield digest + content if offset <= 0 or chunk.is_last else b""
+            offset -= _DIGEST_BYTES + len(content)
+
+
+class Receiver:
+    """One attempt to fill the empty volume whose folder is `data`; it continues where the last one ended."""
+
+    def __init__(self, data: Path) -> None:
+        self._staging = Staging(data, "incoming")
+        self._note = data.with_name("incoming.progress")
+        self.progress = FetchProgress.FromString(self._note.read_bytes() if self._note.exists() else b"")
+        self._has_matched = False
+        if not self.progress.chunks:
+            self._staging.clear()
+
+    def take(self, frame: bytes) -> None:
+        """Check a frame and write its files; DamagedError if it does not match."""
+        if not frame:
+            return
+        progress, content = self.progress, memoryview(frame)[_DIGEST_BYTES:]
+        digest = _chained(progress.digest, content)
+        if digest != frame[:_DIGEST_BYTES]:
+            if not self._has_matched:
+                self._note.unlink(missing_ok=True)
+                sync_folder(self._note.parent)
+            raise DamagedError(errno.EBADMSG, f"chunk {progress.chunks + 1} does not match its digest")
+        try:
+            chunk = VolumeChunk.FromString(bytes(content))
+        except DecodeError as error:
+            raise OSError(errno.EBADMSG, "the other node sends something else than files") from error
+        self._staging.write(chunk)
+        self._has_matched = True
+        self.progress = FetchProgress(
+            chunks=progress.chunks + 1,
+            digest=digest,
+            copied_bytes=progress.copied_bytes + len(frame),
+            is_complete=chunk.is_last,
+        )
+        if not self.progress.chunks % CHECKPOINT_CHUNKS:
+            self._checkpoint()
+
+    def close(self) -> None:
+        """Keep what has arrived.  If that is all, it is the volume's content afterwards, and on the disk."""
+        if self._has_matched:
+            self._checkpoint()
+        if self.progress.is_complete:
+            self._staging.publish()
+
+    def _checkpoint(self) -> None:
+        try:
+            self._staging.sync()
+        except OSError:  # Linux reports a lost write once: a second sync would succeed without the data
+            self._has_matched = self.progress.is_complete = False
+            raise
+        write_private(self._note, self.progress.SerializeToString())
+
+
+def _chained(before: bytes, content: bytes | memoryview) -> bytes:
+    digest = hashlib.sha256(before)
+    digest.update(content)
+    return digest.digest()

@@ -1,0 +1,156 @@
+"""Reads a folder into chunks.  The same files always give the same chunks.
+
+A container may change the folder meanwhile, and put a link to the node's own files where a folder was.  So no path is
+ever resolved: each name is opened once, in its open parent and without following it, and everything else is asked of
+that handle.
+"""
+
+import errno
+import hashlib
+import os
+import stat
+from collections.abc import Generator, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from swarm_api.volume_chunks import chunks_of, parts_of
+from swarm_api.volumes_pb2 import FilePart, VolumeChunk
+
+MAX_DEPTH = 256  # of folders in folders
+#: The engine sets this one, by the policy of its node.
+NODE_ATTRIBUTE = b"security.selinux"
+_BLOCK_BYTES = 512  # the unit of st_blocks
+
+
+class ChangedError(OSError):
+    """Files changed while they were read."""
+
+
+class _File(NamedTuple):
+    path: bytes
+    handle: int
+    status: os.stat_result
+
+    @property
+    def version(self) -> bytes:
+        """Differs after any change to the file."""
+        return b"%s\0%d %d %d\0" % (self.path, self.status.st_ino, self.status.st_ctime_ns, self.status.st_size)
+
+
+def read_folder(folder: Path, *, live: bool = False) -> Generator[VolumeChunk]:
+    """The folder as it was at one moment; else ChangedError in place of the last chunk, unless `live`."""
+    with closing(_all_parts(folder, live=live)) as parts:
+        yield from chunks_of(parts)
+
+
+def disk_usage(folder: Path) -> int:
+    """The bytes that the folder takes on its disk, as `du` counts them."""
+    links = ((file.status, 1 if _is_folder(file) else file.status.st_nlink or 1) for file in _walk(bytes(folder)))
+    return sum(status.st_blocks * _BLOCK_BYTES // count for status, count in links)
+
+
+@contextmanager
+def opened(name: bytes | str, flags: int, parent: int | None = None) -> Iterator[int]:
+    """A file descriptor, closed after the block."""
+    handle = os.open(name, flags, 0o600, dir_fd=parent)
+    try:
+        yield handle
+    finally:
+        os.close(handle)
+
+
+def path_of(handle: int) -> bytes:
+    """A path that leads to exactly the open file, also if that is a symbolic link."""
+    return b"/proc/self/fd/%d" % handle
+
+
+def _all_parts(folder: Path, *, live: bool) -> Generator[FilePart]:
+    before, after = hashlib.sha256(), hashlib.sha256()
+    first_names: dict[tuple[int, int], bytes] = {}
+    for file in _walk(bytes(folder)):
+        before.update(file.version)
+        part = _described(file)
+        is_linked = file.status.st_nlink > 1 and not _is_folder(file)
+        inode = (file.status.st_dev, file.status.st_ino)
+        if is_linked and first_names.setdefault(inode, file.path) != file.path:
+            part.same_as = first_names[inode]
+        if stat.S_ISREG(part.mode) and not part.same_as:
+            yield from _with_data(file, part)
+        else:
+            yield part
+    if live:
+        return
+    for file in _walk(bytes(folder)):
+        after.update(file.version)
+    if before.digest() != after.digest():
+        raise ChangedError(errno.EBUSY, "its files changed while they were read")
+
+
+def _walk(name: bytes, parent: int | None = None, path: bytes = b"") -> Iterator[_File]:
+    """What is in a folder by name, then the folder.  A handle is open until the next file is asked for."""
+    if path.count(b"/") >= MAX_DEPTH:
+        raise OSError(errno.ELOOP, f"it has more than {MAX_DEPTH} levels of folders")
+    try:
+        handle = os.open(name, os.O_PATH | (0 if parent is None else os.O_NOFOLLOW), dir_fd=parent)
+    except FileNotFoundError:
+        if parent is None:
+            raise
+        return  # deleted since its folder was listed
+    try:
+        file = _File(path, handle, os.fstat(handle))
+        if _is_folder(file):
+            for child in sorted(os.listdir(path_of(handle))):  # noqa: PTH208 - names are bytes
+                yield from _walk(child, handle, path + b"/" + child if path else child)
+        yield file
+    finally:
+        os.close(handle)
+
+
+def _is_folder(file: _File) -> bool:
+    return stat.S_ISDIR(file.status.st_mode)
+
+
+def _described(file: _File) -> FilePart:
+    status = file.status
+    part = FilePart(path=file.path, mode=status.st_mode, uid=status.st_uid, gid=status.st_gid, device=status.st_rdev)
+    part.modified_ns = max(-(2**63), min(status.st_mtime_ns, 2**63 - 1))  # ext4 has times after the year 2262
+    if stat.S_ISLNK(status.st_mode):
+        part.link_target = os.readlink(b"", dir_fd=file.handle)
+    for name in sorted(map(os.fsencode, os.listxattr(path_of(file.handle)))):
+        if name != NODE_ATTRIBUTE:
+            part.attributes.add(name=name, value=os.getxattr(path_of(file.handle), name))
+    return part
+
+
+def _with_data(file: _File, part: FilePart) -> Iterator[FilePart]:
+    size = part.size_bytes = file.status.st_size
+    with opened(path_of(file.handle), os.O_RDONLY) as handle:
+        part.is_sparse = _seek(handle, 0, os.SEEK_HOLE, size) < size
+        extents = _extents(handle, size) if part.is_sparse else [(0, size)]
+        yield from parts_of(part, extents, lambda offset, length: _read(handle, offset, length))
+
+
+def _read(handle: int, offset: int, length: int) -> bytes:
+    """Exactly so many bytes; zeros where the file has shrunk."""
+    data = os.pread(handle, length, offset)
+    while len(data) < length and (more := os.pread(handle, length - len(data), offset + len(data))):
+        data += more
+    return data.ljust(length, b"\0")
+
+
+def _extents(handle: int, size: int) -> Iterator[tuple[int, int]]:
+    end = 0
+    while (start := _seek(handle, end, os.SEEK_DATA, size)) < size:
+        end = _seek(handle, start, os.SEEK_HOLE, size)
+        yield start, end - start
+
+
+def _seek(handle: int, offset: int, whence: int, size: int) -> int:
+    """Where the next data or hole begins; `size` if there is none before that."""
+    try:
+        return min(os.lseek(handle, offset, whence), size)
+    except OSError as error:
+        if error.errno != errno.ENXIO:
+            raise
+        return size

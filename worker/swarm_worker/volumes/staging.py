@@ -1,0 +1,63 @@
+"""Files on their way into a volume.  They gather next to its folder, and take its place at once when all are on disk.
+
+The engine keeps a volume in `NAME/_data`, and deletes all of `NAME` with it, so nothing here outlives the volume.
+"""
+
+import ctypes
+import os
+import shutil
+from pathlib import Path
+
+from swarm_api.atomic_file import sync_folder
+from swarm_api.volumes_pb2 import VolumeChunk
+
+from swarm_worker.transfers.disk import require_room
+from swarm_worker.volumes.reader import opened
+from swarm_worker.volumes.writer import write_chunk
+
+_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+class Staging:
+    """The next content of the volume whose folder is `data`."""
+
+    def __init__(self, data: Path, name: str) -> None:
+        self._data = data
+        self._private = data.with_name(name)  # keeps the node's users from the files, whatever their modes
+        self._files = self._private / "files"
+
+    def write(self, chunk: VolumeChunk) -> None:
+        """Add files; CallError when the disk is nearly full."""
+        require_room(self._data, 0)
+        if not self._files.exists():
+            self._private.mkdir(0o700, exist_ok=True)
+            self._files.mkdir()
+            self._files.chmod(0o755)
+        write_chunk(self._files, chunk)
+
+    def sync(self) -> None:
+        """Have all that was written on the disk: one call for the file system is far faster than one for each file."""
+        with opened(bytes(self._data), os.O_RDONLY) as handle:
+            _checked(_libc.syncfs(handle))
+
+    def publish(self) -> None:
+        """Make the files the volume's, which has to be empty; nothing happens if they are already."""
+        if self._files.exists():
+            self._files.rename(self._data)
+        sync_folder(self._data.parent)
+
+    def exchange(self) -> None:
+        """Make the files the volume's, and keep the volume's here."""
+        _checked(_libc.renameat2(_AT_FDCWD, bytes(self._files), _AT_FDCWD, bytes(self._data), _RENAME_EXCHANGE))
+        sync_folder(self._data.parent)
+
+    def clear(self) -> None:
+        """Delete the files that are here."""
+        if self._private.exists():
+            shutil.rmtree(self._private)
+
+
+def _checked(result: int) -> None:
+    if result:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
