@@ -19,11 +19,14 @@ class EnginesWithImages:
         self.registry: dict[str, str] | None = None  #: digests by name; None: it has all images, and names no digests
         self.names: list[str] = []
         self.builds: list[BuildStart] = []
+        self.build_error = ""
 
     async def BuildImage(self, requests: AsyncIterator[bytes]) -> Message:
         start, content = BuildImageRequest.FromString(await anext(requests)).start, hashlib.sha256()
         while part := BuildImageRequest.FromString(await anext(requests)).context:
             content.update(part)
+        if self.build_error:
+            raise RefusedError(self.build_error)
         digest = f"sha256:{content.hexdigest()}"
         self.builds.append(start)
         self.names.append(pinned_name(start.image, digest))

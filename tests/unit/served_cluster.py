@@ -108,6 +108,7 @@ class ServedCluster:
         self.breaks_next: list[StatusError] = []  #: raised by the next streams, one each, after their first message
         self.breaks_open: list[StatusError] = []  #: raised by streams that are open, in place of their next message
         self.when_watched: list[Callable[[], object]] = []  #: called once each, when a watch or events begin
+        self.use_records: list[bytes] = []  #: for the audit log, of calls that change no state
         self.term = 3
         self.leader = MANAGER  #: as the manager says, empty for none; it serves all requests even so
         self.seconds_a_write = 30.0  #: how far the leader's clock advances with each write
@@ -125,9 +126,12 @@ class ServedCluster:
         sessions = Sessions(time.monotonic)
         sessions.begin(self.term)
         self.nodes = LoggingNodes()
-        served = handlers_of(self, sessions, Reports(self), self.nodes)
+        served = handlers_of(self, sessions, Reports(self), self.nodes, self._record)
         self.door = door_to({path: self._observed(handler) for path, handler in served.items()})
         self.add_node(MANAGER, role=NodeRole.NODE_ROLE_MANAGER)
+
+    async def _record(self, records: list[bytes]) -> None:
+        self.use_records += records
 
     def _observed(self, handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
         """A servicer's method with what a test wants to see of it, and to happen in it."""

@@ -1,6 +1,5 @@
 """Building the image of a service: on a node, or with this machine's Docker."""
 
-import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
@@ -10,7 +9,7 @@ from swarm_api.client.builds import build_image
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.paths import is_remote
-from swarm_api.image_names import DIGEST, DOCKER_HUB, is_registry, pinned_name, registry_host
+from swarm_api.image_names import DIGEST, DOCKER_HUB, parse_image, pinned_name
 from swarm_api.types_pb2 import RegistrySource
 
 from swarm_cli.actions.pin_images import Pins
@@ -18,11 +17,10 @@ from swarm_cli.actions.push_images import push_images, spread_image
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.local import docker
 from swarm_cli.local.build_context import BuildContext, read_secrets
+from swarm_cli.local.dockerfile import base_images
 from swarm_cli.local.ssh_agents import ssh_agents
 from swarm_cli.render.output import echo
 from swarm_cli.session import Session
-
-_NAMES_IMAGES = re.compile(r"^\s*(?:FROM|ARG|#\s*syntax)\b.*|from=\S+", re.IGNORECASE | re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +76,7 @@ def _on_node(session: Session, wanted: Build, builder: Builder) -> str:
         remote_context="" if context else wanted.context,
         secrets=read_secrets(wanted),
         ssh_agents=list(wanted.ssh),
-        registries=_registries(wanted, context.recipe.decode(errors="replace") if context else ""),
+        registries=_registries(wanted, context),
         timeout=builder.timeout,
     )
     digest = ""
@@ -94,8 +92,12 @@ def _on_node(session: Session, wanted: Build, builder: Builder) -> str:
     return digest
 
 
-def _registries(wanted: Build, dockerfile: str) -> Iterable[RegistrySource]:
+def _registries(wanted: Build, context: BuildContext | None) -> Iterable[RegistrySource]:
     """The registries that the build may read from: the node gets no other logins."""
-    texts = [*_NAMES_IMAGES.findall(dockerfile), *wanted.options.args.values(), *wanted.options.cache_from]
-    hosts = {registry_host(word) for text in texts for word in re.split(r"""[\s="']""", text)}
-    return [RegistrySource(host=host) for host in sorted({DOCKER_HUB, *hosts}) if is_registry(host)]
+    hosts = {parse_image(image).registry for image in wanted.options.cache_from}
+    if context is None:
+        hosts.add(DOCKER_HUB)
+    else:
+        images = base_images(context.recipe.decode(errors="replace"), wanted.options.args)
+        hosts.update(parse_image(image).registry for image in images)
+    return [RegistrySource(host=host) for host in sorted(hosts)]

@@ -2,31 +2,36 @@
 
 A build runs the caller's code on a node as a task does, so it takes the permission for its service and follows that
 service's policy.  Its result is named by its digest.  Other names decide what other people's services run, so they are
-given only for callers who may put images on the node.
+given only for callers who may put images on the node, and never those that stand for a digest.
+
+The caller names the registries and may choose the node, which then sees their logins.  So a login goes only to a node
+that is trusted with it: by the caller, if that may use the secret; else by the cluster, as a manager or by its label.
 """
 
 import hashlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 
 from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildStart
+from swarm_api.defaults import BUILD_TIMEOUT_S
+from swarm_api.image_names import digest_in, listed_name
 from swarm_api.kinds import NODE
 from swarm_api.naming import BUILDER_LABEL, node_name
 from swarm_api.objects_pb2 import Node
-from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED, PRIVILEGE_POLICY_RESTRICTED
+from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
 from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, Platform
 
 from swarm_manager.containers.registries import require_image_for, working_nodes
 from swarm_manager.containers.use_audit import Record, UseAudit
-from swarm_manager.control.permitted import find, may_change, require
+from swarm_manager.control.permitted import find, may_be_privileged, may_change, require
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.namespaces import namespace_of
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
-from swarm_manager.core.access.registries import source_of
+from swarm_manager.core.access.registries import login_of, source_of
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
-from swarm_manager.errors import DeniedError, RefusedError
+from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.store.interface import Store
@@ -43,14 +48,17 @@ class BuildRpcs:
     async def BuildImage(self, requests: AsyncIterator[BuildImageRequest]) -> AsyncIterator[bytes]:
         """Build an image on a node, for as long as the caller may."""
         first = await anext(requests, BuildImageRequest())
-        node = admit(await self._store.catch_up(), first.start)
+        view = await self._store.catch_up()
+        node = admit(view, first.start)
         stream = open_stream()
         stream.checks.append(lambda: _require_build(self._store.snapshot, first.start))
         async with (
-            self._audit.recorded(node, verb="build image on", program=first.start.image),
+            self._audit.recorded(node, verb="build image on", program=first.start.image, hides_error=True),
             aclosing(self._nodes.call(node.id, "BuildImage", serialized(first, requests), stream.over)) as answers,
         ):
             yield BuildImageResponse(node=node_name(node)).SerializeToString()
+            for note in _withheld_logins(view, first.start):
+                yield BuildImageResponse(output=note).SerializeToString()
             async for answer in answers:
                 yield answer
 
@@ -63,17 +71,38 @@ def admit(view: View, start: BuildStart) -> Node:
         require(view, ["update"], "node", permission_name(node))
     if may_change(view)(node):
         start.options.tags.append(start.image)
-    start.options.args["BUILDKIT_CACHE_MOUNT_NS"] = namespace_of(start.service)
+    elif start.timeout.ToNanoseconds() > BUILD_TIMEOUT_S * 10**9:
+        raise DeniedError(
+            f"a build may take at most {BUILD_TIMEOUT_S // 60} minutes; a longer --timeout needs the permission "
+            "'update node'"
+        )
+    start.options.args["BUILDKIT_CACHE_MOUNT_NS"] = start.service  # its namespaces may have other users
+    is_trusted = node.role == NODE_ROLE_MANAGER or _is_labelled(node)
     for registry in start.registries:
         registry.CopyFrom(source_of(view, start.service, registry.host))
+        login = login_of(view, start.service, registry.host)
+        if login is not None and not (is_trusted or grants(view).may("use", "secret", permission_name(login))):
+            registry.username = registry.password = ""
     return node
+
+
+def _withheld_logins(view: View, start: BuildStart) -> Iterator[str]:
+    for registry in start.registries:
+        if not registry.password and login_of(view, start.service, registry.host) is not None:
+            yield (
+                f"The build has no login to {registry.host}: that takes a builder with the label {BUILDER_LABEL}=true, "
+                "or 'swarm-cli registry login --namespace'.\n"
+            )
 
 
 def _require_build(view: View, start: BuildStart) -> None:
     require_image_for(view, start.service, start.image, *start.options.tags)
-    policy, _ = policy_of(view.cluster, start.service)
-    if policy == PRIVILEGE_POLICY_PRIVILEGED or grants(view).may("update", "policy", ""):
+    for name in (start.image, *start.options.tags):
+        if "@" in name or digest_in(listed_name(name)):
+            raise BadRequestError(f"The name {name} stands for a digest, so no build can get it; use a plain tag.")
+    if may_be_privileged(view, start.service):
         return
+    policy, _ = policy_of(view.cluster, start.service)
     if start.options.network not in ("", "default", "none"):
         what, needed = f"a build in the network {start.options.network}", "privileged"
     elif policy == PRIVILEGE_POLICY_RESTRICTED:  # the engine itself fetches what a Dockerfile names, from the node
@@ -86,9 +115,13 @@ def _require_build(view: View, start: BuildStart) -> None:
     )
 
 
+def _is_labelled(node: Node) -> bool:
+    return node.spec.annotations.labels.get(BUILDER_LABEL) == "true"
+
+
 def _builder(view: View, start: BuildStart) -> Node:
     """Always the same node for a namespace, because it has the cache; a manager only if there is no other."""
-    marked = {node.id for node in view.nodes.values() if node.spec.annotations.labels.get(BUILDER_LABEL) == "true"}
+    marked = {node.id for node in view.nodes.values() if _is_labelled(node)}
     able = [
         node
         for node in working_nodes(view)

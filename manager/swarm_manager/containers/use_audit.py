@@ -30,10 +30,12 @@ class UseAudit:
         self._background = BackgroundTasks()
 
     @asynccontextmanager
-    async def recorded(self, *things: Stored, verb: str, program: str = "") -> AsyncIterator[None]:
+    async def recorded(
+        self, *things: Stored, verb: str, program: str = "", hides_error: bool = False
+    ) -> AsyncIterator[None]:
         """Record what the caller of the current RPC does with these objects before it begins, and later how it ended.
 
-        `program` is what it runs or connects to, or the image.
+        `program` is what it runs or connects to, or the image.  `hides_error`: its errors may quote passwords.
         """
         began = time.monotonic()
         text = partial(self._text, caller(), method(), things, verb, program)
@@ -43,7 +45,7 @@ class UseAudit:
             yield
             ended = "finished"
         except Exception as error:
-            ended = str(error)
+            ended = "failed" if hides_error else str(error)
             raise
         finally:
             # The caller may be gone, and its task with it.

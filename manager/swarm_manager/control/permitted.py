@@ -13,9 +13,11 @@ from typing import Any, TypeVar, cast
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import Filter
 from swarm_api.kinds import Kind, O, Stored, kind_of
+from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED
 
 from swarm_manager.core.access.changes import changed_subjects, changes_access, needs, permission_name, state_after
 from swarm_manager.core.access.grants import Grants
+from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.access.refusals import refusal
 from swarm_manager.core.access.subjects import given_by, has_admin
 from swarm_manager.core.state.snapshot import View
@@ -75,6 +77,11 @@ def may_change(view: View) -> Callable[[Stored], bool]:
     """Whether the caller may update an object."""
     allowed = grants(view)
     return lambda obj: allowed.may("update", kind_of(obj).noun, permission_name(obj))
+
+
+def may_be_privileged(view: View, name: str) -> bool:
+    """Whether the policy refuses nothing under this name, or the caller could make it so."""
+    return policy_of(view.cluster, name)[0] == PRIVILEGE_POLICY_PRIVILEGED or grants(view).may("update", "policy", "")
 
 
 def check(view: View, changes: ChangeSetBuilder) -> None:

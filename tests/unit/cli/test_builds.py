@@ -1,7 +1,9 @@
 """What is built, which digest a service gets, and what a build takes from this machine."""
 
+import gzip
 import io
 import os
+import re
 import shutil
 import tarfile
 from pathlib import Path
@@ -90,7 +92,48 @@ def test_services_share_a_build(cluster: ServedCluster, engines: EnginesWithImag
     swarm("up")
     assert len(engines.builds) == 2
     assert runs(cluster) == runs(cluster, "shop_job") != "app"
-    assert [one.host for one in engines.builds[0].registries] == ["base.example.com", "docker.io"]
+
+
+@pytest.mark.parametrize(
+    ("dockerfile", "hosts"),
+    [
+        (
+            "FROM a.example/x AS one\nRUN curl b.example\nFROM scratch\nCOPY --from=ONE / /\nCOPY --from=0 / /",
+            "a.example",
+        ),
+        ("ARG PROXY=b.example\nFROM --platform=$BUILDPLATFORM \\\n debian", "docker.io"),
+        ('ARG R=b.example\nARG I="${R}/x"\nFROM $I', "arg.example"),
+        ("FROM ${NONE:-a.example}/x\nFROM ${R:+$R/}x", "a.example arg.example"),
+        ("# syntax=a.example/f\nFROM scratch\nRUN --mount=from=b.example/x,target=/x true", "a.example b.example"),
+    ],
+)
+def test_a_builder_gets_only_the_logins_of_the_images_that_it_reads(
+    engines: EnginesWithImages, swarm: Run, dockerfile: str, hosts: str
+) -> None:
+    write("web: {build: {context: ., args: {R: arg.example, URL: 'https://url.example'}}}")
+    Path("Dockerfile").write_text(dockerfile)
+    swarm("build")
+    assert [one.host for one in engines.builds[0].registries] == hosts.split()
+
+
+def test_no_password_is_recorded(
+    cluster: ServedCluster, engines: EnginesWithImages, swarm: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"hush")))
+    assert swarm("registry", "login", "-u", "ann", "--password-stdin", "base.example.com").code == 0
+    write("web: {image: base.example.com/web, build: .}")
+    assert swarm("up").code == swarm("push").code == 0
+    engines.build_error = "failed to fetch https://ann:hush@git.example/web.git"
+    assert "hush" in swarm("build").err
+    for command in ("registry ls", "audit", "secret inspect registry.base.example.com"):
+        done = swarm(*command.split(), "--format", "json")
+        assert done.code == 0 and "base.example.com" in done.out, (command, done.err)
+        assert "hush" not in done.out and "aHVzaA" not in done.out, command
+    assert "hush" not in str([*cluster.snapshot.tasks.values(), *cluster.snapshot.stacks.values()])
+    assert "hush" not in str(list(cluster.snapshot.events.after(0)))
+    assert swarm("debug", "bundle", "-o", "bundle.tar.gz").code == 0
+    assert not re.search(b"hush|aHVzaA", gzip.decompress(Path("bundle.tar.gz").read_bytes()))
+    assert "hush" not in str(cluster.use_records) and "build image on" in str(cluster.use_records)
 
 
 @pytest.mark.parametrize("page", ["services/building.md", "services/registries.md"])

@@ -20,6 +20,7 @@ from swarm_manager.containers.images import ImageRpcs
 from swarm_manager.containers.registries import RegistryRpcs
 from swarm_manager.containers.service import ContainerRpcs
 from swarm_manager.containers.transfers import TransferRpcs
+from swarm_manager.containers.use_audit import Record
 from swarm_manager.containers.volumes import VolumeDataRpcs
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
@@ -95,7 +96,9 @@ async def _no_answer(_: str, __: Message) -> bytes:
     raise StatusError(grpc.StatusCode.UNAVAILABLE, "No one answers.")
 
 
-def handlers_of(store: Store, sessions: Sessions, reports: Reports, nodes: NodeCalls | None = None) -> Handlers:
+def handlers_of(
+    store: Store, sessions: Sessions, reports: Reports, nodes: NodeCalls | None = None, record: Record = _no_records
+) -> Handlers:
     """All servicers of a manager that leads; without `nodes`, none opens a tunnel."""
 
     async def dial(node_id: str, tunnel_id: str) -> None:
@@ -104,16 +107,16 @@ def handlers_of(store: Store, sessions: Sessions, reports: Reports, nodes: NodeC
     tunnels = Tunnels(dial, str)
     servicers = {
         "Control": ControlRpcs(store),
-        "Containers": ContainerRpcs(store, nodes or tunnels, _no_records, _no_answer),
+        "Containers": ContainerRpcs(store, nodes or tunnels, record, _no_answer),
         "Ca": CaRpcs(store),
         "Doctor": DoctorRpcs(store, nodes or tunnels),
         "Transfers": TransferRpcs(store, nodes or tunnels),
-        "Images": ImageRpcs(store, nodes or tunnels, _no_records),
+        "Images": ImageRpcs(store, nodes or tunnels, record),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),
         "RaftMembership": MembershipRpcs(store, _Members()),
-        "Builds": BuildRpcs(store, nodes or tunnels, _no_records),
-        "Registries": RegistryRpcs(store, nodes or tunnels, _no_records),
-        "Volumes": VolumeDataRpcs(store, nodes or tunnels, _no_records),
+        "Builds": BuildRpcs(store, nodes or tunnels, record),
+        "Registries": RegistryRpcs(store, nodes or tunnels, record),
+        "Volumes": VolumeDataRpcs(store, nodes or tunnels, record),
         "Audit": AuditRpcs(store),
     }
     served = checking_features(handlers(servicers), RULES, store)

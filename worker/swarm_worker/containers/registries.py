@@ -30,7 +30,7 @@ class RegistryRpcs(ContainerRpcs):
             try:
                 await self._engine.post("/auth", registry.auth_of(login, "" if host == DOCKER_HUB else host))
             except EngineError as error:
-                why = str(error).replace(host, login.host)
+                why = registry.words_of(error, login, host)
                 raise RefusedError(f"The login of {login.username} to {login.host} failed: {why}") from error
         return CheckLoginResponse()
 

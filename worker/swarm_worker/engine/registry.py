@@ -5,6 +5,7 @@ the image's name there.  An insecure registry is relayed through a port on loopb
 insecure.  Afterwards the image gets the name that was asked for.
 """
 
+import base64
 import contextlib
 import select
 import socket
@@ -82,8 +83,17 @@ def _ask_in_turn(api: DockerApi, image: str, sources: Sequence[RegistrySource], 
                 api.negotiate()  # raises if it is the engine that is silent
                 reasons.append(f"{source.host}: it does not answer")
             except EngineError as error:
-                reasons.append(_reason(source, str(error).replace(host, source.host)))
+                reasons.append(_reason(source, words_of(error, source, host)))
     raise RefusedError("; ".join(reasons))
+
+
+def words_of(error: EngineError, source: RegistrySource, host: str) -> str:
+    """What the engine says, without the host that `reachable` gave, and without a login that the registry repeats."""
+    text = str(error).replace(host, source.host)
+    if source.password:
+        for secret in (base64.b64encode(f"{source.username}:{source.password}".encode()).decode(), source.password):
+            text = text.replace(secret, "(redacted)")
+    return text
 
 
 def _reason(source: RegistrySource, text: str) -> str:
@@ -123,8 +133,11 @@ def reachable(source: RegistrySource) -> Iterator[str]:
         yield source.host
         return
 
+    connections: list[socket.socket] = []
+
     class Relay(socketserver.BaseRequestHandler):
         def handle(self) -> None:
+            connections.append(self.request)
             with contextlib.suppress(OSError):  # the engine reports the closed connection
                 _relay(self.request, source.host)
 
@@ -135,6 +148,9 @@ def reachable(source: RegistrySource) -> Iterator[str]:
             yield f"127.0.0.1:{server.server_address[1]}"
         finally:
             server.shutdown()
+            for connection in connections:
+                with contextlib.suppress(OSError):  # it has ended already
+                    connection.shutdown(socket.SHUT_RDWR)
 
 
 def _relay(engine: socket.socket, host: str) -> None:

@@ -1,0 +1,47 @@
+"""What a worker does around its engine's requests to registries."""
+
+import base64
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, cast
+
+import pytest
+from swarm_api.types_pb2 import RegistrySource
+from swarm_worker.engine import registry
+from swarm_worker.tasks.runtime import RefusedError
+
+
+class EchoedEngine:
+    """An engine whose registry repeats the login in its error."""
+
+    @contextmanager
+    def call(self, _timeout_s: float) -> Iterator["EchoedEngine"]:
+        yield self
+
+    def inspect_distribution(self, _image: str, auth_config: dict[str, str]) -> None:
+        basic = base64.b64encode("{username}:{password}".format_map(auth_config).encode()).decode()
+        raise RefusedError(f"bad request: Basic {basic} ({auth_config['password']})")
+
+
+def test_an_error_never_repeats_the_password() -> None:
+    source = RegistrySource(host="reg.example", username="ann", password="hush")
+    with pytest.raises(RefusedError) as raised:
+        registry.resolve(cast("Any", EchoedEngine()), "reg.example/web", [source])
+    assert str(raised.value) == "reg.example: bad request: Basic (redacted) ((redacted))"
+
+
+def test_a_relay_leads_only_to_its_registry_and_only_meanwhile() -> None:
+    request = b"CONNECT 127.0.0.1:22 HTTP/1.1\r\nHost: 127.0.0.1:22\r\n\r\n"
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(30)
+        with registry.reachable(RegistrySource(host=f"127.0.0.1:{server.getsockname()[1]}", insecure=True)) as relay:
+            host, _, port = relay.partition(":")
+            client = socket.create_connection((host, int(port)), 10)
+            client.sendall(request)
+            accepted = server.accept()[0]
+            assert (host, accepted.recv(999)) == ("127.0.0.1", request)
+        with client, accepted:
+            assert client.recv(1) == b""
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((host, int(port)))
