@@ -172,7 +172,9 @@ class BuildStart(_message.Message):
         """the caller names the hosts that the build reads from; the manager adds the logins"""
 
     @_builtins.property
-    def timeout(self) -> _duration_pb2.Duration: ...
+    def timeout(self) -> _duration_pb2.Duration:
+        """more than the default needs the permission to update the node"""
+
     def __init__(
         self,
         *,

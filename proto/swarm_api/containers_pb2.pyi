@@ -32,18 +32,22 @@ class DeleteVolumeDataRequest(_message.Message):
 
     VOLUME_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
+    KEEP_FOLDER_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name"""
     node_id: _builtins.str
+    keep_folder: _builtins.bool
+    """set by the manager: the cluster has no data there, so only a volume with a driver or options is deleted"""
     def __init__(
         self,
         *,
         volume: _builtins.str = ...,
         node_id: _builtins.str = ...,
+        keep_folder: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_id", b"node_id", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_folder", b"keep_folder", "node_id", b"node_id", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

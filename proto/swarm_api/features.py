@@ -30,6 +30,7 @@ NEW_FEATURES = {
     "ContainerSpec.post_start": "A post_start hook",
     "ContainerSpec.pre_stop": "A pre_stop hook",
     "CreateVolumeRequest": "Creating a volume",
+    "DeleteVolumeDataRequest.keep_folder": "Removing a volume with options",
     "DeployStackRequest.keep_services": "Pruning a stack while deploying only a part of it",
     "DeployStackRequest.recreate": "Recreating tasks in a deploy",
     "DnsConfig.aliases": "An alias in external_links",

@@ -28,21 +28,25 @@ class VolumeCopy(_message.Message):
     VOLUME_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    FINGERPRINT_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name"""
     id: _builtins.str
     """of the move that brought it; empty: it was made on the node"""
     size_bytes: _builtins.int
+    fingerprint: _builtins.str
+    """differs after any change to its files"""
     def __init__(
         self,
         *,
         volume: _builtins.str = ...,
         id: _builtins.str = ...,
         size_bytes: _builtins.int = ...,
+        fingerprint: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "size_bytes", b"size_bytes", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fingerprint", b"fingerprint", "id", b"id", "size_bytes", b"size_bytes", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

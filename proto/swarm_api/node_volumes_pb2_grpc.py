@@ -45,6 +45,11 @@ class NodeVolumesStub:
                 request_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
                 response_deserializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
                 _registered_method=True)
+        self.FingerprintVolume = channel.unary_unary(
+                '/swarm.v1.NodeVolumes/FingerprintVolume',
+                request_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
+                response_deserializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
+                _registered_method=True)
         self.OfferVolume = channel.unary_stream(
                 '/swarm.v1.NodeVolumes/OfferVolume',
                 request_serializer=swarm__api_dot_node__volumes__pb2.OfferVolumeRequest.SerializeToString,
@@ -79,8 +84,15 @@ class NodeVolumesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FingerprintVolume(self, request, context):
+        """The fingerprint of the volume, which is on the disk by then. FAILED_PRECONDITION: a container runs with it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def OfferVolume(self, request, context):
-        """Lets a node read the volume until the call ends; one answer. FAILED_PRECONDITION: a container runs with it.
+        """Lets a node read the volume until the call ends; one answer.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -95,6 +107,7 @@ class NodeVolumesServicer:
 
     def DiscardVolume(self, request, context):
         """Deletes the copy, and the containers of ended tasks that have it. Another copy with the same name stays.
+        FAILED_PRECONDITION: the request has a fingerprint, and the copy another one.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -110,6 +123,11 @@ def add_NodeVolumesServicer_to_server(servicer, server):
             ),
             'AdmitVolume': grpc.unary_unary_rpc_method_handler(
                     servicer.AdmitVolume,
+                    request_deserializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
+                    response_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
+            ),
+            'FingerprintVolume': grpc.unary_unary_rpc_method_handler(
+                    servicer.FingerprintVolume,
                     request_deserializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
                     response_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
             ),
@@ -181,6 +199,33 @@ class NodeVolumes:
             request,
             target,
             '/swarm.v1.NodeVolumes/AdmitVolume',
+            swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
+            swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FingerprintVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeVolumes/FingerprintVolume',
             swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
             swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
             options,

@@ -36,12 +36,16 @@ class NodeVolumesStub:
     """NOT_FOUND: the node lacks the volume. FAILED_PRECONDITION: it is not a plain folder of the engine."""
     AdmitVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]
     """FAILED_PRECONDITION: the node has no room for the copy, or has other data under its name."""
+    FingerprintVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]
+    """The fingerprint of the volume, which is on the disk by then. FAILED_PRECONDITION: a container runs with it."""
     OfferVolume: _grpc.UnaryStreamMultiCallable[_node_volumes_pb2.OfferVolumeRequest, _transfers_pb2.TransferSource]
-    """Lets a node read the volume until the call ends; one answer. FAILED_PRECONDITION: a container runs with it."""
+    """Lets a node read the volume until the call ends; one answer."""
     FetchVolume: _grpc.UnaryStreamMultiCallable[_node_volumes_pb2.FetchVolumeRequest, _node_volumes_pb2.FetchProgress]
     """Starts or continues to fetch a copy, and answers each second. UNAVAILABLE: call again."""
     DiscardVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]
-    """Deletes the copy, and the containers of ended tasks that have it. Another copy with the same name stays."""
+    """Deletes the copy, and the containers of ended tasks that have it. Another copy with the same name stays.
+    FAILED_PRECONDITION: the request has a fingerprint, and the copy another one.
+    """
 
 @_typing.type_check_only
 class NodeVolumesAsyncStub(NodeVolumesStub):
@@ -50,12 +54,16 @@ class NodeVolumesAsyncStub(NodeVolumesStub):
     """NOT_FOUND: the node lacks the volume. FAILED_PRECONDITION: it is not a plain folder of the engine."""
     AdmitVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]  # type: ignore[assignment]
     """FAILED_PRECONDITION: the node has no room for the copy, or has other data under its name."""
+    FingerprintVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]  # type: ignore[assignment]
+    """The fingerprint of the volume, which is on the disk by then. FAILED_PRECONDITION: a container runs with it."""
     OfferVolume: _aio.UnaryStreamMultiCallable[_node_volumes_pb2.OfferVolumeRequest, _transfers_pb2.TransferSource]  # type: ignore[assignment]
-    """Lets a node read the volume until the call ends; one answer. FAILED_PRECONDITION: a container runs with it."""
+    """Lets a node read the volume until the call ends; one answer."""
     FetchVolume: _aio.UnaryStreamMultiCallable[_node_volumes_pb2.FetchVolumeRequest, _node_volumes_pb2.FetchProgress]  # type: ignore[assignment]
     """Starts or continues to fetch a copy, and answers each second. UNAVAILABLE: call again."""
     DiscardVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]  # type: ignore[assignment]
-    """Deletes the copy, and the containers of ended tasks that have it. Another copy with the same name stays."""
+    """Deletes the copy, and the containers of ended tasks that have it. Another copy with the same name stays.
+    FAILED_PRECONDITION: the request has a fingerprint, and the copy another one.
+    """
 
 class NodeVolumesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -75,12 +83,20 @@ class NodeVolumesServicer(metaclass=_abc_1.ABCMeta):
         """FAILED_PRECONDITION: the node has no room for the copy, or has other data under its name."""
 
     @_abc_1.abstractmethod
+    def FingerprintVolume(
+        self,
+        request: _node_volumes_pb2.VolumeCopy,
+        context: _ServicerContext,
+    ) -> _typing.Union[_node_volumes_pb2.VolumeCopy, _abc.Awaitable[_node_volumes_pb2.VolumeCopy]]:
+        """The fingerprint of the volume, which is on the disk by then. FAILED_PRECONDITION: a container runs with it."""
+
+    @_abc_1.abstractmethod
     def OfferVolume(
         self,
         request: _node_volumes_pb2.OfferVolumeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_transfers_pb2.TransferSource], _abc.AsyncIterator[_transfers_pb2.TransferSource]]:
-        """Lets a node read the volume until the call ends; one answer. FAILED_PRECONDITION: a container runs with it."""
+        """Lets a node read the volume until the call ends; one answer."""
 
     @_abc_1.abstractmethod
     def FetchVolume(
@@ -96,6 +112,8 @@ class NodeVolumesServicer(metaclass=_abc_1.ABCMeta):
         request: _node_volumes_pb2.VolumeCopy,
         context: _ServicerContext,
     ) -> _typing.Union[_node_volumes_pb2.VolumeCopy, _abc.Awaitable[_node_volumes_pb2.VolumeCopy]]:
-        """Deletes the copy, and the containers of ended tasks that have it. Another copy with the same name stays."""
+        """Deletes the copy, and the containers of ended tasks that have it. Another copy with the same name stays.
+        FAILED_PRECONDITION: the request has a fingerprint, and the copy another one.
+        """
 
 def add_NodeVolumesServicer_to_server(servicer: NodeVolumesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -1647,18 +1647,33 @@ class Volume(_message.Message):
 
         NODE_ID_FIELD_NUMBER: _builtins.int
         COPY_ID_FIELD_NUMBER: _builtins.int
+        FINGERPRINT_FIELD_NUMBER: _builtins.int
+        KEPT_NODE_ID_FIELD_NUMBER: _builtins.int
+        KEPT_COPY_ID_FIELD_NUMBER: _builtins.int
+        MESSAGE_FIELD_NUMBER: _builtins.int
         node_id: _builtins.str
         copy_id: _builtins.str
         """see VolumeCopy"""
+        fingerprint: _builtins.str
+        """see VolumeCopy; empty: it is the partial copy of a move that failed"""
+        kept_node_id: _builtins.str
+        """has the copy that takes its place; it stays unless that one exists"""
+        kept_copy_id: _builtins.str
+        message: _builtins.str
+        """why it is not deleted yet"""
         def __init__(
             self,
             *,
             node_id: _builtins.str = ...,
             copy_id: _builtins.str = ...,
+            fingerprint: _builtins.str = ...,
+            kept_node_id: _builtins.str = ...,
+            kept_copy_id: _builtins.str = ...,
+            message: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "node_id", b"node_id"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "fingerprint", b"fingerprint", "kept_copy_id", b"kept_copy_id", "kept_node_id", b"kept_node_id", "message", b"message", "node_id", b"node_id"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1740,6 +1755,7 @@ class VolumeMove(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     COPIED_BYTES_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    SOURCE_FINGERPRINT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the same for volumes that move together"""
     phase: Global___VolumeMove.Phase.ValueType
@@ -1752,6 +1768,8 @@ class VolumeMove(_message.Message):
     copied_bytes: _builtins.int
     message: _builtins.str
     """what holds it up, or why it failed"""
+    source_fingerprint: _builtins.str
+    """see VolumeCopy; after the tasks stopped"""
     def __init__(
         self,
         *,
@@ -1763,10 +1781,11 @@ class VolumeMove(_message.Message):
         size_bytes: _builtins.int = ...,
         copied_bytes: _builtins.int = ...,
         message: _builtins.str = ...,
+        source_fingerprint: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied_bytes", b"copied_bytes", "id", b"id", "message", b"message", "phase", b"phase", "size_bytes", b"size_bytes", "source_copy_id", b"source_copy_id", "source_node_id", b"source_node_id", "target_node_id", b"target_node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied_bytes", b"copied_bytes", "id", b"id", "message", b"message", "phase", b"phase", "size_bytes", b"size_bytes", "source_copy_id", b"source_copy_id", "source_fingerprint", b"source_fingerprint", "source_node_id", b"source_node_id", "target_node_id", b"target_node_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

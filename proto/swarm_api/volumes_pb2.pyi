@@ -219,12 +219,15 @@ class RestoreVolumeRequest(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     REPLACE_FIELD_NUMBER: _builtins.int
     CHUNK_FIELD_NUMBER: _builtins.int
+    PRIVILEGED_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
-    """this and the next two: in the first request, which has no chunk"""
+    """this and all but the chunk: in the first request, which has no chunk"""
     node: _builtins.str
     """needed if several nodes have data"""
     replace: _builtins.bool
     """else the volume has to be empty"""
+    privileged: _builtins.bool
+    """set by the manager: files may have attributes that only a privileged container can set"""
     @_builtins.property
     def chunk(self) -> Global___VolumeChunk: ...
     def __init__(
@@ -234,10 +237,11 @@ class RestoreVolumeRequest(_message.Message):
         node: _builtins.str = ...,
         replace: _builtins.bool = ...,
         chunk: Global___VolumeChunk | None = ...,
+        privileged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "node", b"node", "replace", b"replace", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "node", b"node", "privileged", b"privileged", "replace", b"replace", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

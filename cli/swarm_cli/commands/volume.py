@@ -98,14 +98,17 @@ def prune(filters: dict[str, list[str]], yes: bool, named: bool) -> None:
 
     As with docker, named volumes need --all. Anonymous ones are deleted with their containers.
     """
-    names = [name_of(one) for one in current().client.volumes.unused(object_filter(filters))]
-    if not names:
+
+    def unused() -> list[str]:
+        return [name_of(one) for one in current().client.volumes.unused(object_filter(filters))]
+
+    if not (names := unused()):
         echo("No volume is unused.", err=True)
     elif not named:
         echo(f"No service names {', '.join(names)}. Nothing was deleted: named volumes need --all.", err=True)
     else:
         ask(f"This deletes the data of {', '.join(names)}.", yes=yes)
-        _remove_all(names, force=False)
+        _remove_all([name for name in unused() if name in names], force=False)  # the answer may have taken long
 
 
 def _remove_all(names: list[str], *, force: bool) -> None:

@@ -44,4 +44,6 @@ def _places(volume: Volume, nodes: Mapping[str, str]) -> str:
     text = ", ".join(sorted(nodes.get(data.node_id, data.node_id) for data in volume.data))
     if is_moving(volume):
         text += f" (to {nodes.get(volume.move.target_node_id, 'a removed node')}: {move_text(volume.move)})"
-    return text + "".join(f" (leftover on {nodes.get(one.node_id, one.node_id)})" for one in volume.leftovers)
+    for one in volume.leftovers:
+        text += f" (leftover on {nodes.get(one.node_id, one.node_id)}{one.message and ': '}{one.message})"
+    return text

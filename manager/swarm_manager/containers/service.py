@@ -206,7 +206,8 @@ class ContainerRpcs:
         volume = find(view, VOLUME, request.volume)
         require(view, ["remove"], "volume", permission_name(volume))
         refuse_used_volume(view, volume)
-        if not has_options(volume) and all(data.node_id != request.node_id for data in volume.data):
+        request.keep_folder = all(data.node_id != request.node_id for data in volume.data)
+        if request.keep_folder and not has_options(volume):
             where = view.name_of_node(request.node_id)
             raise NotFoundError(f"Node {where} has no data of the volume {request.volume}.")
         request.volume = volume.spec.annotations.name  # the caller may have given its id, and the node knows names only

@@ -16,7 +16,7 @@ from swarm_api.volumes_pb2 import (
 
 from swarm_manager.containers.fan_out import FanOut
 from swarm_manager.containers.use_audit import Record, UseAudit
-from swarm_manager.control.permitted import find, require, visible
+from swarm_manager.control.permitted import find, may_be_privileged, require, visible
 from swarm_manager.control.volumes import node_with_data, refuse_used_volume
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import ManagerError, RefusedError
@@ -62,7 +62,7 @@ class VolumeDataRpcs:
         first = await anext(requests, RestoreVolumeRequest())
         volume, node_id = await self._place(first.volume, first.node, "update")
         refuse_used_volume(self._store.snapshot, volume)
-        first.volume = name_of(volume)
+        first.volume, first.privileged = name_of(volume), may_be_privileged(self._store.snapshot, name_of(volume))
         relayed = self._nodes.call(node_id, "RestoreVolume", serialized(first, requests), open_stream().over)
         async with self._audit.recorded(volume, verb="restore"), aclosing(relayed) as answers:
             answer = await anext(answers, b"")

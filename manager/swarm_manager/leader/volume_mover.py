@@ -11,7 +11,6 @@ from functools import partial
 from typing import Any, TypeVar
 
 import grpc
-import structlog
 from google.protobuf.message import DecodeError, Message
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import VOLUME, name_of
@@ -24,7 +23,7 @@ from swarm_manager.containers.transfers import located
 from swarm_manager.core.orchestrate.volume_moves import fail, finish, obstacles, volumes_of_move, writers
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
-from swarm_manager.errors import ManagerError, RefusedError, TooOldError, UnavailableError
+from swarm_manager.errors import ManagerError, NotFoundError, RefusedError, TooOldError, UnavailableError
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
@@ -32,7 +31,6 @@ from swarm_manager.store.interface import Store
 M = TypeVar("M", bound=Message)
 _Work = Callable[[], Coroutine[Any, Any, None]]
 
-_log = structlog.get_logger("volumes")
 STALL_TIMEOUT_S = 60.0  # of failures without progress; then the tasks start again where they were
 RETRY_S = 1.0
 _MAX_RETRY_S = 60.0
@@ -40,7 +38,13 @@ _CALL_TIMEOUT_S = 600.0  # to count or delete millions of files
 _POLL_INTERVAL_S = 0.05  # while tasks stop
 _MIN_PROGRESS_INTERVAL_S = 0.5  # between commits, however often a node reports
 _MAX_BYTES = 2**60  # whatever a node claims
-_FINAL = (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.INTERNAL)
+_MAX_FINGERPRINT_LENGTH = 64  # likewise
+#: A node's errors after which it is not worth asking again.
+_FINAL = {
+    grpc.StatusCode.FAILED_PRECONDITION: RefusedError,
+    grpc.StatusCode.INTERNAL: RefusedError,
+    grpc.StatusCode.NOT_FOUND: NotFoundError,
+}
 
 
 class VolumeMover:
@@ -69,7 +73,7 @@ class VolumeMover:
             if is_moving(volume):
                 yield volume.move.id, partial(self._move, volume.move.id)
             for one in volume.leftovers:
-                yield (volume.id, one.node_id, one.copy_id), partial(self._discard, volume.id, one)
+                yield (volume.id, one.node_id, one.copy_id), partial(self._discard, volume.id, one.node_id)
 
     async def _volumes_changed(self) -> None:
         with suppress(TooOldError):
@@ -86,13 +90,14 @@ class VolumeMover:
             move = volumes[0].move
             try:
                 await self._step(volumes)
-            except (RefusedError, UnavailableError) as error:
+            except (NotFoundError, RefusedError, UnavailableError) as error:
                 reached = (move.phase, sum(volume.move.copied_bytes for volume in self._moving(move_id)))
                 # Without the source its tasks cannot run either, so nothing is gained by giving up.
                 waits = self._is_down(move.source_node_id)
                 if reached > furthest or waits:
                     furthest, advanced_at = max(reached, furthest), clock()
-                gives_up = (isinstance(error, RefusedError) and not waits) or clock() - advanced_at > STALL_TIMEOUT_S
+                is_final = not (waits or isinstance(error, UnavailableError))
+                gives_up = is_final or clock() - advanced_at > STALL_TIMEOUT_S
                 await self._change(move, partial(fail if gives_up else _hold_up, why=str(error)[:MAX_PROBLEM_LENGTH]))
                 await asyncio.sleep(RETRY_S)
 
@@ -108,10 +113,21 @@ class VolumeMover:
             self._require_up(move.source_node_id)
             await asyncio.sleep(_POLL_INTERVAL_S)
         elif move.phase == VolumeMove.PHASE_STOPPING:
-            await self._note(move, {volume.id: VolumeMove(phase=VolumeMove.PHASE_COPYING) for volume in volumes})
+            news = {
+                volume.id: VolumeMove(
+                    phase=VolumeMove.PHASE_COPYING, source_fingerprint=await self._fingerprint(volume)
+                )
+                for volume in volumes
+            }
+            await self._note(move, news)
         else:
             for volume in volumes:
                 await self._copy(volume)
+            for volume in volumes:
+                if await self._fingerprint(volume) != volume.move.source_fingerprint:
+                    raise RefusedError(
+                        f"Something wrote to {name_of(volume)} during the copy; stop it, and move again."
+                    )
             self._require_up(move.target_node_id)
             await self._change(move, finish)
 
@@ -145,6 +161,10 @@ class VolumeMover:
                         noted_at = clock()
                         await self._note(move, {volume.id: VolumeMove(copied_bytes=progress.copied_bytes)})
 
+    async def _fingerprint(self, volume: Volume) -> str:
+        found = await self._ask(volume.move.source_node_id, "FingerprintVolume", VolumeCopy(volume=name_of(volume)))
+        return found.fingerprint[:_MAX_FINGERPRINT_LENGTH]
+
     def _moving(self, move_id: str) -> list[Volume]:
         return list(filter(is_moving, volumes_of_move(self._store.snapshot, move_id)))
 
@@ -166,30 +186,47 @@ class VolumeMover:
 
     # Leftovers
 
-    async def _discard(self, volume_id: str, leftover: Volume.Leftover) -> None:
+    async def _discard(self, volume_id: str, node_id: str) -> None:
         delay_s = RETRY_S
-        while (found := self._store.snapshot.volumes.get(volume_id)) and leftover in found.leftovers:
-            if self._is_down(leftover.node_id):
+        while found := self._leftover(volume_id, node_id):
+            if self._is_down(node_id):
                 await asyncio.sleep(RETRY_S)
                 continue
-            try:
-                if leftover.node_id in self._store.snapshot.nodes:
-                    await self._require_data(found)
-                    copy = VolumeCopy(volume=name_of(found), id=leftover.copy_id)
-                    await self._ask(leftover.node_id, "DiscardVolume", copy)
-            except ManagerError as error:
-                _log.warning("the leftover of a move stays for now", volume=name_of(found), why=str(error))
-                await asyncio.sleep(delay_s)
-                delay_s = min(2 * delay_s, _MAX_RETRY_S)
-                continue
-            volume = copy_of(found)
-            volume.leftovers.remove(leftover)
-            await self._commit([volume])
+            why = await self._try_to_delete(*found)
+            if current := self._leftover(volume_id, node_id):
+                volume, leftover = current
+                if why:
+                    leftover.message = why[:MAX_PROBLEM_LENGTH]
+                else:
+                    volume.leftovers.remove(leftover)
+                await self._commit([volume])
+            await asyncio.sleep(delay_s if why else 0)
+            delay_s = min(2 * delay_s, _MAX_RETRY_S)
 
-    async def _require_data(self, volume: Volume) -> None:
-        """Raise unless the copy that won is still there: its node may have been lost since, and this be the last."""
-        move = volume.move
-        await self._measure(move.target_node_id if move.phase == VolumeMove.PHASE_DONE else move.source_node_id, volume)
+    def _leftover(self, volume_id: str, node_id: str) -> tuple[Volume, Volume.Leftover] | None:
+        """A copy of the volume, and in it the node's leftover."""
+        volume = copy_of(self._store.snapshot.volumes.get(volume_id, Volume()))
+        return next(((volume, one) for one in volume.leftovers if one.node_id == node_id), None)
+
+    async def _try_to_delete(self, volume: Volume, leftover: Volume.Leftover) -> str:
+        """Why the leftover stays; empty when it is gone."""
+        if leftover.node_id not in self._store.snapshot.nodes:
+            return ""
+        try:
+            if await self._has(leftover.kept_node_id, leftover.kept_copy_id, volume):
+                copy = VolumeCopy(volume=name_of(volume), id=leftover.copy_id, fingerprint=leftover.fingerprint)
+                await self._ask(leftover.node_id, "DiscardVolume", copy)
+            elif await self._has(leftover.node_id, leftover.copy_id, volume):
+                return "The copy that took its place is lost, so this one is kept."
+        except ManagerError as error:
+            return str(error)
+        return ""
+
+    async def _has(self, node_id: str, copy_id: str, volume: Volume) -> bool:
+        """Whether a node has this very copy: one that has lost its disk makes an empty volume of the same name."""
+        with suppress(NotFoundError):
+            return node_id in self._store.snapshot.nodes and (await self._measure(node_id, volume)).id == copy_id
+        return False
 
     # Nodes and the state
 
@@ -201,7 +238,7 @@ class VolumeMover:
             return await anext(answers)
 
     async def _answers(self, node_id: str, method: str, request: Message, answer: type[M]) -> AsyncGenerator[M]:
-        """A node's answers.  A missing one is an UnavailableError if it is worth asking again, else RefusedError."""
+        """A node's answers.  A missing one is an UnavailableError if it is worth asking again; else see `_FINAL`."""
         self._require_up(node_id)
         node = f"Node {self._store.snapshot.name_of_node(node_id)}"
         try:
@@ -211,7 +248,7 @@ class VolumeMover:
                         raw = await anext(answers)
                     yield answer.FromString(raw)
         except StatusError as error:
-            raise (RefusedError if error.code in _FINAL else UnavailableError)(f"{node}: {error}") from error
+            raise _FINAL.get(error.code, UnavailableError)(f"{node}: {error}") from error
         except (TimeoutError, DecodeError, StopAsyncIteration) as error:
             raise UnavailableError(f"{node} gives no valid answer.") from error
 

@@ -23,7 +23,7 @@ from tests.unit.served_cluster import ServedCluster, in_background, on_loop
 
 NAMES = ("db_data", "db_log")
 MOUNTS = [f"--mount=source={name},target=/{name}" for name in NAMES]
-STEPS = 24  # before and after each of a move's calls
+STEPS = 32  # before and after each of a move's calls
 
 
 class Nodes:
@@ -34,6 +34,7 @@ class Nodes:
         self.copies = {("n2", name): "" for name in NAMES}
         self.whole = set(self.copies)
         self.at_step: dict[int, Callable[[], object]] = {}
+        self.interruptions: dict[int, Callable[[], object]] = {}  # by people, while the leader's call waits
         self.fetch_fails: grpc.StatusCode | None = None
         self.steps = itertools.count()
         self.leader: asyncio.Task[None] | None = None
@@ -48,7 +49,9 @@ class Nodes:
 
     async def _step(self) -> None:
         assert {(node, name) for node in self.writers() for name in NAMES} <= self.whole
-        self.at_step.pop(next(self.steps), lambda: None)()
+        self.at_step.pop(step := next(self.steps), lambda: None)()
+        if step in self.interruptions:
+            await asyncio.to_thread(self.interruptions.pop(step))
         await asyncio.sleep(0)
 
     def _answer(self, node_id: str, method: str, raw: bytes) -> Message:
@@ -163,6 +166,39 @@ def test_after_a_failure_the_task_runs_where_it_was(
     assert nodes.volume().move.message == "Node n3: No space left on device."
 
 
+def test_a_move_is_cancelled_at_each_step(swarm: Run, nodes: Nodes) -> None:
+    """The request is decided in the middle of the leader's call, so the last ones race its commit."""
+    outcomes: list[int] = []
+    for step in range(STEPS):
+        source = nodes.volume().data[0].node_id
+        target = "n3" if source == "n2" else "n2"
+        nodes.steps = itertools.count()
+        nodes.interruptions = {step: lambda: outcomes.append(swarm("volume", "cancel", "db_log").code)}
+        assert not move(swarm, target)
+        nodes.lead_until(lambda: len(outcomes) > step)  # noqa: B023
+        nodes.ends_on(target if outcomes[step] else source)
+    assert outcomes == sorted(outcomes) and set(outcomes) == {0, 1}
+
+
+@pytest.mark.parametrize("step", [2, 9, 14, 22, 25])
+def test_a_service_is_removed_and_made_again_during_a_move(swarm: Run, nodes: Nodes, step: int) -> None:
+    def replace() -> None:
+        swarm("service", "rm", "db")
+        swarm("service", "create", "-d", "--name", "db2", *MOUNTS, "postgres")
+
+    nodes.interruptions = {step: replace}
+    move(swarm, "n3")
+    nodes.ends_on("n3")
+    assert not nodes.interruptions
+
+
+def test_a_task_on_a_node_that_is_cut_off_holds_the_copy_back(cluster: ServedCluster, swarm: Run, nodes: Nodes) -> None:
+    nodes.at_step = {7: lambda: cluster.core.lose("n2")}
+    move(swarm, "n3")
+    nodes.lead_until(lambda: "n2 is down" in nodes.volume().move.message)
+    assert (nodes.volume().move.phase, set(nodes.copies)) == (VolumeMove.PHASE_STOPPING, {("n2", n) for n in NAMES})
+
+
 def test_a_second_person_is_refused_and_may_cancel(swarm: Run, nodes: Nodes) -> None:
     nodes.fetch_fails = grpc.StatusCode.UNAVAILABLE
     move(swarm, "n3")
@@ -177,7 +213,7 @@ def test_a_second_person_is_refused_and_may_cancel(swarm: Run, nodes: Nodes) -> 
 
 
 def test_a_leftover_stays_if_it_is_the_last_copy_and_no_task_gets_it(swarm: Run, nodes: Nodes) -> None:
-    nodes.at_step = {15: lambda: [nodes.copies.pop(("n3", name)) for name in NAMES], STEPS: lambda: None}
+    nodes.at_step = {23: lambda: [nodes.copies.pop(("n3", name)) for name in NAMES], STEPS: lambda: None}
     move(swarm, "n3")
     nodes.lead_until(lambda: not nodes.at_step)
     assert nodes.volume().move.phase == VolumeMove.PHASE_DONE

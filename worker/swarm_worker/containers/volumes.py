@@ -14,6 +14,7 @@ from urllib.parse import quote
 from weakref import WeakValueDictionary
 
 import grpc
+from swarm_api.atomic_file import write_private
 from swarm_api.containers_pb2 import DeleteVolumeDataRequest, DeleteVolumeDataResponse
 from swarm_api.machine_files import on_machine
 from swarm_api.naming import TASK_ID_LABEL, VOLUME_COPY_LABEL
@@ -26,8 +27,9 @@ from swarm_worker.errors import CallError
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
 from swarm_worker.transfers.disk import require_room
 from swarm_worker.volumes.copying import DamagedError, Receiver, frames
-from swarm_worker.volumes.reader import ChangedError, disk_usage, read_folder
-from swarm_worker.volumes.staging import Staging
+from swarm_worker.volumes.reader import ChangedError, disk_usage, fingerprint, opened, read_folder
+from swarm_worker.volumes.staging import Staging, sync_file_system
+from swarm_worker.volumes.writer import refuse_privileged_attributes
 
 T = TypeVar("T")
 
@@ -50,7 +52,10 @@ class VolumeRpcs(ContainerRpcs):
     async def DeleteVolumeData(self, request: DeleteVolumeDataRequest) -> DeleteVolumeDataResponse:
         """Delete the engine's volume; one that is gone already is fine."""
         try:
-            await self._delete(_url(request.volume))
+            async with self._writing_now(request.volume):
+                with suppress(NotFoundError):
+                    if not (request.keep_folder and _is_folder(await self._engine.get(_url(request.volume)))):
+                        await self._delete(_url(request.volume))
         except RefusedError as error:
             if "in use" not in str(error):
                 raise
@@ -63,28 +68,34 @@ class VolumeRpcs(ContainerRpcs):
 
     async def BackupVolume(self, request: BackupVolumeRequest) -> AsyncIterator[VolumeChunk]:
         """The files of a volume."""
-        folder = (await self._volume(request.volume)).folder
-        with _explained(request.volume, "read"), closing(read_folder(folder, live=request.live)) as chunks:
-            while (chunk := await _on_thread(lambda: next(chunks, None))) is not None:
+        name, folder = request.volume, (await self._volume(request.volume)).folder
+        with (
+            _explained(name, "read"),
+            opened(bytes(folder), os.O_PATH) as handle,
+            closing(read_folder(folder, live=request.live)) as chunks,
+        ):
+            while not (chunk := await _on_thread(next, chunks)).is_last:
                 yield chunk
+            async with self._writing(name):  # a live backup would take their deletion for just another change
+                if not (folder.exists() and os.path.samestat(os.fstat(handle), folder.stat())):
+                    raise RefusedError(f"Volume {name} was moved, restored or removed while it was read; try again.")
+            yield chunk
 
     async def RestoreVolume(self, requests: AsyncIterator[RestoreVolumeRequest]) -> RestoreVolumeResponse:
         """Replace the files of a volume, or leave it as it is."""
         first = await anext(requests)
-        name, writing = first.volume, self._writing(first.volume)
-        if writing.locked():
-            raise RefusedError(f"Volume {name} is being restored or moved; wait until that has ended.")
-        async with writing:
+        name = first.volume
+        async with self._writing_now(name):
             folder = (await self._created_volume(name, {})).folder
             staging = Staging(folder, "restoring")
             with _explained(name, "written"):
                 if not first.replace and await _on_thread(lambda: any(folder.iterdir())):
                     raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
                 try:
-                    await _stage(staging, requests)
+                    await _stage(staging, requests, is_privileged=first.privileged)
                     await self._refuse_running(name)
-                    await _on_thread(staging.exchange if first.replace else staging.publish)
-                    await self._refuse_running(name)  # one that started just now may have the old folder
+                    (staging.exchange if first.replace else staging.publish)()  # on the loop: no task starts between
+                    await _on_thread(staging.sync_name)
                 finally:
                     await _on_thread(staging.clear)
         return RestoreVolumeResponse()
@@ -107,10 +118,18 @@ class VolumeRpcs(ContainerRpcs):
             )
         return request
 
+    async def FingerprintVolume(self, request: VolumeCopy) -> VolumeCopy:
+        """The fingerprint of a volume at rest; a loss of power does not change it afterwards."""
+        async with self._writing(request.volume):
+            folder = (await self._volume(request.volume)).folder
+            await self._refuse_running(request.volume)
+            with _explained(request.volume, "read"):
+                await _on_thread(sync_file_system, folder)
+                return VolumeCopy(volume=request.volume, fingerprint=await _on_thread(fingerprint, folder))
+
     async def OfferVolume(self, request: OfferVolumeRequest) -> AsyncIterator[TransferSource]:
         """Let one node read this volume, and no other, until the call ends."""
         folder = (await self._volume(request.volume)).folder
-        await self._refuse_running(request.volume)
         async with self._transfers.offer(request.reader_id, lambda _, offset: frames(folder, offset)) as source:
             yield source
             await asyncio.Future()
@@ -134,12 +153,31 @@ class VolumeRpcs(ContainerRpcs):
         self._stop_fetching(request)
         async with self._writing(request.volume):
             with suppress(NotFoundError):
-                if (await self._volume(request.volume)).copy_id == request.id:
-                    for container in await self._containers_with(request.volume):
-                        if TASK_ID_LABEL in container["Labels"]:  # the engine refuses if it runs
-                            await self._delete(f"/containers/{container['Id']}?v=1")
-                    await self._delete(_url(request.volume))
+                if (volume := await self._volume(request.volume)).copy_id == request.id:
+                    with _explained(request.volume, "deleted"):
+                        await self._discard(request, volume.folder)
         return request
+
+    async def _discard(self, copy: VolumeCopy, folder: Path) -> None:
+        containers = await self._containers_with(copy.volume)
+        if others := [one["Id"] for one in containers if TASK_ID_LABEL not in one["Labels"]]:
+            raise RefusedError(f"It is in use by the container {others[0][:12]}; remove that.")
+        # A deletion that broke off has changed the files, too.
+        mark = folder.with_name(f"discarded.{quote(copy.fingerprint, safe='')}")
+        if copy.fingerprint and not mark.exists() and await _on_thread(fingerprint, folder) != copy.fingerprint:
+            raise RefusedError(
+                f"It has changed since it was copied; save it, and run 'docker volume rm {copy.volume}'."
+            )
+        for container in containers:
+            await self._delete(f"/containers/{container['Id']}?v=1")  # the engine refuses if it runs
+        with suppress(OSError):  # on a full disk it is deleted all the same
+            await _on_thread(write_private, mark, b"")
+        try:
+            await self._delete(_url(copy.volume))
+        except RefusedError as error:
+            if "in use" in str(error):
+                mark.unlink(missing_ok=True)
+            raise
 
     async def _fetch(self, request: FetchVolumeRequest, shown: FetchProgress) -> FetchProgress:
         name = request.copy.volume
@@ -174,6 +212,11 @@ class VolumeRpcs(ContainerRpcs):
     def _writing(self, name: str) -> asyncio.Lock:
         return self._volume_locks.setdefault(name, asyncio.Lock())
 
+    def _writing_now(self, name: str) -> asyncio.Lock:
+        if (lock := self._writing(name)).locked():
+            raise RefusedError(f"Volume {name} is being restored or moved; wait until that has ended.")
+        return lock
+
     @cached_property
     def _fetches(self) -> WeakValueDictionary[tuple[str, str], asyncio.Task[FetchProgress]]:
         return WeakValueDictionary()
@@ -189,11 +232,11 @@ class VolumeRpcs(ContainerRpcs):
             found = await self._engine.get(_url(name))
         except NotFoundError:
             raise NotFoundError(f"Docker has no volume {name}; it makes one for the first task that starts.") from None
-        if found["Driver"] != "local" or found.get("Options"):
+        if not _is_folder(found):
             raise RefusedError(f"Volume {name} has a driver or options, so its files are not in a folder of Docker.")
         folder = on_machine(found["Mountpoint"])
         with _explained(name, "read"):
-            if folder.samefile(self._paths.state_dir):
+            if folder.exists() and folder.samefile(self._paths.state_dir):
                 raise RefusedError(f"Volume {name} has the node's own keys and state; see 'swarm-cli cluster backup'.")
         return _Volume(folder, (found.get("Labels") or {}).get(VOLUME_COPY_LABEL, ""))
 
@@ -208,16 +251,30 @@ class VolumeRpcs(ContainerRpcs):
         return await self._engine.get("/containers/json", all="1", filters=json.dumps({"volume": [name]}))
 
     async def _refuse_running(self, name: str) -> None:
-        """A task is reported as ended when its process exits, which the engine notices later: wait for that."""
+        """Return when no container runs with the volume; no task starts with it before the caller's next `await`.
+
+        A task is reported as ended when its process exits, which the engine notices later: wait for that.
+        """
         deadline = time.monotonic() + _EXIT_TIMEOUT_S
-        while running := [one["Id"] for one in await self._containers_with(name) if one["State"] not in _AT_REST]:
-            if time.monotonic() > deadline:
+        while True:
+            live, found = self._live_containers(), await self._containers_with(name)
+            running = [one["Id"] for one in found if one["State"] not in _AT_REST or one["Id"] in live]
+            if not running and self._live_containers() <= live:
+                return
+            if running and time.monotonic() > deadline:
                 raise RefusedError(f"Container {running[0][:12]} runs with the volume {name}; stop it first.")
             await asyncio.sleep(_POLL_INTERVAL_S)
+
+    def _live_containers(self) -> set[str]:
+        return {one.container.id for one in self._tasks.records if one.container and not one.ended}
 
 
 def _url(name: str) -> str:
     return f"/volumes/{quote(name, safe='')}"
+
+
+def _is_folder(volume: Mapping[str, Any]) -> bool:
+    return volume["Driver"] == "local" and not volume.get("Options")
 
 
 def _refuse_other(found: _Volume, wanted: VolumeCopy) -> None:
@@ -228,9 +285,11 @@ def _refuse_other(found: _Volume, wanted: VolumeCopy) -> None:
         )
 
 
-async def _stage(staging: Staging, requests: AsyncIterator[RestoreVolumeRequest]) -> None:
+async def _stage(staging: Staging, requests: AsyncIterator[RestoreVolumeRequest], *, is_privileged: bool) -> None:
     await _on_thread(staging.clear)  # of a restore during which the node died
     async for request in requests:
+        if not is_privileged:
+            refuse_privileged_attributes(request.chunk)
         await _on_thread(staging.write, request.chunk)
         if request.chunk.is_last:
             return await _on_thread(staging.sync)

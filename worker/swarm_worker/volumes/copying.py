@@ -32,7 +32,7 @@ class DamagedError(OSError):
 def frames(folder: Path, offset: int = 0) -> Generator[bytes]:
     """The frames of a folder.  Those within the first `offset` bytes are empty: they only show that work goes on."""
     digest = b""
-    with closing(read_folder(folder)) as chunks:
+    with closing(read_folder(folder, live=True)) as chunks:  # the move compares fingerprints
         for chunk in chunks:
             content = chunk.SerializeToString()
             digest = _chained(digest, content)
@@ -83,6 +83,7 @@ class Receiver:
             self._checkpoint()
         if self.progress.is_complete:
             self._staging.publish()
+            self._staging.sync_name()
 
     def _checkpoint(self) -> None:
         try:

@@ -44,6 +44,14 @@ def read_folder(folder: Path, *, live: bool = False) -> Generator[VolumeChunk]:
         yield from chunks_of(parts)
 
 
+def fingerprint(folder: Path) -> str:
+    """Differs after any change to the folder's files."""
+    digest = hashlib.sha256()
+    for file in _walk(bytes(folder)):
+        digest.update(file.version)
+    return digest.hexdigest()
+
+
 def disk_usage(folder: Path) -> int:
     """The bytes that the folder takes on its disk, as `du` counts them."""
     links = ((file.status, 1 if _is_folder(file) else file.status.st_nlink or 1) for file in _walk(bytes(folder)))
@@ -66,7 +74,7 @@ def path_of(handle: int) -> bytes:
 
 
 def _all_parts(folder: Path, *, live: bool) -> Generator[FilePart]:
-    before, after = hashlib.sha256(), hashlib.sha256()
+    before = hashlib.sha256()
     first_names: dict[tuple[int, int], bytes] = {}
     for file in _walk(bytes(folder)):
         before.update(file.version)
@@ -79,11 +87,7 @@ def _all_parts(folder: Path, *, live: bool) -> Generator[FilePart]:
             yield from _with_data(file, part)
         else:
             yield part
-    if live:
-        return
-    for file in _walk(bytes(folder)):
-        after.update(file.version)
-    if before.digest() != after.digest():
+    if not live and before.hexdigest() != fingerprint(folder):
         raise ChangedError(errno.EBUSY, "its files changed while they were read")
 
 

@@ -37,25 +37,32 @@ class Staging:
         write_chunk(self._files, chunk)
 
     def sync(self) -> None:
-        """Have all that was written on the disk: one call for the file system is far faster than one for each file."""
-        with opened(bytes(self._data), os.O_RDONLY) as handle:
-            _checked(_libc.syncfs(handle))
+        """Have all that was written on the disk."""
+        sync_file_system(self._data)
 
     def publish(self) -> None:
         """Make the files the volume's, which has to be empty; nothing happens if they are already."""
         if self._files.exists():
             self._files.rename(self._data)
-        sync_folder(self._data.parent)
 
     def exchange(self) -> None:
         """Make the files the volume's, and keep the volume's here."""
         _checked(_libc.renameat2(_AT_FDCWD, bytes(self._files), _AT_FDCWD, bytes(self._data), _RENAME_EXCHANGE))
+
+    def sync_name(self) -> None:
+        """Have the outcome of `publish` or `exchange` on the disk."""
         sync_folder(self._data.parent)
 
     def clear(self) -> None:
         """Delete the files that are here."""
         if self._private.exists():
             shutil.rmtree(self._private)
+
+
+def sync_file_system(folder: Path) -> None:
+    """Have the folder's files on the disk: one call for the file system is far faster than one for each file."""
+    with opened(bytes(folder), os.O_RDONLY) as handle:
+        _checked(_libc.syncfs(handle))
 
 
 def _checked(result: int) -> None:

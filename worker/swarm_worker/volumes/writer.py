@@ -30,6 +30,17 @@ def write_chunk(folder: Path, chunk: VolumeChunk) -> None:
                 raise OSError(errno.EINVAL, str(error), part.path) from error
 
 
+def refuse_privileged_attributes(chunk: VolumeChunk) -> None:
+    """Raise OSError if a file has an extended attribute that only a privileged container could have set."""
+    for part in chunk.parts:
+        for name in (attribute.name for attribute in part.attributes):
+            if name.startswith((b"trusted.", b"security.")) and name not in (b"security.capability", NODE_ATTRIBUTE):
+                what = name[:100].decode(errors="replace")
+                raise OSError(
+                    errno.EPERM, f"the attribute {what!r} needs the policy privileged, or an admin", part.path
+                )
+
+
 def _write(root: int, part: FilePart) -> None:
     with _located(root, part.path) as (parent, name):
         if part.same_as:

@@ -8,7 +8,10 @@ Theory of operation
     From STOPPING on, the planner stops the tasks on the source, and their replacements wait (`closed_nodes`).
 
     The commit that ends a move also notes the copy that has lost, the source's or the target's, as a leftover.  No task
-    gets it, and it is deleted whenever its node can be reached.
+    gets it, and it is deleted whenever its node can be reached, if the copy that has won still exists.
+
+    The cluster cannot stop all writers: people start containers, too.  So the source's files have a fingerprint from
+    COPYING on.  The move is DONE, and the source's copy deleted, only while they still have it.
 
     Volumes that a task mounts together share one move, and change their phase in one commit.
 """
@@ -33,7 +36,11 @@ def finish(volume: Volume) -> None:
     for data in volume.data:
         if data.node_id == move.source_node_id:
             data.node_id = move.target_node_id
-    volume.leftovers.add(node_id=move.source_node_id, copy_id=move.source_copy_id)
+    for earlier in volume.leftovers:
+        if (earlier.kept_node_id, earlier.kept_copy_id) == (move.source_node_id, move.source_copy_id):
+            earlier.kept_node_id, earlier.kept_copy_id = move.target_node_id, move.id
+    old = volume.leftovers.add(node_id=move.source_node_id, copy_id=move.source_copy_id)
+    old.fingerprint, old.kept_node_id, old.kept_copy_id = move.source_fingerprint, move.target_node_id, move.id
     move.phase, move.message, move.copied_bytes = VolumeMove.PHASE_DONE, "", move.size_bytes
 
 
@@ -41,7 +48,8 @@ def fail(volume: Volume, why: str) -> None:
     """End the move, with the data where they were."""
     move = volume.move
     if move.phase == VolumeMove.PHASE_COPYING:
-        volume.leftovers.add(node_id=move.target_node_id, copy_id=move.id)
+        partial = volume.leftovers.add(node_id=move.target_node_id, copy_id=move.id)
+        partial.kept_node_id, partial.kept_copy_id = move.source_node_id, move.source_copy_id
     move.phase, move.message = VolumeMove.PHASE_FAILED, why
 
 
