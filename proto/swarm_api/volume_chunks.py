@@ -26,7 +26,7 @@ def chunks_of(parts: Iterable[FilePart]) -> Iterator[VolumeChunk]:
     """The parts in chunks; the last one says that it is."""
     chunk, size_bytes = VolumeChunk(), 0
     for part in parts:
-        chunk.parts.append(part)
+        chunk.parts.add().CopyFrom(part)  # `append` would serialize and parse it
         size_bytes += part.ByteSize()
         if size_bytes >= PART_BYTES:
             yield chunk

@@ -113,6 +113,14 @@ def test_one_of_two_people_moves_it(swarm: Swarm, db: Database) -> None:
     swarm.cli("volume", "move", "db", target.name)
 
 
+def test_a_write_behind_the_clusters_back_is_not_lost(swarm: Swarm, db: Database) -> None:
+    source, target = ends(swarm)
+    with moved_until("copying", db, source, target):
+        (folder_of(source, "db") / "by hand").touch()
+    db.wait_only_on(source)
+    assert "Something wrote to db" in db.state()["move"]["message"]
+
+
 def test_a_closed_port_has_a_manager_relay(swarm: Swarm, db: Database) -> None:
     source, target = ends(swarm)
     rule = ["INPUT", "-p", "tcp", "--dport", str(TRANSFER_PORT), "-j", "DROP"]

@@ -1,7 +1,8 @@
 """Both ends of a volume's copy to another node: checked, and resumable after either end was lost.
 
 Theory of operation
-    A frame is a chunk after the SHA-256 of that chunk and the digest before it, so each digest covers all so far.  The
+    A frame is a chunk after the digest of that chunk and the digest before it, so each digest covers all so far.  It
+    guards against accidents, and misses one in 2**113; TLS guards against others, and the sender decides anyway.  The
     receiver writes only what matches.  Now and then it syncs its disk and notes how far it is.  To resume, the sender
     reads its files from the start but leaves out the frames that the receiver has.  If the first frame that it sends
     matches, both have the same files up to there; if not, the receiver starts again with nothing.
@@ -13,6 +14,7 @@ from collections.abc import Generator
 from contextlib import closing
 from pathlib import Path
 
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf.message import DecodeError
 from swarm_api.atomic_file import sync_folder, write_private
 from swarm_api.node_volumes_pb2 import FetchProgress
@@ -23,6 +25,7 @@ from swarm_worker.volumes.staging import Staging
 
 CHECKPOINT_CHUNKS = 512  # about 128 MiB
 _DIGEST_BYTES = 32
+_NONCE = bytes(12)  # each chunk has its own key
 
 
 class DamagedError(OSError):
@@ -63,7 +66,7 @@ class Receiver:
                 sync_folder(self._note.parent)
             raise DamagedError(errno.EBADMSG, f"chunk {progress.chunks + 1} does not match its digest")
         try:
-            chunk = VolumeChunk.FromString(bytes(content))
+            chunk = VolumeChunk.FromString(content)
         except DecodeError as error:
             raise OSError(errno.EBADMSG, "the other node sends something else than files") from error
         self._staging.write(chunk)
@@ -95,6 +98,6 @@ class Receiver:
 
 
 def _chained(before: bytes, content: bytes | memoryview) -> bytes:
-    digest = hashlib.sha256(before)
-    digest.update(content)
-    return digest.digest()
+    """GMAC first shortens the content to 16 bytes: without SHA instructions, SHA-256 takes fifteen times as long."""
+    key = hashlib.sha256(before).digest()
+    return hashlib.sha256(key + AESGCM(key).encrypt(_NONCE, b"", content)).digest()
