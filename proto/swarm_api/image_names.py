@@ -9,6 +9,7 @@ import re
 from typing import TYPE_CHECKING, NamedTuple
 
 from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.types_pb2 import Mount
 
 if TYPE_CHECKING:
     from swarm_api.images_pb2 import Image
@@ -80,6 +81,11 @@ def local_name(spec: ContainerSpec) -> str:
     return pinned_name(spec.image, pinned_digest(spec.image, spec.image_pin)) if spec.image_pin else spec.image
 
 
+def needed_images(spec: ContainerSpec) -> list[str]:
+    """What nodes call the images of a container: its own, then those that it mounts."""
+    return [local_name(spec), *(mount.source for mount in spec.mounts if mount.type == Mount.TYPE_IMAGE)]
+
+
 def listed_name(image: str) -> str:
     """A name as engines list it: `nginx:latest` for `docker.io/library/nginx`, and no tag next to a digest."""
     name = parse_image(image)
@@ -100,6 +106,11 @@ def digest_in(image: str) -> str:
 def digest_of(data: bytes) -> str:
     """`sha256:...`; of an image's config, this is the image's id."""
     return f"sha256:{hashlib.sha256(data).hexdigest()}"
+
+
+def id_bytes(image_id: str) -> bytes:
+    """An image's id as nodes report it; empty if it is not a digest."""
+    return bytes.fromhex(image_id.removeprefix("sha256:")) if is_digest(image_id) else b""
 
 
 def is_digest(text: object) -> bool:

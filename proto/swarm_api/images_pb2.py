@@ -28,7 +28,7 @@ from swarm_api import objects_pb2 as swarm__api_dot_objects__pb2
 from swarm_api import transfers_pb2 as swarm__api_dot_transfers__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/images.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\x1a\x17swarm_api/objects.proto\x1a\x19swarm_api/transfers.proto\"8\n\x0bImageOnNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\":\n\rImageManifest\x12\x0e\n\x06\x63onfig\x18\x01 \x01(\x0c\x12\x19\n\x11layer_sizes_bytes\x18\x02 \x03(\x04\"\x13\n\x11ListImagesRequest\"{\n\nNodeImages\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\x12\x1f\n\x06images\x18\x04 \x03(\x0b\x32\x0f.swarm.v1.Image\x12\x1c\n\x04\x64isk\x18\x05 \x01(\x0b\x32\x0e.swarm.v1.Disk\"\xc7\x01\n\x05Image\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tengine_id\x18\x02 \x01(\t\x12\r\n\x05names\x18\x03 \x03(\t\x12\x0f\n\x07\x64igests\x18\x04 \x03(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x04\x12.\n\ncreated_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x16\n\x0ehas_containers\x18\x07 \x01(\x08\x12\x12\n\nis_managed\x18\x08 \x01(\x08\x12\x0f\n\x07is_kept\x18\t \x01(\x08\"s\n\x12UploadImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\x12)\n\x08manifest\x18\x02 \x01(\x0b\x32\x17.swarm.v1.ImageManifest\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"t\n\x13UploadImageResponse\x12\x34\n\x07missing\x18\x01 \x03(\x0b\x32#.swarm.v1.UploadImageResponse.Layer\x1a\'\n\x05Layer\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x04\".\n\x12SpreadImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\"K\n\rImageProgress\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x0f\n\x07is_done\x18\x03 \x01(\x08\x12\r\n\x05\x65rror\x18\x04 \x01(\t\":\n\x12RemoveImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\"\x15\n\x13RemoveImageResponse\"4\n\x10\x46indImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\neverywhere\x18\x02 \x01(\x08\"\xc9\x01\n\x11\x46indImageResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x30\n\x05trust\x18\x02 \x01(\x0e\x32!.swarm.v1.FindImageResponse.Trust\x12)\n\x07sources\x18\x03 \x03(\x0b\x32\x18.swarm.v1.TransferSource\x12\x0f\n\x07summary\x18\x04 \x01(\t\":\n\x05Trust\x12\x0e\n\nTRUST_NONE\x10\x00\x12\x11\n\rTRUST_WORKERS\x10\x01\x12\x0e\n\nTRUST_FULL\x10\x02\x32\xc2\x04\n\x06Images\x12W\n\nListImages\x12\x1b.swarm.v1.ListImagesRequest\x1a\x14.swarm.v1.NodeImages\"\x14\xa2\xbb\x18\x04user\xb2\xbb\x18\x08get node0\x01\x12k\n\x0bUploadImage\x12\x1c.swarm.v1.UploadImageRequest\x1a\x1d.swarm.v1.UploadImageResponse\"\x1b\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\xc0\xbc\x18\x01(\x01\x30\x01\x12_\n\x0bSpreadImage\x12\x1c.swarm.v1.SpreadImageRequest\x1a\x17.swarm.v1.ImageProgress\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node0\x01\x12\x63\n\x0bRemoveImage\x12\x1c.swarm.v1.RemoveImageRequest\x1a\x1d.swarm.v1.RemoveImageResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\x12Z\n\tFindImage\x12\x1a.swarm.v1.FindImageRequest\x1a\x1b.swarm.v1.FindImageResponse\"\x12\xa2\xbb\x18\x0eworker,manager0\x01\x12P\n\x0eListKeptImages\x12\x14.swarm.v1.ImageNames\x1a\x14.swarm.v1.ImageNames\"\x12\xa2\xbb\x18\x0eworker,managerb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/images.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\x1a\x17swarm_api/objects.proto\x1a\x19swarm_api/transfers.proto\"8\n\x0bImageOnNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\"\x1b\n\nImageNames\x12\r\n\x05names\x18\x01 \x03(\t\":\n\rImageManifest\x12\x0e\n\x06\x63onfig\x18\x01 \x01(\x0c\x12\x19\n\x11layer_sizes_bytes\x18\x02 \x03(\x04\"\x13\n\x11ListImagesRequest\"{\n\nNodeImages\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\x12\x1f\n\x06images\x18\x04 \x03(\x0b\x32\x0f.swarm.v1.Image\x12\x1c\n\x04\x64isk\x18\x05 \x01(\x0b\x32\x0e.swarm.v1.Disk\"\xc7\x01\n\x05Image\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tengine_id\x18\x02 \x01(\t\x12\r\n\x05names\x18\x03 \x03(\t\x12\x0f\n\x07\x64igests\x18\x04 \x03(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x04\x12.\n\ncreated_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x16\n\x0ehas_containers\x18\x07 \x01(\x08\x12\x12\n\nis_managed\x18\x08 \x01(\x08\x12\x0f\n\x07is_kept\x18\t \x01(\x08\"s\n\x12UploadImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\x12)\n\x08manifest\x18\x02 \x01(\x0b\x32\x17.swarm.v1.ImageManifest\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"t\n\x13UploadImageResponse\x12\x34\n\x07missing\x18\x01 \x03(\x0b\x32#.swarm.v1.UploadImageResponse.Layer\x1a\'\n\x05Layer\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x04\".\n\x12SpreadImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\"K\n\rImageProgress\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x0f\n\x07is_done\x18\x03 \x01(\x08\x12\r\n\x05\x65rror\x18\x04 \x01(\t\":\n\x12RemoveImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\"\x15\n\x13RemoveImageResponse\"4\n\x10\x46indImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\neverywhere\x18\x02 \x01(\x08\"\xc9\x01\n\x11\x46indImageResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x30\n\x05trust\x18\x02 \x01(\x0e\x32!.swarm.v1.FindImageResponse.Trust\x12)\n\x07sources\x18\x03 \x03(\x0b\x32\x18.swarm.v1.TransferSource\x12\x0f\n\x07summary\x18\x04 \x01(\t\":\n\x05Trust\x12\x0e\n\nTRUST_NONE\x10\x00\x12\x11\n\rTRUST_WORKERS\x10\x01\x12\x0e\n\nTRUST_FULL\x10\x02\x32\xc2\x04\n\x06Images\x12W\n\nListImages\x12\x1b.swarm.v1.ListImagesRequest\x1a\x14.swarm.v1.NodeImages\"\x14\xa2\xbb\x18\x04user\xb2\xbb\x18\x08get node0\x01\x12k\n\x0bUploadImage\x12\x1c.swarm.v1.UploadImageRequest\x1a\x1d.swarm.v1.UploadImageResponse\"\x1b\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\xc0\xbc\x18\x01(\x01\x30\x01\x12_\n\x0bSpreadImage\x12\x1c.swarm.v1.SpreadImageRequest\x1a\x17.swarm.v1.ImageProgress\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node0\x01\x12\x63\n\x0bRemoveImage\x12\x1c.swarm.v1.RemoveImageRequest\x1a\x1d.swarm.v1.RemoveImageResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\x12Z\n\tFindImage\x12\x1a.swarm.v1.FindImageRequest\x1a\x1b.swarm.v1.FindImageResponse\"\x12\xa2\xbb\x18\x0eworker,manager0\x01\x12P\n\x0eListKeptImages\x12\x14.swarm.v1.ImageNames\x1a\x14.swarm.v1.ImageNames\"\x12\xa2\xbb\x18\x0eworker,managerb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -49,34 +49,36 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_IMAGES'].methods_by_name['ListKeptImages']._serialized_options = b'\242\273\030\016worker,manager'
   _globals['_IMAGEONNODE']._serialized_start=143
   _globals['_IMAGEONNODE']._serialized_end=199
-  _globals['_IMAGEMANIFEST']._serialized_start=201
-  _globals['_IMAGEMANIFEST']._serialized_end=259
-  _globals['_LISTIMAGESREQUEST']._serialized_start=261
-  _globals['_LISTIMAGESREQUEST']._serialized_end=280
-  _globals['_NODEIMAGES']._serialized_start=282
-  _globals['_NODEIMAGES']._serialized_end=405
-  _globals['_IMAGE']._serialized_start=408
-  _globals['_IMAGE']._serialized_end=607
-  _globals['_UPLOADIMAGEREQUEST']._serialized_start=609
-  _globals['_UPLOADIMAGEREQUEST']._serialized_end=724
-  _globals['_UPLOADIMAGERESPONSE']._serialized_start=726
-  _globals['_UPLOADIMAGERESPONSE']._serialized_end=842
-  _globals['_UPLOADIMAGERESPONSE_LAYER']._serialized_start=803
-  _globals['_UPLOADIMAGERESPONSE_LAYER']._serialized_end=842
-  _globals['_SPREADIMAGEREQUEST']._serialized_start=844
-  _globals['_SPREADIMAGEREQUEST']._serialized_end=890
-  _globals['_IMAGEPROGRESS']._serialized_start=892
-  _globals['_IMAGEPROGRESS']._serialized_end=967
-  _globals['_REMOVEIMAGEREQUEST']._serialized_start=969
-  _globals['_REMOVEIMAGEREQUEST']._serialized_end=1027
-  _globals['_REMOVEIMAGERESPONSE']._serialized_start=1029
-  _globals['_REMOVEIMAGERESPONSE']._serialized_end=1050
-  _globals['_FINDIMAGEREQUEST']._serialized_start=1052
-  _globals['_FINDIMAGEREQUEST']._serialized_end=1104
-  _globals['_FINDIMAGERESPONSE']._serialized_start=1107
-  _globals['_FINDIMAGERESPONSE']._serialized_end=1308
-  _globals['_FINDIMAGERESPONSE_TRUST']._serialized_start=1250
-  _globals['_FINDIMAGERESPONSE_TRUST']._serialized_end=1308
-  _globals['_IMAGES']._serialized_start=1311
-  _globals['_IMAGES']._serialized_end=1889
+  _globals['_IMAGENAMES']._serialized_start=201
+  _globals['_IMAGENAMES']._serialized_end=228
+  _globals['_IMAGEMANIFEST']._serialized_start=230
+  _globals['_IMAGEMANIFEST']._serialized_end=288
+  _globals['_LISTIMAGESREQUEST']._serialized_start=290
+  _globals['_LISTIMAGESREQUEST']._serialized_end=309
+  _globals['_NODEIMAGES']._serialized_start=311
+  _globals['_NODEIMAGES']._serialized_end=434
+  _globals['_IMAGE']._serialized_start=437
+  _globals['_IMAGE']._serialized_end=636
+  _globals['_UPLOADIMAGEREQUEST']._serialized_start=638
+  _globals['_UPLOADIMAGEREQUEST']._serialized_end=753
+  _globals['_UPLOADIMAGERESPONSE']._serialized_start=755
+  _globals['_UPLOADIMAGERESPONSE']._serialized_end=871
+  _globals['_UPLOADIMAGERESPONSE_LAYER']._serialized_start=832
+  _globals['_UPLOADIMAGERESPONSE_LAYER']._serialized_end=871
+  _globals['_SPREADIMAGEREQUEST']._serialized_start=873
+  _globals['_SPREADIMAGEREQUEST']._serialized_end=919
+  _globals['_IMAGEPROGRESS']._serialized_start=921
+  _globals['_IMAGEPROGRESS']._serialized_end=996
+  _globals['_REMOVEIMAGEREQUEST']._serialized_start=998
+  _globals['_REMOVEIMAGEREQUEST']._serialized_end=1056
+  _globals['_REMOVEIMAGERESPONSE']._serialized_start=1058
+  _globals['_REMOVEIMAGERESPONSE']._serialized_end=1079
+  _globals['_FINDIMAGEREQUEST']._serialized_start=1081
+  _globals['_FINDIMAGEREQUEST']._serialized_end=1133
+  _globals['_FINDIMAGERESPONSE']._serialized_start=1136
+  _globals['_FINDIMAGERESPONSE']._serialized_end=1337
+  _globals['_FINDIMAGERESPONSE_TRUST']._serialized_start=1279
+  _globals['_FINDIMAGERESPONSE_TRUST']._serialized_end=1337
+  _globals['_IMAGES']._serialized_start=1340
+  _globals['_IMAGES']._serialized_end=1918
 # @@protoc_insertion_point(module_scope)

@@ -4,7 +4,6 @@ import grpc
 import warnings
 
 from swarm_api import images_pb2 as swarm__api_dot_images__pb2
-from swarm_api import objects_pb2 as swarm__api_dot_objects__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -62,8 +61,8 @@ class ImagesStub:
                 _registered_method=True)
         self.ListKeptImages = channel.unary_unary(
                 '/swarm.v1.Images/ListKeptImages',
-                request_serializer=swarm__api_dot_objects__pb2.ImageNames.SerializeToString,
-                response_deserializer=swarm__api_dot_objects__pb2.ImageNames.FromString,
+                request_serializer=swarm__api_dot_images__pb2.ImageNames.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.ImageNames.FromString,
                 _registered_method=True)
 
 
@@ -144,8 +143,8 @@ def add_ImagesServicer_to_server(servicer, server):
             ),
             'ListKeptImages': grpc.unary_unary_rpc_method_handler(
                     servicer.ListKeptImages,
-                    request_deserializer=swarm__api_dot_objects__pb2.ImageNames.FromString,
-                    response_serializer=swarm__api_dot_objects__pb2.ImageNames.SerializeToString,
+                    request_deserializer=swarm__api_dot_images__pb2.ImageNames.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.ImageNames.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -308,8 +307,8 @@ class Images:
             request,
             target,
             '/swarm.v1.Images/ListKeptImages',
-            swarm__api_dot_objects__pb2.ImageNames.SerializeToString,
-            swarm__api_dot_objects__pb2.ImageNames.FromString,
+            swarm__api_dot_images__pb2.ImageNames.SerializeToString,
+            swarm__api_dot_images__pb2.ImageNames.FromString,
             options,
             channel_credentials,
             insecure,

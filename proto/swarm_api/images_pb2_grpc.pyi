@@ -9,7 +9,6 @@ An image's id is the digest of its config, which has the digests of its uncompre
 from collections import abc as _abc
 from grpc import aio as _aio
 from swarm_api import images_pb2 as _images_pb2
-from swarm_api import objects_pb2 as _objects_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -49,7 +48,7 @@ class ImagesStub:
     """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. If it has none, other
     callers wait meanwhile, so that a registry sends the image once. PERMISSION_DENIED: none of the node's tasks names the image.
     """
-    ListKeptImages: _grpc.UnaryUnaryMultiCallable[_objects_pb2.ImageNames, _objects_pb2.ImageNames]
+    ListKeptImages: _grpc.UnaryUnaryMultiCallable[_images_pb2.ImageNames, _images_pb2.ImageNames]
     """Which of these names and ids a kept version of a service or a stack names."""
 
 @_typing.type_check_only
@@ -69,7 +68,7 @@ class ImagesAsyncStub(ImagesStub):
     """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. If it has none, other
     callers wait meanwhile, so that a registry sends the image once. PERMISSION_DENIED: none of the node's tasks names the image.
     """
-    ListKeptImages: _aio.UnaryUnaryMultiCallable[_objects_pb2.ImageNames, _objects_pb2.ImageNames]  # type: ignore[assignment]
+    ListKeptImages: _aio.UnaryUnaryMultiCallable[_images_pb2.ImageNames, _images_pb2.ImageNames]  # type: ignore[assignment]
     """Which of these names and ids a kept version of a service or a stack names."""
 
 class ImagesServicer(metaclass=_abc_1.ABCMeta):
@@ -120,9 +119,9 @@ class ImagesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
     def ListKeptImages(
         self,
-        request: _objects_pb2.ImageNames,
+        request: _images_pb2.ImageNames,
         context: _ServicerContext,
-    ) -> _typing.Union[_objects_pb2.ImageNames, _abc.Awaitable[_objects_pb2.ImageNames]]:
+    ) -> _typing.Union[_images_pb2.ImageNames, _abc.Awaitable[_images_pb2.ImageNames]]:
         """Which of these names and ids a kept version of a service or a stack names."""
 
 def add_ImagesServicer_to_server(servicer: ImagesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -204,7 +204,7 @@ class NodeDescription(_message.Message):
     @_builtins.property
     def plain_containers(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlainContainer]: ...
     @_builtins.property
-    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageNames]:
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReportedImage]:
         """in its engine; the newest ones where there are very many"""
 
     @_builtins.property
@@ -233,7 +233,7 @@ class NodeDescription(_message.Message):
         network_faults: Global___NetworkFaults | None = ...,
         path_mtu: _builtins.int = ...,
         plain_containers: _abc.Iterable[Global___PlainContainer] | None = ...,
-        images: _abc.Iterable[Global___ImageNames] | None = ...,
+        images: _abc.Iterable[Global___ReportedImage] | None = ...,
         disk: Global___Disk | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
@@ -245,24 +245,28 @@ class NodeDescription(_message.Message):
 Global___NodeDescription: _TypeAlias = NodeDescription  # noqa: Y015
 
 @_typing.final
-class ImageNames(_message.Message):
+class ReportedImage(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAMES_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    id: _builtins.bytes
+    """the 32 bytes of `Image.id` (images.proto)"""
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
         names: _abc.Iterable[_builtins.str] | None = ...,
+        id: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "names", b"names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___ImageNames: _TypeAlias = ImageNames  # noqa: Y015
+Global___ReportedImage: _TypeAlias = ReportedImage  # noqa: Y015
 
 @_typing.final
 class Disk(_message.Message):

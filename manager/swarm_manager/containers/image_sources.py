@@ -71,9 +71,14 @@ def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> Fin
         if len(of_managers) == 1 and not is_digest(name):
             return FindImageResponse(id=of_managers.pop(), trust=FindImageResponse.TRUST_FULL)
     silent = [node_id for node_id in others if node_id not in claims]
-    answer = FindImageResponse(id=max(ids, key=ids.__getitem__, default=""), summary=_summary(view, claims, silent))
+    # A node that is down still contradicts: its loss must not leave a liar as the only witness.
+    said = {**{node_id: _reported_id(view, node_id, name) for node_id in silent}, **claims}
+    holders = {node_id: found for node_id, found in said.items() if found}
+    summary = _summary(view, holders, claims, silent)
+    answer = FindImageResponse(id=max(ids, key=ids.__getitem__, default=""), summary=summary)
     all_answered = not any(has_engine(view.nodes.get(node_id, Node())) for node_id in silent)
-    if len(ids) == 1 and all_answered and not digest_in(name) and parse_image(name).registry == DOCKER_HUB:
+    all_agree = set(holders.values()) == {answer.id}
+    if all_agree and all_answered and not digest_in(name) and parse_image(name).registry == DOCKER_HUB:
         answer.trust = FindImageResponse.TRUST_WORKERS
     return answer
 
@@ -107,13 +112,20 @@ async def offers(
         yield [source for task in tasks if (source := task.result())]
 
 
-def _summary(view: View, claims: Claims, silent: Collection[str]) -> str:
+def _reported_id(view: View, node_id: str, name: str) -> str:
+    """The id that a node last reported for a name; empty: none."""
+    images = view.nodes.get(node_id, Node()).description.images
+    return next((f"sha256:{image.id.hex()}" for image in images if name in image.names), "")
+
+
+def _summary(view: View, holders: Claims, claims: Claims, silent: Collection[str]) -> str:
     def names(node_ids: Iterable[str]) -> str:
         return first_few(sorted(map(view.name_of_node, node_ids)))
 
-    holders = {node_id: found for node_id, found in claims.items() if found}
     if len(set(holders.values())) > 1:
         found = f"{names(holders)} have different images of this name"
+    elif holders and holders.keys() <= set(silent):
+        found = f"it is only on {names(holders)}"
     elif holders:
         found = f"it is on {names(holders)}, but no manager or registry confirms that copy"
     else:

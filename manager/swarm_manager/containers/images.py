@@ -2,12 +2,14 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
-from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
+from contextlib import aclosing, asynccontextmanager, contextmanager
 
-from swarm_api.image_names import all_names, is_digest, listed_name, local_name
+from swarm_api.image_names import all_names, is_digest, listed_name, needed_images
 from swarm_api.images_pb2 import (
     FindImageRequest,
     FindImageResponse,
+    Image,
+    ImageNames,
     ImageOnNode,
     ImageProgress,
     ListImagesRequest,
@@ -18,9 +20,9 @@ from swarm_api.images_pb2 import (
 )
 from swarm_api.kinds import NODE, SERVICE
 from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
-from swarm_api.objects_pb2 import ImageNames, Node, Service
+from swarm_api.objects_pb2 import Node, Service
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.types_pb2 import Mount, NodeState
+from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.containers import image_sources as sources
 from swarm_manager.containers.fan_out import FanOut
@@ -137,9 +139,11 @@ class ImageRpcs:
     async def RemoveImage(self, request: RemoveImageRequest) -> bytes:
         """Remove an image from a node, unless a service has it: it may be the last copy."""
         async with self._recorded_node(request.image, "remove image from") as node:
-            view, name = self._store.snapshot, request.image.name
+            name = request.image.name
+            listed = NodeImages.FromString(await answer_of(self._nodes, node.id, "ListImages", ListImagesRequest()))
+            view, lost = self._store.snapshot, _lost_with(name, listed.images)
             for service in view.services.values():
-                if not service.pending_delete and listed_name(name) in _named_by([service.spec.task]):
+                if not service.pending_delete and not lost.isdisjoint(_named_by([service.spec.task])):
                     raise RefusedError(f"The image {name} is in use by {described(view, service)}.")
             return await answer_of(self._nodes, node.id, "RemoveImage", request)
 
@@ -177,8 +181,7 @@ class ImageRpcs:
         if name not in self._pulls:
             return ""
         node_id, done = self._pulls[name]
-        with suppress(TimeoutError):
-            await asyncio.wait_for(done.wait(), PULL_TIMEOUT_S)
+        await done.wait()
         return node_id
 
     @contextmanager
@@ -186,9 +189,11 @@ class ImageRpcs:
         """Have others that need the image wait meanwhile, or until the event is set; unless a node does so already."""
         done = asyncio.Event()
         is_first = self._pulls.setdefault(name, (node_id, done))[1] is done
+        timeout = asyncio.get_running_loop().call_later(PULL_TIMEOUT_S, done.set)
         try:
             yield done
         finally:
+            timeout.cancel()
             done.set()
             if is_first:
                 asyncio.get_running_loop().call_later(_REPORT_DELAY_S, self._pulls.pop, name)
@@ -212,11 +217,21 @@ def _required(name: str) -> str:
     return listed_name(name)
 
 
+def _lost_with(name: str, images: Iterable[Image]) -> set[str]:
+    """The names and ids that a node no longer has when this one is removed. Engines also take the start of an id."""
+    listed, digits = listed_name(name), name.removeprefix("sha256:")
+    lost = {listed}
+    for image in images:
+        is_id = any(one.removeprefix("sha256:").startswith(digits) for one in (image.id, image.engine_id))
+        if is_id or listed in image.digests or [listed] == image.names:
+            lost.update(all_names(image))
+    return lost
+
+
 def _needs(view: View, node_id: str, name: str) -> bool:
     tasks = () if view.node_is_gone(node_id) else view.tasks_on_node(node_id).values()
-    return any(
-        is_assigned(one) and is_live(one) and listed_name(local_name(one.spec.container)) == name for one in tasks
-    )
+    specs = (one.spec.container for one in tasks if is_assigned(one) and is_live(one))
+    return any(name in map(listed_name, needed_images(spec)) for spec in specs)
 
 
 def _like(view: View, node_id: str) -> list[Node]:
@@ -247,6 +262,5 @@ def _versions(service: Service) -> list[TaskSpec]:
 def _named_by(specs: Iterable[TaskSpec]) -> set[str]:
     names = set()
     for container in (spec.container for spec in specs if spec.container.image):
-        names |= {container.image, local_name(container)}
-        names |= {mount.source for mount in container.mounts if mount.type == Mount.TYPE_IMAGE}
+        names |= {container.image, *needed_images(container)}
     return set(map(listed_name, names))

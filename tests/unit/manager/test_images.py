@@ -2,13 +2,23 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing
+from contextlib import aclosing, nullcontext
 from typing import Any
 
 import pytest
-from swarm_api.images_pb2 import FindImageRequest, FindImageResponse, ImageOnNode, SpreadImageRequest
+from swarm_api.image_names import id_bytes
+from swarm_api.images_pb2 import (
+    FindImageRequest,
+    FindImageResponse,
+    Image,
+    ImageNames,
+    ImageOnNode,
+    NodeImages,
+    RemoveImageRequest,
+    SpreadImageRequest,
+)
 from swarm_api.node_images_pb2 import FetchImageRequest
-from swarm_api.objects_pb2 import ImageNames, Service, Task
+from swarm_api.objects_pb2 import Service, Task
 from swarm_api.transfers_pb2 import ReadTransferRequest, TransferSource
 from swarm_api.types_pb2 import (
     NODE_ROLE_MANAGER,
@@ -19,7 +29,7 @@ from swarm_api.types_pb2 import (
 )
 from swarm_manager.containers.images import ImageRpcs
 from swarm_manager.containers.transfers import TransferRpcs
-from swarm_manager.errors import DeniedError, NotFoundError, UnavailableError
+from swarm_manager.errors import DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller, set_caller
 
 from tests.unit.manager.stores import cluster, furnished, node
@@ -34,6 +44,7 @@ class Nodes:
 
     def __init__(self, *objects: Any, **images: str) -> None:
         self.images = images
+        self.listed: list[Image] = []
         self.audited: list[bytes] = []
         self.store = furnished(cluster(), node("m1", NODE_ROLE_MANAGER), *map(node, ("w1", "w2", "w3")), *objects)
         self.rpcs = ImageRpcs(self.store, self, self._record)
@@ -53,6 +64,8 @@ class Nodes:
             raise UnavailableError("Lost it.")
         if method == "LookUpImage":
             yield ImageOnNode(id=self.images.get(node_id)).SerializeToString()
+        elif method == "ListImages":
+            yield NodeImages(images=self.listed).SerializeToString()
         elif method == "OfferImage":
             yield TransferSource(ticket="t", node_id="forged").SerializeToString()
         elif method == "FetchImage":
@@ -94,6 +107,44 @@ async def test_whose_word_counts_for_a_name(name: str, images: dict[str, str], t
     assert FindImageResponse.Trust.Name(found.trust) == f"TRUST_{trust}"
     if sources:
         assert (found.id, sorted(source.node_id for source in found.sources)) == (GOOD, sources)
+
+
+@pytest.mark.parametrize(("reported", "trust"), [(GOOD, "WORKERS"), (EVIL, "NONE")])
+@pytest.mark.parametrize("down", ["m1", "w2"])
+async def test_a_node_that_is_down_contradicts_by_its_last_report(down: str, reported: str, trust: str) -> None:
+    nodes = Nodes(task("w3", "web"), w1=GOOD, **{down: SILENT})
+    lost = node(down)
+    lost.status.state = NODE_STATE_DOWN
+    lost.description.images.add(names=["web:latest"], id=id_bytes(reported))
+    nodes.store.put(lost)
+    async with nodes.finding("w3", "web") as answers:
+        found = await anext(answers)
+    assert FindImageResponse.Trust.Name(found.trust) == f"TRUST_{trust}"
+    assert ("have different images" in found.summary) == (trust == "NONE")
+
+
+@pytest.mark.parametrize(
+    ("used", "names", "removed", "is_refused"),
+    [
+        ("web", ["web:latest"], "web", True),
+        ("web", ["web:latest"], GOOD, True),
+        ("web", ["web:latest"], "aaaa", True),
+        ("web", ["web:latest"], "sha256:aaaa", True),
+        ("web", ["web:latest"], f"web@{EVIL}", True),
+        (GOOD, ["web:latest"], "web", True),
+        (GOOD, ["web:1", "web:latest"], "web", False),
+        ("web", ["web:1", "web:latest"], "web:1", False),
+        ("other", ["web:latest"], GOOD, False),
+    ],
+)
+async def test_an_image_of_a_service_is_not_removed_under_any_name(
+    used: str, names: list[str], removed: str, is_refused: bool
+) -> None:
+    nodes = Nodes(Service(id="s1", spec={"annotations": {"name": "shop"}, "task": {"container": {"image": used}}}))
+    nodes.listed = [Image(id=GOOD, engine_id=GOOD, names=names, digests=[f"web@{EVIL}"])]
+    set_caller(LOCAL_ADMIN, "RemoveImage")
+    with pytest.raises(RefusedError, match=r"in use by .*shop") if is_refused else nullcontext():
+        await nodes.rpcs.RemoveImage(RemoveImageRequest(image=ImageOnNode(node_id="w1", name=removed)))
 
 
 @pytest.mark.parametrize("name", ["others", "ended", GOOD])

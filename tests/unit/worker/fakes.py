@@ -20,7 +20,8 @@ from swarm_api.dispatcher_pb2 import (
     WaitAppliedResponse,
 )
 from swarm_api.dispatcher_pb2_grpc import DispatcherServicer, add_DispatcherServicer_to_server
-from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.image_names import needed_images
+from swarm_api.objects_pb2 import NodeDescription, ReportedImage, Task
 from swarm_api.types_pb2 import RegistrySource
 from swarm_worker.core.events import Container, ContainerExited, EngineDown, EngineUp, Phase
 from swarm_worker.net.errors import Problem
@@ -58,16 +59,21 @@ class FakeEngine:
         self.tell(EngineUp(tuple(self.containers.values())) if self.up else EngineDown("it is off"))
 
     def describe(self) -> NodeDescription:
-        return NodeDescription(hostname="n1", engine_error="" if self.up else "it is off")
+        if not self.up:
+            return NodeDescription(hostname="n1", engine_error="it is off")
+        return NodeDescription(hostname="n1", images=[ReportedImage(names=[name]) for name in sorted(self.images)])
 
     def create(self, order: CreateOrder) -> Container:
         self._note(f"create {order.task.id}")
-        if order.task.spec.container.image not in self.images:
+        if not self.images.issuperset(needed_images(order.task.spec.container)):
             raise ImageMissingError("no such image")
         self.orders.append(order)
         made = Container(f"c-{order.task.id}", order.task.id, Phase.CREATED)
         self.containers[made.id] = made
         return made
+
+    def has_image(self, image: str) -> bool:
+        return image in self.images
 
     def pull(self, image: str, sources: Sequence[RegistrySource] = ()) -> None:
         self._note(f"pull {image}")

@@ -109,6 +109,23 @@ async def test_a_missing_image_is_pulled_once_for_all_tasks_that_wait_for_it(tmp
         assert TaskStatus.PULL_COMPLETE in {report.status.pull for report in worker.agent.reports.batch(3)}
 
 
+async def test_an_image_that_a_task_mounts_is_fetched_too(tmp_path: Path) -> None:
+    async with at_work(tmp_path) as worker:
+        task = make_task()
+        task.spec.container.mounts.add(type=Mount.TYPE_IMAGE, source="remote/data:1", target="/data")
+        worker.assign(task)
+        await until(lambda: worker.state() == TaskState.TASK_STATE_RUNNING)
+        assert [call for call in worker.engine.calls if call.startswith("pull")] == ["pull remote/data:1"]
+
+
+async def test_a_node_whose_engine_is_down_still_reports_its_images(tmp_path: Path) -> None:
+    async with at_work(tmp_path) as worker:
+        worker.engine.up = False
+        await worker.agent.describe()
+        assert worker.agent.description.engine_error
+        assert [image.names for image in worker.agent.description.images] == [["busybox:local"]]
+
+
 @pytest.mark.parametrize(
     ("policy", "why"),
     [

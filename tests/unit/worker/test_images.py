@@ -1,4 +1,4 @@
-"""Layers from senders that fail or lie, images that are hostile, and what is garbage."""
+"""Layers from senders that fail or lie, and images that are hostile."""
 
 import asyncio
 import base64
@@ -11,12 +11,11 @@ import grpc
 import pytest
 from swarm_api.image_archive import BadImageError, SavedImage, layers_of, loadable
 from swarm_api.image_names import digest_of
-from swarm_api.images_pb2 import Image, ImageManifest
+from swarm_api.images_pb2 import ImageManifest
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.engine.overlay2 import Overlay2Image
 from swarm_worker.errors import CallError
 from swarm_worker.images.download import Download, Layer, read_manifest
-from swarm_worker.images.garbage import garbage
 from swarm_worker.tasks.runtime import RefusedError
 from swarm_worker.transfers.disk import require_room
 
@@ -116,11 +115,3 @@ def test_a_layer_is_read_from_any_offset_and_never_through_a_link(tmp_path: Path
     link.symlink_to(link.rename(tmp_path / "of the node"))
     with pytest.raises(BadImageError, match="a link"):
         list(image.layer(DIGEST))
-
-
-@pytest.mark.parametrize(("limit_bytes", "removed"), [(99, "a"), (20, "ab"), (0, "abc")])
-def test_garbage_is_too_old_or_too_much_but_never_new(limit_bytes: int, removed: str) -> None:
-    unused = [
-        (hours * 3600, Image(id=name, size_bytes=10)) for name, hours in {"c": 2, "a": 30, "d": 0, "b": 9}.items()
-    ]
-    assert "".join(image.id for image in garbage(unused, 24 * 3600, limit_bytes)) == removed

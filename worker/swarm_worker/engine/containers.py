@@ -14,6 +14,7 @@ from swarm_api.types_pb2 import Mount, RegistrySource
 from swarm_worker.core.events import Container, Phase
 from swarm_worker.engine import parse, registry, spec
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
+from swarm_worker.engine.images import DockerImages
 from swarm_worker.engine.last_output import with_last_output
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.node_description import describe
@@ -74,6 +75,10 @@ class DockerRuntime:
         if spec.connects_later(self._api.version):
             self._connect(order, container_id)
         return Container(container_id, order.task.id, Phase.CREATED)
+
+    def has_image(self, image: str) -> bool:
+        """See `Runtime.has_image`."""
+        return DockerImages(self._api).inspect(image) is not None
 
     def pull(self, image: str, sources: Sequence[RegistrySource] = ()) -> None:
         """See `Runtime.pull`."""

@@ -9,9 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.defaults import MAX_DESCRIPTION_BYTES, MAX_LISTENING_PORTS, MIN_FREE_DISK_BYTES
+from swarm_api.image_names import id_bytes
 from swarm_api.machine_files import on_machine
 from swarm_api.naming import TASK_ID_LABEL
-from swarm_api.objects_pb2 import Disk, ImageNames, NodeDescription
+from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage
 from swarm_api.releases import VERSION
 
 from swarm_worker.engine import parse
@@ -63,7 +64,7 @@ def disk_of(folder: Path | None) -> Disk | None:
     return Disk(size_bytes=usage.total, free_bytes=usage.free, is_full=usage.free < MIN_FREE_DISK_BYTES)
 
 
-def _images(api: DockerApi, timeout_s: int) -> Iterator[ImageNames]:
+def _images(api: DockerApi, timeout_s: int) -> Iterator[ReportedImage]:
     """The newest images that have names, as many as fit. An engine that is slow to list them still takes tasks."""
     try:
         with api.call(timeout_s) as client:
@@ -72,8 +73,9 @@ def _images(api: DockerApi, timeout_s: int) -> Iterator[ImageNames]:
         return
     room_bytes = MAX_DESCRIPTION_BYTES // 8
     for image in sorted(listed, key=lambda one: (-one["Created"], one["Id"])):
-        named = ImageNames(names=parse.image_names(image, "RepoTags") or parse.image_names(image, "RepoDigests"))
-        if 0 < named.ByteSize() <= room_bytes:
+        names = parse.image_names(image, "RepoTags") or parse.image_names(image, "RepoDigests")
+        named = ReportedImage(names=names, id=id_bytes(image["Id"]))
+        if names and named.ByteSize() <= room_bytes:
             room_bytes -= named.ByteSize()
             yield named
 

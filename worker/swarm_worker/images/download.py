@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from pathlib import Path
+from typing import NamedTuple
 
 import structlog
 from google.protobuf.message import DecodeError
@@ -28,13 +29,28 @@ Progress = Callable[[str], None]
 log = structlog.get_logger(__name__)
 
 
+class Pace(NamedTuple):
+    """The least that a stream must deliver in each period."""
+
+    size_bytes: int
+    period_s: float
+
+
+FAST = Pace(10 * 10**6, 30.0)  # while another sender may be faster
+SLOWEST = Pace(10**6, 300.0)  # a sender may be busy with other nodes, or wait for its engine's export
+
+
+class TooSlowError(OSError):
+    """A sender misses its pace; the text is a part of a sentence."""
+
+
 class Layer:
     """A file that is named by the digest that it is to have. What it has stays for the next attempt."""
 
     def __init__(self, path: Path, size_bytes: int) -> None:
         """Blocks."""
         self.digest, self.size_bytes = path.name, size_bytes
-        self._path = path
+        self.path = path
         path.touch()
         with path.open("rb") as file:
             self._hash = hashlib.file_digest(file, "sha256")
@@ -47,22 +63,43 @@ class Layer:
                 raise BadImageError(f"layer {self.digest[7:19]} is incomplete")
             await in_thread(self._append, data)
         if f"sha256:{self._hash.hexdigest()}" != self.digest:
-            await in_thread(self._path.write_bytes, b"")
+            await in_thread(self.path.write_bytes, b"")
             self._hash, self.offset = hashlib.sha256(), 0
             raise BadImageError(f"layer {self.digest[7:19]} does not match its digest")
 
     def _append(self, data: bytes) -> None:
-        with self._path.open("r+b") as file:
+        with self.path.open("r+b") as file:
             file.seek(self.offset)
             file.write(data)
         self._hash.update(data)
         self.offset += len(data)
 
 
-async def read_manifest(read: Read, source: TransferSource, image_id: str) -> ImageManifest:
-    """The manifest of an image, whose sizes are only the sender's word.  Raises CallError and BadImageError."""
+async def _paced(pieces: AsyncGenerator[bytes, None], pace: Pace) -> AsyncGenerator[bytes, None]:
+    """The pieces; TooSlowError when they do not keep the pace."""
+    clock, owed_bytes, deadline = asyncio.get_running_loop().time, 0, 0.0
+    async with aclosing(pieces):
+        while True:
+            if owed_bytes <= 0:
+                owed_bytes, deadline = pace.size_bytes, clock() + pace.period_s
+            try:
+                async with asyncio.timeout_at(deadline):
+                    data = await anext(pieces, b"")
+            except TimeoutError:
+                raise TooSlowError(f"it sent less than {pace.size_bytes / 1e6:g} MB in {pace.period_s:g} s") from None
+            if not data:
+                return
+            owed_bytes -= len(data)
+            yield data
+
+
+async def read_manifest(read: Read, source: TransferSource, image_id: str, *, is_last: bool = True) -> ImageManifest:
+    """The manifest of an image, whose sizes are only the sender's word. `is_last`: no other sender is left to ask.
+
+    Raises CallError, BadImageError and TooSlowError.
+    """
     data = b""
-    async with aclosing(read(source, MANIFEST, 0)) as pieces:
+    async with aclosing(_paced(read(source, MANIFEST, 0), SLOWEST if is_last else FAST)) as pieces:
         while len(data) <= MAX_MANIFEST_BYTES and (piece := await anext(pieces, b"")):
             data += piece
     try:
@@ -75,7 +112,10 @@ async def read_manifest(read: Read, source: TransferSource, image_id: str) -> Im
 
 
 class Download:
-    """Reads several layers at a time, each from the source that has the least to do. One that fails is dropped."""
+    """Reads several layers at a time, each from the source that has the least to do.
+
+    A source that fails is dropped. One that is slow is used again only when all are.
+    """
 
     def __init__(self, read: Read, sources: Sequence[TransferSource], layers: Sequence[Layer]) -> None:
         self._read = read
@@ -83,6 +123,7 @@ class Download:
         self._layers = layers
         self._streams: Counter[str] = Counter()  # of every source that was used
         self._failures: dict[str, str] = {}
+        self._slow: set[str] = set()
         self._turns = asyncio.Semaphore(MAX_STREAMS_OF_READER)
 
     async def run(self, progress: Progress) -> None:
@@ -105,19 +146,24 @@ class Download:
     async def _complete(self, layer: Layer) -> None:
         async with self._turns:
             while usable := [node for node in self._sources if node not in self._failures]:
-                if await self._receive(layer, min(usable, key=self._streams.__getitem__)):
+                fast = [node for node in usable if node not in self._slow]
+                node = min(fast or usable, key=self._streams.__getitem__)
+                if await self._receive(layer, node, may_switch=bool(fast) and len(usable) > 1):
                     return
         raise RefusedError("; ".join(f"from {node}: {why}" for node, why in sorted(self._failures.items())))
 
-    async def _receive(self, layer: Layer, node: str) -> bool:
+    async def _receive(self, layer: Layer, node: str, *, may_switch: bool) -> bool:
         began_at = layer.offset
         self._streams[node] += 1
         try:
-            async with aclosing(self._read(self._sources[node], layer.digest, began_at)) as pieces:
+            stream = self._read(self._sources[node], layer.digest, began_at)
+            async with aclosing(_paced(stream, FAST if may_switch else SLOWEST)) as pieces:
                 await layer.receive(pieces)
-        except (CallError, BadImageError) as error:
+        except (CallError, BadImageError, TooSlowError) as error:
             log.warning("layer not received", node=node, layer=layer.digest, offset=layer.offset, reason=str(error))
-            if layer.offset >= began_at:  # else the wrong bytes may have been those of the sender before
+            if isinstance(error, TooSlowError) and may_switch:
+                self._slow.add(node)
+            elif layer.offset >= began_at:  # else the wrong bytes may have been those of the sender before
                 self._failures[node] = str(error).rstrip(".")
             return False
         finally:

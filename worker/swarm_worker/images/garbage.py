@@ -33,8 +33,8 @@ async def collect(
             unused.append((time.time() - store.used_at_s(image), image))
     for image in garbage(unused, max_age_s, limit_bytes):
         try:
-            await in_thread(store.engine.remove, image)
-            log.info("unused image removed", id=image.id, names=list(image.names))
+            if await in_thread(store.remove, image):
+                log.info("unused image removed", id=image.id, names=list(image.names))
         except RefusedError as error:
             log.info("unused image stays", id=image.id, reason=str(error))
 

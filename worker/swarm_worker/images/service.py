@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from weakref import WeakValueDictionary
 
-from swarm_api.image_archive import sizes_of
+from swarm_api.image_archive import require_plain_layer, sizes_of
 from swarm_api.image_names import digest_of
 from swarm_api.images_pb2 import (
     ImageManifest,
@@ -39,21 +39,28 @@ class ImageService:
         self._receiving: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def adopt(self, name: str) -> str:
-        """Take over an image that was built here; its id."""
+        """Take over an image that was built or pulled here under this name or id; its id."""
         await in_thread(self.store.manage, name)
         await self.describe()
         return (await self.LookUpImage(ImageOnNode(name=name))).id
 
-    async def fetch(self, image_id: str, sources: Sequence[TransferSource], progress: Progress) -> None:
-        """Get an image from other nodes, unless it is here. It gets no name. RefusedError says why that failed."""
+    async def fetch(
+        self, image_id: str, sources: Sequence[TransferSource], progress: Progress, *, is_trusted: bool = True
+    ) -> None:
+        """Get an image from other nodes, unless it is here. It gets no name. RefusedError says why that failed.
+
+        `is_trusted` is false if only the senders vouch for the id, and so could have chosen any layers.
+        """
         if await in_thread(self.store.find, image_id):
             return
-        failure = ""
-        for first in range(len(sources)):  # with wrong sizes from the first, all others would seem to fail
+        failure, read = "", self._transfers.read
+        for first, source in enumerate(sources):  # with wrong sizes from the first, all others would seem to fail
             try:
-                manifest = await read_manifest(self._transfers.read, sources[first], image_id)
+                manifest = await read_manifest(read, source, image_id, is_last=first == len(sources) - 1)
                 async with self._received(manifest) as layers:
-                    await Download(self._transfers.read, sources[first:], layers).run(progress)
+                    await Download(read, sources[first:], layers).run(progress)
+                    for layer in () if is_trusted else layers:
+                        await in_thread(require_plain_layer, layer.path)
             except (CallError, OSError, RefusedError) as error:
                 failure = failure or str(error)
             else:
@@ -78,6 +85,7 @@ class ImageService:
         try:
             async with self._transfers.offer(request.reader_id, export.read) as source:
                 yield source
+                await self.describe()  # with the containerd store, the id may be known only now
                 await asyncio.Future()
         finally:
             export.readers -= 1

@@ -11,16 +11,16 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
 from itertools import takewhile
 from pathlib import Path
-from typing import TypeVar, TypeVarTuple
+from typing import Protocol, TypeVar, TypeVarTuple
 
 import structlog
 from swarm_api.atomic_file import write_private
 from swarm_api.ids import new_id
 from swarm_api.image_archive import SavedImage, layers_of, loadable
-from swarm_api.image_names import digest_in, digest_of, is_digest
+from swarm_api.image_names import digest_in, digest_of, listed_name
 from swarm_api.images_pb2 import Image, ImageManifest
 
-from swarm_worker.engine.images import DockerImages, Inspected
+from swarm_worker.engine.images import Inspected, Storage
 from swarm_worker.engine.overlay2 import Overlay2Image
 from swarm_worker.tasks.runtime import EngineError, NotFoundError
 from swarm_worker.transfers.disk import require_room
@@ -38,17 +38,29 @@ async def in_thread(function: Callable[[*Arguments], T], *arguments: *Arguments)
     return await asyncio.get_running_loop().run_in_executor(_threads, function, *arguments)
 
 
+class ImageEngine(Protocol):
+    """What the store needs from an engine; `engine.images.DockerImages` documents it."""
+
+    def storage(self) -> Storage: ...
+    def all(self) -> list[Image]: ...
+    def inspect(self, name: str) -> Inspected | None: ...
+    def save(self, engine_id: str) -> Iterator[bytes]: ...
+    def load(self, archive: Iterable[bytes]) -> str: ...
+    def tag(self, engine_id: str, name: str) -> None: ...
+    def remove(self, image: Image) -> None: ...
+
+
 @dataclass(slots=True)
 class _Note:
     id: str = ""  # the containerd store tells it only in an export
     used_at_s: float = 0.0  # 0: the cluster did not bring the image here
-    names: list[str] = field(default_factory=list)  # that the cluster gave it
+    names: list[str] = field(default_factory=list)  # that the cluster added; any other name makes it a user's image
 
 
 class ImageStore:
     """Its methods block, may be called from any thread, and raise EngineError, OSError, and CallError without room."""
 
-    def __init__(self, engine: DockerImages, folder: Path) -> None:
+    def __init__(self, engine: ImageEngine, folder: Path) -> None:
         self.engine = engine
         self.incoming = folder / "incoming"  # a folder of layers for each image that is on its way
         self._exports = folder / "exports"
@@ -80,12 +92,16 @@ class ImageStore:
                 note.id = digest_of(saved.config)
         return self._note(image.engine_id).id
 
+    def known_id(self, engine_id: str) -> str:
+        """What `id_of` returns, if that needs no export; else the engine's id. Does not block."""
+        return self._note(engine_id).id or engine_id
+
     def all(self) -> list[Image]:
         """All images. One that someone has given another name on the machine is theirs."""
         images = self.engine.all()
         for image in images:
             note = self._note(image.engine_id)
-            image.id = note.id or image.engine_id
+            image.id = self.known_id(image.engine_id)
             image.is_managed = bool(note.used_at_s) and all(one in note.names or digest_in(one) for one in image.names)
         return images
 
@@ -94,19 +110,35 @@ class ImageStore:
         return self._note(image.engine_id).used_at_s
 
     def manage(self, name: str) -> None:
-        """Note that the cluster brought this image here, and uses it now."""
-        image = self.get(name)
-        with self._changing(image.engine_id) as note:
-            note.used_at_s, note.names = time.time(), image.names
+        """Note that the cluster uses this image now, and that it brought the image here under this name or id."""
+        with self._changing(self.get(name).engine_id) as note:
+            note.used_at_s = time.time()
+            if not digest_in(name):
+                note.names = sorted({*note.names, listed_name(name)})
 
     def name(self, image_id: str, name: str) -> None:
-        """Give an image a name."""
-        engine_id = self.get(image_id).engine_id
-        if not is_digest(name):
-            self.engine.tag(engine_id, name)
-        if self._note(engine_id).used_at_s:
-            with self._changing(engine_id) as note:
-                note.used_at_s, note.names = time.time(), sorted({*note.names, name})
+        """Give an image a name. One that it has already remains the name of whoever gave it."""
+        image = self.get(image_id)
+        is_new = name != image_id and listed_name(name) not in image.names
+        if is_new:
+            self.engine.tag(image.engine_id, name)
+        if self._note(image.engine_id).used_at_s:
+            self.manage(name if is_new else image.engine_id)
+
+    def remove(self, image: Image) -> bool:
+        """Remove an image that `all` listed, unless its names have changed since; whether it is gone."""
+        now = self.engine.inspect(image.engine_id)
+        if now is not None and now.names != list(image.names):
+            return False
+        self.engine.remove(image)
+        return True
+
+    def discard(self, image_id: str, unless_in: str) -> None:
+        """Remove all that came of an image that has no name, unless the image named `unless_in` has its layers."""
+        shutil.rmtree(self.incoming / image_id, ignore_errors=True)
+        image, named = self.find(image_id), self.engine.inspect(unless_in)
+        if image is not None and not image.names and (named is None or named.layers != image.layers):
+            self.engine.remove(Image(engine_id=image.engine_id))
 
     def forget_removed(self) -> None:
         """Drop the notes of images that are gone; the file follows with the next change."""

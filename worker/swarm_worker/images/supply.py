@@ -3,13 +3,16 @@
 Theory of operation
     First come the nodes that are known to have it, then its registry, then all nodes.  Layers are taken from anyone,
     because they are checked.  The question is who says which image a name stands for.  If only workers do, the image is
-    loaded without its name, and then pulled: the engine finds that it has the layers, and the registry names it.
+    loaded without its name, and then pulled: the engine finds that it has the layers, and the registry names it.  Such
+    an unconfirmed copy only spares the registry, so it gets a limited time, and is removed unless the pull confirms it.
 """
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 
 import grpc
+import structlog
 from swarm_api.client.manager_channel import is_retried
 from swarm_api.image_names import listed_name
 from swarm_api.images_pb2 import FindImageRequest, FindImageResponse
@@ -19,9 +22,12 @@ from swarm_worker.images.download import Progress
 from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import in_thread
 from swarm_worker.manager_link.channels import reason_of
-from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
+from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 
+UNCONFIRMED_TIMEOUT_S = 300.0
 _SEARCHES = 2  # of all nodes: offers end with the manager that arranged them, and a lost node is not down at once
+
+log = structlog.get_logger(__name__)
 
 
 class Supply:
@@ -36,12 +42,22 @@ class Supply:
         self._name = listed_name(name)
         self._progress = progress
         self._outcome = ""  # of the last search on other nodes
+        self._unconfirmed: set[str] = set()  # ids of what was fetched on a worker's word alone
 
     async def run(self, pull: Callable[[], Awaitable[None]], *, trusts_workers: bool) -> None:
         """Have the image under its name; raises as `tasks.executor.ProvideImage` says."""
+        try:
+            await self._search(pull, trusts_workers=trusts_workers)
+        finally:
+            await self._discard_unconfirmed()
+
+    async def _search(self, pull: Callable[[], Awaitable[None]], *, trusts_workers: bool) -> None:
         async with self._found(everywhere=False) as found:
-            if await self._take(found, FindImageResponse.TRUST_FULL):
-                return
+            if found.trust == FindImageResponse.TRUST_FULL:
+                if await self._take(found):
+                    return
+            elif found.id and trusts_workers:
+                await self._load_unconfirmed(found)
             try:
                 await pull()
             except RefusedError as error:
@@ -55,24 +71,38 @@ class Supply:
             async with self._found(everywhere=True) as found:
                 if not found.id:
                     break
-                if found.trust >= enough and await self._take(found, enough):
+                if found.trust >= enough and await self._take(found):
                     return
         raise RefusedError(f"{refusal}; {self._outcome}")
 
-    async def _take(self, found: FindImageResponse, enough: int) -> bool:
-        """Fetch what was found, and name it if there is enough trust; whether the image is here now."""
-        if not found.id:
-            return False
+    async def _take(self, found: FindImageResponse) -> bool:
+        """Fetch what was found, and name it; whether the image is here now."""
+        self._unconfirmed.discard(found.id)
         try:
             await self._images.fetch(found.id, found.sources, self._progress)
         except RefusedError as error:
             self._outcome = f"fetching it from other nodes failed: {error}"
             return False
-        if found.trust < enough:
-            return False
         if not await in_thread(self._images.store.engine.inspect, self._name):  # else a user has pushed one meanwhile
             await in_thread(self._images.store.name, found.id, self._name)
         return True
+
+    async def _load_unconfirmed(self, found: FindImageResponse) -> None:
+        if await in_thread(self._images.store.find, found.id):
+            return  # not ours to remove
+        self._unconfirmed.add(found.id)
+        try:
+            async with asyncio.timeout(UNCONFIRMED_TIMEOUT_S):
+                await self._images.fetch(found.id, found.sources, self._progress, is_trusted=False)
+        except (RefusedError, TimeoutError) as error:
+            log.info("unconfirmed copy not loaded", image=self._name, reason=str(error) or "it takes too long")
+
+    async def _discard_unconfirmed(self) -> None:
+        for image_id in self._unconfirmed:
+            try:
+                await in_thread(self._images.store.discard, image_id, self._name)
+            except EngineError as error:
+                log.info("unconfirmed copy stays until it is garbage", id=image_id, reason=str(error))
 
     @asynccontextmanager
     async def _found(self, *, everywhere: bool) -> AsyncIterator[FindImageResponse]:

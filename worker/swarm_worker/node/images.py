@@ -1,7 +1,7 @@
 """Connects the package `images` to the node, and imports it only when it is needed."""
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import aclosing
 from functools import cached_property
 from typing import TYPE_CHECKING
@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING
 import grpc
 import structlog
 from swarm_api import images_pb2, node_images_pb2
+from swarm_api.image_names import id_bytes
+from swarm_api.images_pb2 import ImageNames
 from swarm_api.images_pb2_grpc import ImagesStub
-from swarm_api.objects_pb2 import ImageNames
+from swarm_api.objects_pb2 import ReportedImage
 
 from swarm_worker.config import Config
 from swarm_worker.errors import CallError
@@ -66,6 +68,11 @@ class Images:
         trusts_workers = self._config.image_names_from == "nodes"
         await Supply(self.service, self._leader, name, progress).run(pull, trusts_workers=trusts_workers)
         await self._describe()
+
+    def identify(self, images: Iterable[ReportedImage]) -> None:
+        """Replace the engine's ids by the cluster's, which differ with the containerd store."""
+        for image in images if self._config.images_dir.exists() else ():
+            image.id = id_bytes(self.service.store.known_id(f"sha256:{image.id.hex()}"))
 
     async def answer(self, rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         """The serialized answers to one of `IMAGE_RPCS`; CallError when it fails."""

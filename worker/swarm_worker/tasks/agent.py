@@ -14,7 +14,7 @@ import structlog
 from swarm_api.defaults import MAX_PROBLEM_LENGTH, MAX_PROBLEMS
 from swarm_api.dispatcher_pb2 import SessionMessage
 from swarm_api.latencies import Latencies
-from swarm_api.objects_pb2 import Disk, NodeDescription, Task, TaskStatus
+from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage, Task, TaskStatus
 from swarm_api.states import state_name
 from swarm_api.types_pb2 import TaskState
 
@@ -52,6 +52,7 @@ class Agent:
         cluster_id: str,
         clock: Callable[[], float] = time.time,
         provide_image: ProvideImage = only_pull,
+        identify_images: Callable[[Iterable[ReportedImage]], None] = lambda _: None,
     ) -> None:
         self.assignments = AssignmentSet()
         self.reports = PendingReports()
@@ -64,6 +65,7 @@ class Agent:
         self._assignments_file = assignments_file
         self._node_id = node_id
         self._clock = clock
+        self._identify_images = identify_images
         self._network = network
         self._reconciler = NetworkReconciler(network, self.assignments, self._on_networks)
         self._executor = TaskExecutor(
@@ -291,6 +293,9 @@ class Agent:
     async def describe(self) -> None:
         """Look at the machine, and have the managers learn what has changed."""
         description = await self._executor.describe()
+        if description.engine_error:  # the images are still there, and the managers compare others' claims with them
+            description.images.extend(self.description.images)
+        self._identify_images(description.images)
         description.MergeFrom(await asyncio.to_thread(self._network.describe))
         self._network_condition = self._network.condition
         description.MergeFrom(self._network_condition)

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Protocol, TypeVar
 
 import structlog
-from swarm_api.image_names import local_name
+from swarm_api.image_names import local_name, needed_images, parse_image
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
 from swarm_api.specs_pb2 import ContainerSpec, Hook
@@ -172,18 +172,20 @@ class TaskExecutor:
         try:
             return await self._run_in(self._starts, self._create, task, values)
         except ImageMissingError:
-            await self._provide(task)
+            for image in needed_images(spec):
+                if not await self._run_in(self._starts, self._runtime.has_image, image):
+                    await self._provide(task, image)
         return await self._run_in(self._starts, self._create, task, values)
 
-    async def _provide(self, task: Task) -> None:
+    async def _provide(self, task: Task, image: str) -> None:
         """Get a missing image, once for the tasks of a service: another one may have other credentials."""
         spec = task.spec.container
-        image = local_name(spec)
         key = (task.service_id, image)
 
         async def pull() -> None:
             if spec.pull_policy == ContainerSpec.PULL_POLICY_NEVER:
-                raise RefusedError(f"image {spec.image} is not on this node, and its pull policy is never")
+                shown = spec.image if image == local_name(spec) else image
+                raise RefusedError(f"image {shown} is not on this node, and its pull policy is never")
             await asyncio.gather(*(self._pull(task_id, image) for task_id in waiting))
 
         def progress(text: str) -> None:
@@ -242,7 +244,10 @@ class TaskExecutor:
         pull = self._pulling.get(image)
         if pull is None:
             log.info("pulling image", image=image)
-            pull = asyncio.ensure_future(self._run_in(self._pulls, self._runtime.pull, image, self._sources(task_id)))
+            sources = self._sources(task_id)
+            if sources and sources[-1].host != parse_image(image).registry:  # a mounted image from elsewhere
+                sources = ()
+            pull = asyncio.ensure_future(self._run_in(self._pulls, self._runtime.pull, image, sources))
             self._pulling[image] = pull
             pull.add_done_callback(lambda _: self._pulling.pop(image, None))
         try:

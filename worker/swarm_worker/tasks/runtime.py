@@ -99,6 +99,9 @@ class Runtime(Protocol):
         adopted if it was started, and replaced if it was not.
         """
 
+    def has_image(self, image: str) -> bool:
+        """Whether the engine has an image of this name or id."""
+
     def pull(self, image: str, sources: Sequence[RegistrySource] = ()) -> None:
         """Pull the image from the first source that has it; may take minutes. RefusedError says why it failed."""
 

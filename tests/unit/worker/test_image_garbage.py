@@ -1,0 +1,71 @@
+"""A node removes only the images that the cluster brought to it."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from swarm_api.images_pb2 import Image
+from swarm_worker.images.garbage import collect, garbage
+from swarm_worker.images.store import ImageStore
+
+from tests.unit.worker.image_engine import Content, MemoryEngine, service_of
+
+WEB, OTHER = Content(b"web"), Content(b"other")
+PINNED = f"web:sha256-{'a' * 64}"
+
+
+async def collect_all(store: ImageStore, *kept: str, meanwhile: Callable[[], object] = lambda: None) -> None:
+    """Collect as if every image were too old; `meanwhile` happens while the managers are asked."""
+
+    async def kept_of(_: list[str]) -> tuple[str, ...]:
+        meanwhile()
+        return kept
+
+    await collect(store, kept_of, max_age_s=-1, limit_bytes=0)
+
+
+async def test_what_the_cluster_brought_goes_when_no_service_names_it(tmp_path: Path) -> None:
+    images = service_of(engine := MemoryEngine(), tmp_path)
+    engine.put(WEB, PINNED)
+    await images.adopt(PINNED)
+    images.store.name(WEB.id, "web")
+    await collect_all(images.store, PINNED)
+    assert list(engine.layers) == [WEB.id]
+    await collect_all(service_of(engine, tmp_path).store)  # after a restart of the worker
+    assert not engine.layers
+
+
+@pytest.mark.parametrize("own", ["mine:1", "web:latest"])
+async def test_an_own_image_stays_when_the_cluster_builds_or_pulls_the_same(tmp_path: Path, own: str) -> None:
+    images = service_of(engine := MemoryEngine(), tmp_path)
+    engine.put(WEB, own, PINNED)
+    await images.adopt(PINNED)
+    images.store.name(WEB.id, "web")
+    await collect_all(images.store)
+    assert engine.names.get(own) == WEB.id
+
+
+async def test_an_image_stays_that_someone_names_while_it_is_in_use(tmp_path: Path) -> None:
+    images = service_of(engine := MemoryEngine(), tmp_path)
+    engine.put(WEB, PINNED)
+    await images.adopt(PINNED)
+    await collect_all(images.store, PINNED, meanwhile=lambda: engine.tag(WEB.id, "mine:1"))
+    await collect_all(images.store)
+    assert engine.names.get("mine:1") == WEB.id
+
+
+async def test_an_image_stays_that_takes_the_name_of_garbage_during_a_collection(tmp_path: Path) -> None:
+    images = service_of(engine := MemoryEngine(), tmp_path)
+    engine.put(WEB)
+    await images.adopt(WEB.id)
+    images.store.name(WEB.id, "web")
+    await collect_all(images.store, meanwhile=lambda: engine.put(OTHER, "web"))
+    assert engine.names == {"web:latest": OTHER.id}
+
+
+@pytest.mark.parametrize(("limit_bytes", "removed"), [(99, "a"), (20, "ab"), (0, "abc")])
+def test_garbage_is_too_old_or_too_much_but_never_new(limit_bytes: int, removed: str) -> None:
+    unused = [
+        (hours * 3600, Image(id=name, size_bytes=10)) for name, hours in {"c": 2, "a": 30, "d": 0, "b": 9}.items()
+    ]
+    assert "".join(image.id for image in garbage(unused, 24 * 3600, limit_bytes)) == removed
