@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from swarm_api.volumes_pb2 import FilePart, VolumeChunk
 
-PART_BYTES = 256 * 1024
+PART_BYTES = 512 * 1024
 
 
 def parts_of(
@@ -26,10 +26,11 @@ def chunks_of(parts: Iterable[FilePart]) -> Iterator[VolumeChunk]:
     """The parts in chunks; the last one says that it is."""
     chunk, size_bytes = VolumeChunk(), 0
     for part in parts:
-        chunk.parts.add().CopyFrom(part)  # `append` would serialize and parse it
-        size_bytes += part.ByteSize()
-        if size_bytes >= PART_BYTES:
+        more_bytes = part.ByteSize()
+        if size_bytes and size_bytes + more_bytes > PART_BYTES:
             yield chunk
             chunk, size_bytes = VolumeChunk(), 0
+        chunk.parts.add().CopyFrom(part)  # `append` would serialize and parse it
+        size_bytes += more_bytes
     chunk.is_last = True
     yield chunk

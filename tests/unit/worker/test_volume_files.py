@@ -72,12 +72,12 @@ def test_a_size_is_what_du_says(source: Path) -> None:
 def test_a_receiver_that_died_resumes_at_its_checkpoint(
     source: Path, target: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(copying, "CHECKPOINT_CHUNKS", 5)
+    monkeypatch.setattr(copying, "CHECKPOINT_CHUNKS", 4)
     receiver, whole = Receiver(target), list(frames(source))
     for frame in whole:
         receiver.take(frame)
     assert not list(target.iterdir())
-    assert resume(source, target) == len(whole) - 5
+    assert resume(source, target) == len(whole) - 4
     assert described(target) == described(source)
 
 

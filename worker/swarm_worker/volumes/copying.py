@@ -23,7 +23,7 @@ from swarm_api.volumes_pb2 import VolumeChunk
 from swarm_worker.volumes.reader import read_folder
 from swarm_worker.volumes.staging import Staging
 
-CHECKPOINT_CHUNKS = 512  # about 128 MiB
+CHECKPOINT_CHUNKS = 256  # at most 128 MiB
 _DIGEST_BYTES = 32
 _NONCE = bytes(12)  # each chunk has its own key
 
