@@ -3,7 +3,8 @@
 Measured   `swarm-cli volume move` of a volume without tasks, from its start to its exit; how much the workers grow
 Volume     --size-mb of random data: nine tenths in one file, the rest in files of 100 kB
 Links      1 Gbit/s; and the testbed's own, where the processors are the limit
-Peer       `tar -c` into a plain TCP connection, `tar -x` and `sync`: nothing is encrypted, checked or deleted
+Peer       `tar -c` into a plain TCP connection, `tar -x` and `sync`: nothing is encrypted, checked or deleted, and no
+           command starts. It goes first, so the move finds the files in the page cache
 """
 
 import os

@@ -66,7 +66,7 @@ class Receiver:
                 sync_folder(self._note.parent)
             raise DamagedError(errno.EBADMSG, f"chunk {progress.chunks + 1} does not match its digest")
         try:
-            chunk = VolumeChunk.FromString(content)
+            chunk = VolumeChunk.FromString(content)  # type: ignore[arg-type]  # any buffer will do
         except DecodeError as error:
             raise OSError(errno.EBADMSG, "the other node sends something else than files") from error
         self._staging.write(chunk)
