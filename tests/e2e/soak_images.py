@@ -83,10 +83,28 @@ def test_a_registry_sends_an_image_once_and_beats_a_workers_copy(
     assert 10e6 < own.sent_bytes() - before < 20e6
     swarm.cli("service", "rm", "once")
     make_image(swarm.hosts[4], forged, 1)
-    swarm.cli("image", "ls")  # the managers learn of it
+    forged_id = swarm.ask("image", "ls", forged)["images"][0]["id"]  # the managers learn of it
     run_on(swarm, swarm.hosts[1], "forged", forged)
     assert outcome(swarm, "forged") == "running"
     assert swarm.cli("exec", "forged", "cat", "/name").stdout == f"{forged} of n6"
+    assert forged_id not in swarm.hosts[1].run(["docker", "images", "-aq", "--no-trunc"]).stdout
+
+
+def test_a_holder_that_is_down_confirms_or_contradicts_the_others(testbed: Testbed, swarm: Swarm) -> None:
+    *_, reader, origin, other = swarm.hosts
+    for host, name in ((origin, "agreed:1"), (origin, "disputed:1"), (other, "disputed:1")):
+        make_image(host, name, 0)
+    run_on(swarm, other, "copy", "agreed:1")
+    assert outcome(swarm, "copy") == "running"
+    origin.power_off()
+    try:
+        for name in ("agreed", "disputed"):
+            run_on(swarm, reader, name, f"{name}:1")
+        assert outcome(swarm, "agreed") == "running"
+        assert "n4, n5 have different images" in outcome(swarm, "disputed")
+    finally:
+        testbed.power_on(origin)
+        swarm.wait_ready()
 
 
 def test_a_damaged_layer_is_refused(swarm: Swarm) -> None:
