@@ -16,6 +16,8 @@ def test_a_task_gets_the_missing_layers_from_the_only_node_that_has_its_image(sw
     assert swarm.cli("exec", "lonely", "cat", "/name").stdout == f"lonely:1 of {holder.name}"
     assert [line["node"] for line in logged(reader, "layer received")[before:]] == [holder.name] * 2
     swarm.wait(lambda: f":{TRANSFER_PORT} " not in holder.run(["ss", "-ltn"]).stdout, "the end of the offer", 60)
+    rules = holder.run(["nft", "list", "chain", "ip", "sw_guard", "input"]).stdout.splitlines()
+    assert [rule for rule in rules if "ct count over" in rule and str(TRANSFER_PORT) in rule]
 
 
 def test_a_manager_relays_where_the_port_is_closed_and_its_copy_beats_a_workers(swarm: Swarm) -> None:

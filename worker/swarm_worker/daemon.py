@@ -72,7 +72,7 @@ def docker_engine(settings: Config, node: NodeFile) -> tuple[Runtime, Network]:
     """Docker's engine and the kernel's networking, for this node."""
     _import_engine()
     from swarm_api.addresses import split_address
-    from swarm_api.defaults import RAFT_PORT_OFFSET
+    from swarm_api.defaults import RAFT_PORT_OFFSET, TRANSFER_PORT
 
     from swarm_worker.engine.api import DockerApi
     from swarm_worker.engine.containers import DockerRuntime
@@ -83,9 +83,9 @@ def docker_engine(settings: Config, node: NodeFile) -> tuple[Runtime, Network]:
     networks = DockerNetworks(api)
     port = split_address(node.advertise_address)[1]
     api_ports = {port, split_address(node.listen_address)[1] if node.listen_address else port}
-    manager_ports = frozenset(api_ports | {port + RAFT_PORT_OFFSET for port in api_ports})
+    cluster_ports = frozenset(api_ports | {port + RAFT_PORT_OFFSET for port in api_ports} | {TRANSFER_PORT})
     network = NodeNetwork(
-        networks, node.node_id, node.overlay_address, settings.state_dir, settings.run_dir, manager_ports=manager_ports
+        networks, node.node_id, node.overlay_address, settings.state_dir, settings.run_dir, cluster_ports=cluster_ports
     )
     return DockerRuntime(api, networks, node.node_id), network
 

@@ -48,7 +48,7 @@ GUARDS = st.builds(
     guard.Guard,
     nodes=st.frozensets(ADDRESS),
     overlay_port=st.sampled_from([4790, 4791]),
-    manager_ports=st.just(frozenset({2377, 2378})),
+    cluster_ports=st.just(frozenset({2377, 2378})),
 )
 
 

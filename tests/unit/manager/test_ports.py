@@ -61,6 +61,7 @@ async def create(control: ControlRpcs, wanted: ServiceSpec) -> Service:
         ("7001:80", "7001/tcp of the nodes is for Raft"),
         ("4800:80/udp", "4800/udp of the nodes is for the overlay networks"),
         ("4792:80/udp", "4792/udp of the nodes is for the overlay networks"),
+        ("4790:80", "4790/tcp of the nodes is for images and volumes between the nodes"),
         ("22:22", "22/tcp of the nodes is for ssh"),
         ("53:53/udp", "53/udp of the nodes is for the DNS queries of containers"),
         ("mode=host,published=2377,target=80", "2377/tcp"),

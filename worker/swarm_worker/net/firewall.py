@@ -29,9 +29,9 @@ from swarm_worker.net.sysctl import has_ipv6
 class Firewall:
     """Keeps the tables equal to the plan. For one thread at a time."""
 
-    def __init__(self, driver: NetworkDriver, manager_ports: frozenset[int], underlay: Family = IPV4) -> None:
+    def __init__(self, driver: NetworkDriver, cluster_ports: frozenset[int], underlay: Family = IPV4) -> None:
         self._underlay = underlay
-        self._manager_ports = manager_ports
+        self._cluster_ports = cluster_ports
         self._overlay_port = VXLAN_PORT
         self._guards = {family: Table(guard.TABLE, family.nft) for family in FAMILIES}
         self._port_guard = PortGuard(driver)
@@ -56,14 +56,14 @@ class Firewall:
         for network in plan.networks.values():  # all have the same; a device may outlive its network
             self._overlay_port = network.vxlan_port
         for family in {IPV4, self._underlay}:
-            self._guards[family].apply(guard.guard(plan, self._overlay_port, self._manager_ports, family))
+            self._guards[family].apply(guard.guard(plan, self._overlay_port, self._cluster_ports, family))
             if full:
                 self._guards[family].verify()
 
     def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> None:
         """Write all other rules; with `full`, also those that another program changed."""
         if self._underlay is IPV4 and has_ipv6():
-            steps.run(self._guards[IPV6].apply, guard.Ipv6Guard(self._manager_ports))
+            steps.run(self._guards[IPV6].apply, guard.Ipv6Guard(self._cluster_ports))
             if full:
                 steps.run(self._guards[IPV6].verify)
         for family, routing in self._routing.items():

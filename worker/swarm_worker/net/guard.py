@@ -19,7 +19,8 @@ The port is filtered in IPv6 only where the nodes use that: otherwise the device
 
 A manager keeps memory for each connection, also before anyone authenticates: `input` refuses more than MAX_CONNECTIONS
 at a time from one address. Nodes may open more: `forward` limits their containers, which arrive with their address.
-Managers listen on IPv6, too; a second table limits the connections from each address there.
+The same holds for the port on which a worker sends images and volumes.
+Both listen on IPv6, too; a second table limits the connections from each address there.
 """
 
 from dataclasses import dataclass, replace
@@ -36,7 +37,7 @@ from swarm_worker.net.plan import NetworkPlan
 TABLE = "sw_guard"
 _VXLAN_ID = "@th,96,24"  # in a packet: 24 bits after the UDP header and the first half of VXLAN's
 PROBE_BYTES = 12  # of a datagram of `swarm-cli doctor`, with its UDP header: too short for VXLAN's
-MAX_CONNECTIONS = 200  # to a node's manager, from one address
+MAX_CONNECTIONS = 200  # to a node's manager and worker, from one address
 
 
 @dataclass(frozen=True)
@@ -45,13 +46,13 @@ class Guard(Rules):
 
     nodes: frozenset[str]  # the addresses that overlay traffic comes from, and those of the nodes
     overlay_port: int
-    manager_ports: frozenset[int]
+    cluster_ports: frozenset[int]
     encrypted: tuple[tuple[int, str], ...] = ()  # the VXLAN id and the tunnel addresses of each encrypted network
     family: Family = IPV4
 
     def full(self) -> str:
         ip, address_type = self.family.nft, self.family.address_type
-        to_manager = _to_manager(self.manager_ports)
+        to_cluster = _to_cluster(self.cluster_ports)
         return "\n".join(
             [
                 f"table {ip} {TABLE}",
@@ -75,11 +76,11 @@ class Guard(Rules):
                 "    type filter hook input priority -10;",
                 f"    udp dport {self.overlay_port} {ip} saddr != @nodes udp length != {PROBE_BYTES} drop",
                 *(f"    udp dport {self.overlay_port} {match} drop" for match in self._outside_of_tunnels()),
-                f'    iifname != "lo" {to_manager} {ip} saddr != @nodes {_refuse_more("clients", ip)}',
+                f'    iifname != "lo" {to_cluster} {ip} saddr != @nodes {_refuse_more("clients", ip)}',
                 "  }",
                 "  chain forward {",
                 "    type filter hook forward priority -10;",
-                f"    {to_manager} {ip} saddr != @nodes {ip} daddr @nodes {_refuse_more('containers', ip)}",
+                f"    {to_cluster} {ip} saddr != @nodes {ip} daddr @nodes {_refuse_more('containers', ip)}",
                 "  }",
                 "  chain postrouting {",
                 "    type filter hook postrouting priority 110;",
@@ -113,7 +114,7 @@ class Guard(Rules):
 class Ipv6Guard(Rules):
     """The contents of the table in the family ip6, where the nodes use IPv4."""
 
-    manager_ports: frozenset[int]
+    cluster_ports: frozenset[int]
 
     def full(self) -> str:
         limit = _refuse_more("clients", "ip6")
@@ -125,7 +126,7 @@ class Ipv6Guard(Rules):
                 "  set clients { type ipv6_addr; size 65535; flags dynamic; }",
                 "  chain input {",
                 "    type filter hook input priority -10;",
-                f'    iifname != "lo" {_to_manager(self.manager_ports)} {limit}',
+                f'    iifname != "lo" {_to_cluster(self.cluster_ports)} {limit}',
                 "  }",
                 "}",
                 "",
@@ -136,18 +137,18 @@ class Ipv6Guard(Rules):
         return "" if self == old else self.full()
 
 
-def guard(plan: NetworkPlan, overlay_port: int, manager_ports: frozenset[int], family: Family = IPV4) -> Guard:
+def guard(plan: NetworkPlan, overlay_port: int, cluster_ports: frozenset[int], family: Family = IPV4) -> Guard:
     """The guard of a node with this plan."""
     networks = plan.networks.values()
     nodes = {address for network in networks for address in network.peers.values()}
     nodes |= plan.other_nodes
     encrypted = tuple(sorted((n.vni, str(tunnel_subnet(IPv4Network(n.subnet)))) for n in networks if n.encrypted))
     return Guard(
-        frozenset(one for one in nodes if family_of(one) is family), overlay_port, manager_ports, encrypted, family
+        frozenset(one for one in nodes if family_of(one) is family), overlay_port, cluster_ports, encrypted, family
     )
 
 
-def _to_manager(ports: frozenset[int]) -> str:
+def _to_cluster(ports: frozenset[int]) -> str:
     return f"ct state new tcp dport {{ {', '.join(map(str, sorted(ports)))} }}"
 
 

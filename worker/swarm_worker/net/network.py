@@ -71,21 +71,21 @@ class NodeNetwork:
         state_dir: Path,
         run_dir: Path,
         *,
-        manager_ports: frozenset[int] = frozenset({API_PORT, API_PORT + RAFT_PORT_OFFSET}),
+        cluster_ports: frozenset[int] = frozenset({API_PORT, API_PORT + RAFT_PORT_OFFSET}),
         resolv_conf: Path = Path("/etc/resolv.conf"),
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """`node_address` is the IP address that other nodes send overlay traffic to.
 
-        `manager_ports` are those of this node's manager, if it has or gets one.
+        `cluster_ports` are the TCP ports of this node's transfers, and of its manager if it has or gets one.
         """
         self._node_id = node_id
         self._clock = clock
         self._node_address = node_address
         self._underlay = family_of(node_address)
-        self._manager_ports = manager_ports
+        self._cluster_ports = cluster_ports
         self._driver = ImpatientDriver(driver)
-        self._firewall = Firewall(self._driver, manager_ports, self._underlay)
+        self._firewall = Firewall(self._driver, cluster_ports, self._underlay)
         self.firewall_watch = FirewallWatch()
         self._overlays: Overlays | None = None
         self._keys = OverlayKeys(NodePaths(state_dir).overlay_key_file)
@@ -115,7 +115,7 @@ class NodeNetwork:
         except those that containers are still attached to.
         """
         with self._lock:
-            plan = make_plan(assignments, self._node_id, self._manager_ports, self._underlay).reusing(self._plan)
+            plan = make_plan(assignments, self._node_id, self._cluster_ports, self._underlay).reusing(self._plan)
             full = self._is_invalid or self._clock() >= self._reconcile_at
             if self._wireguard is not None:  # what fails here is tried again, and reported, with everything else
                 full |= self._wireguard.is_lost or not Steps().run(self._wireguard.reopen_stuck, self._clock())

@@ -252,12 +252,12 @@ class NetworkPlan:
 def make_plan(
     assignments: Iterable[Assignment],
     node_id: str,
-    manager_ports: frozenset[int] = frozenset(),
+    cluster_ports: frozenset[int] = frozenset(),
     underlay: Family = IPV4,
 ) -> NetworkPlan:
     """The networking that a node with these assignments should have. Invalid ones are explained in `refused`.
 
-    No service gets the cluster's own ports (`manager_ports` and the overlay's), whatever the managers assign: nodes
+    No service gets the cluster's own ports (`cluster_ports` and the overlay's), whatever the managers assign: nodes
     would lose the managers, and with them the way to remove the service.  `underlay` is the IP version between nodes.
     """
     items: dict[str | None, list[Assignment]] = defaultdict(list)
@@ -274,7 +274,7 @@ def make_plan(
     published = (item.port for item in items["port"] if item.port.port.published_port)
     ingress = (item for item in published if item.port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS)
     ports = tuple(sorted(_port(networks, item, node_id) for item in ingress))
-    own = {("tcp", port) for port in manager_ports} | {("udp", network.vxlan_port) for network in networks.values()}
+    own = {("tcp", port) for port in cluster_ports} | {("udp", network.vxlan_port) for network in networks.values()}
     own.add(("udp", WIREGUARD_PORT))
     refused += [
         f"Port {port.published_port}/{port.protocol} is the cluster's own and is not opened: publish another port."

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Network, IPv6Address, ip_address
 
 from swarm_api.addresses import AddressError, is_ip, split_address
-from swarm_api.defaults import API_PORT, RAFT_PORT_OFFSET, VXLAN_PORT, WIREGUARD_PORT
+from swarm_api.defaults import API_PORT, RAFT_PORT_OFFSET, TRANSFER_PORT, VXLAN_PORT, WIREGUARD_PORT
 from swarm_api.objects_pb2 import Node, Service
 from swarm_api.types_pb2 import PortConfig
 
@@ -31,6 +31,7 @@ def cluster_ports(view: View) -> dict[str, str]:
     for port in {API_PORT, *map(_api_port, view.nodes.values())}:
         found[f"tcp/{port}"] = "for the managers' API"
         found[f"tcp/{port + RAFT_PORT_OFFSET}"] = "for Raft between the managers"
+    found[f"tcp/{TRANSFER_PORT}"] = "for images and volumes between the nodes"
     found[f"udp/{vxlan_port(view)}"] = found[f"udp/{WIREGUARD_PORT}"] = "for the overlay networks"
     return found
 
