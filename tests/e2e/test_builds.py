@@ -73,7 +73,7 @@ class Project:
     def release(self, image: str, version: str) -> None:
         """Put an image with the file /version into its registry, and leave it on no node."""
         self.write(image=image, build={"dockerfile_inline": f"FROM busybox:local\nRUN echo {version} >/version"})
-        self.cli("build --push")
+        self.cli("build --push --node n2")  # not on n1, which pulls: the history of builds keeps their configs
         forget(self.swarm, image.rpartition(":")[0], spare_used=True)
 
 
