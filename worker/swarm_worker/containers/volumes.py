@@ -6,6 +6,7 @@ import json
 import os
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import aclosing, closing, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
@@ -187,12 +188,15 @@ class VolumeRpcs(ContainerRpcs):
             with _explained(name, "written"):
                 receiver = await _on_thread(Receiver, volume.folder)
                 try:
-                    await self._receive(receiver, request.source, shown)
+                    with ThreadPoolExecutor(1, "receive") as thread:  # each thread keeps a heap of its own
+                        await self._receive(receiver, request.source, shown, thread)
                 finally:
                     await _on_thread(receiver.close)
         return receiver.progress
 
-    async def _receive(self, receiver: Receiver, source: TransferSource, shown: FetchProgress) -> None:
+    async def _receive(
+        self, receiver: Receiver, source: TransferSource, shown: FetchProgress, thread: Executor
+    ) -> None:
         async with aclosing(self._transfers.read(source, offset=receiver.progress.copied_bytes)) as received:
             while not receiver.progress.is_complete:
                 shown.copied_bytes = receiver.progress.copied_bytes
@@ -203,7 +207,7 @@ class VolumeRpcs(ContainerRpcs):
                 except CallError as error:
                     kind = RefusedError if error.code is grpc.StatusCode.FAILED_PRECONDITION else UnavailableError
                     raise kind(f"Reading from {source.node} failed. {error}") from error
-                await _on_thread(receiver.take, frame)
+                await _on_thread(receiver.take, frame, thread=thread)
 
     def _stop_fetching(self, copy: VolumeCopy) -> None:
         if (work := self._fetches.get((copy.volume, copy.id))) is not None:
@@ -314,9 +318,9 @@ def _explained(name: str, done: str) -> Iterator[None]:
         raise RefusedError(f"Volume {name} cannot be {done}{where}: {error.strerror}{remedy}.") from error
 
 
-async def _on_thread(work: Callable[..., T], *arguments: object) -> T:
+async def _on_thread(work: Callable[..., T], *arguments: object, thread: Executor | None = None) -> T:
     """As `asyncio.to_thread`, but a cancellation waits for the work: what follows may touch the same files."""
-    result = asyncio.get_running_loop().run_in_executor(None, work, *arguments)
+    result = asyncio.get_running_loop().run_in_executor(thread, work, *arguments)
     try:
         return await asyncio.shield(result)
     finally:
