@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from bench.arena import hosts_up, parser
 from bench.figures import Figure, Limit, Report
 from testbed.host import Host
+from testbed.process import resident_bytes
 from testbed.swarm import Swarm
 
 _GIGABIT = ["tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "1gbit", "burst", "1m", "limit", "2m"]
@@ -85,7 +86,8 @@ def _move(swarm: Swarm, target: Host, at_rest: dict[Host, float]) -> tuple[float
 
 
 def _memory_mb(host: Host) -> float:
-    return host.memory_bytes()["swarm-worker"] / 1e6
+    """Not the sum: until its `exec`, a child has the worker's name and shows the worker's memory."""
+    return max(resident_bytes(one.pid) for one in host.processes() if one.name == "swarm-worker") / 1e6
 
 
 def _tar(source: Host, target: Host) -> float:
