@@ -6,7 +6,6 @@ Nothing is extracted: layers stay the tar files that they are.
 import gzip
 import io
 import json
-import re
 import tarfile
 import zlib
 from collections.abc import Generator, Iterable, Iterator, Mapping
@@ -21,9 +20,6 @@ PIECE_BYTES = 128 * 1024  # each stream has several copies of one in memory
 MAX_MANIFEST_BYTES = 1000 * 1000
 _MAX_LAYERS = 500
 _GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
-#: How engines recognize gzip, bzip2, xz and zstd, whose skippable frames begin in 16 ways.
-_COMPRESSED = re.compile(rb"\x1f\x8b|BZh|\xfd7zXZ|\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18")
-_MAX_HEADER_BYTES = 2**20  # as in Go's archive/tar
 
 
 class BadImageError(OSError):
@@ -86,30 +82,6 @@ class SavedImage:
                 yield cast("IO[bytes]", gzip.GzipFile(fileobj=file, mode="rb")) if start.startswith(_GZIP) else file
         except (tarfile.TarError, zlib.error, EOFError, ValueError, LookupError, TypeError) as error:
             raise BadImageError(f"what 'docker save' wrote is not a whole image ({error})") from error
-
-
-class _HeaderReader(io.BufferedReader):
-    """tarfile reads an extended header in one piece, however long it claims to be."""
-
-    def read(self, size: int | None = -1, /) -> bytes:
-        if size is None or not 0 <= size <= _MAX_HEADER_BYTES:
-            raise tarfile.TarError("a header is too long")
-        return super().read(size)
-
-
-def require_plain_layer(path: Path) -> None:
-    """Raise BadImageError if a layer could unpack to more than its size: it is compressed, or has sparse files."""
-    try:
-        with _HeaderReader(io.FileIO(path)) as file:
-            if _COMPRESSED.match(file.peek()):
-                raise tarfile.TarError("it is compressed")
-            with tarfile.open(fileobj=file, mode="r:", ignore_zeros=True) as archive:
-                while (member := archive.next()) is not None:
-                    if member.issparse():
-                        raise tarfile.TarError("it has a sparse file")
-                    archive.members.clear()  # type: ignore[attr-defined]  # tarfile keeps them all
-    except (tarfile.TarError, ValueError, RecursionError) as error:
-        raise BadImageError(f"layer {path.name[7:19]} is not a plain tar file ({error})") from error
 
 
 def pieces_of(file: IO[bytes]) -> Iterator[bytes]:

@@ -30,13 +30,14 @@ def layer_with(text: str) -> bytes:
 
 @dataclass(frozen=True)
 class Content:
-    """An image of one layer."""
+    """An image of one layer, which it may have several times."""
 
     layer: bytes
+    times: int = 1
 
     @property
     def config(self) -> bytes:
-        return json.dumps({"rootfs": {"diff_ids": [digest_of(self.layer)]}}).encode()
+        return json.dumps({"rootfs": {"diff_ids": [digest_of(self.layer)] * self.times}}).encode()
 
     @property
     def id(self) -> str:
@@ -98,7 +99,7 @@ class Holders:
 
     async def read(self, source: TransferSource, part: str, offset: int) -> AsyncGenerator[bytes, None]:
         layer = self._content.layer
-        manifest = ImageManifest(config=self._content.config, layer_sizes_bytes=[len(layer)])
+        manifest = ImageManifest(config=self._content.config, layer_sizes_bytes=[len(layer)] * self._content.times)
         data = (manifest.SerializeToString() if part == MANIFEST else layer)[offset:]
         if source.node == ("slow-manifest" if part == MANIFEST else "slow"):
             yield data[:1]

@@ -63,6 +63,21 @@ async def test_an_image_stays_that_takes_the_name_of_garbage_during_a_collection
     assert engine.names == {"web:latest": OTHER.id}
 
 
+async def test_an_image_stays_that_is_pushed_again_while_older_garbage_is_removed(tmp_path: Path) -> None:
+    class Busy(MemoryEngine):
+        def remove(self, image: Image) -> None:
+            super().remove(image)
+            if image.engine_id == OTHER.id:
+                images.store.name(WEB.id, "web")
+
+    images = service_of(engine := Busy(), tmp_path)
+    for content, name in ((OTHER, "other"), (WEB, "web")):
+        engine.put(content, name)
+        await images.adopt(name)
+    await collect_all(images.store)
+    assert engine.names == {"web:latest": WEB.id}
+
+
 @pytest.mark.parametrize(("limit_bytes", "removed"), [(99, "a"), (20, "ab"), (0, "abc")])
 def test_garbage_is_too_old_or_too_much_but_never_new(limit_bytes: int, removed: str) -> None:
     unused = [

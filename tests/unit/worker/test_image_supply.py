@@ -1,23 +1,27 @@
 """What a node takes from workers whose word nothing confirms, and how long it waits for a slow one."""
 
+import asyncio
 import bz2
 import gzip
-import io
 import lzma
 import tarfile
-from collections.abc import AsyncIterator
+import threading
+from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
 from typing import Any
 
 import grpc
 import pytest
+from swarm_api.image_names import digest_of
 from swarm_api.images_pb2 import FindImageResponse
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.images import download, supply
+from swarm_worker.images.service import ImageService
 from swarm_worker.images.supply import Supply
-from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.tasks.runtime import RefusedError, UnavailableError
 
 from tests.unit.worker.image_engine import Content, MemoryEngine, layer_with, service_of
+from tests.unit.worker.waiting import until
 
 pytestmark = pytest.mark.timeout(20)
 
@@ -25,13 +29,15 @@ GOOD, EVIL = Content(layer_with("good")), Content(layer_with("evil"))
 NAME = "registry.example/web:1"
 
 
-def header_only(**fields: Any) -> bytes:
+def header_only(form: int = tarfile.PAX_FORMAT, **fields: Any) -> bytes:
     header = tarfile.TarInfo("file")
     for name, value in fields.items():
         setattr(header, name, value)
-    with tarfile.open(fileobj=(archive := io.BytesIO()), mode="w") as writer:
-        writer.addfile(header)
-    return archive.getvalue()
+    return header.tobuf(form)
+
+
+def extended_header(data: bytes) -> bytes:
+    return header_only(type=tarfile.XHDTYPE, size=len(data)) + data + bytes(-len(data) % tarfile.BLOCKSIZE)
 
 
 async def supply_from(
@@ -42,6 +48,7 @@ async def supply_from(
     registry: Content | None = GOOD,
     trusts_workers: bool = True,
     engine: MemoryEngine | None = None,
+    service: ImageService | None = None,
 ) -> MemoryEngine:
     """Get the image NAME, for which a leader names these senders."""
     engine = engine or MemoryEngine()
@@ -60,7 +67,8 @@ async def supply_from(
     address = f"127.0.0.1:{leader.add_insecure_port('127.0.0.1:0')}"
     await leader.start()
     try:
-        search = Supply(service_of(engine, folder, offered), lambda: grpc.aio.insecure_channel(address), NAME, print)
+        service = service or service_of(engine, folder, offered)
+        search = Supply(service, lambda: grpc.aio.insecure_channel(address), NAME, print)
         await search.run(pull, trusts_workers=trusts_workers)
     finally:
         await leader.stop(None)
@@ -103,8 +111,17 @@ async def test_a_node_that_distrusts_workers_loads_nothing_on_their_word(tmp_pat
         header_only(type=tarfile.GNUTYPE_SPARSE),
         header_only(pax_headers={"GNU.sparse.size": str(2**40), "GNU.sparse.numblocks": "0"}),
         header_only(pax_headers={"comment": "x" * 2**21}),
+        header_only(name="a/" * 2000 + "file"),
+        header_only(tarfile.GNU_FORMAT, name="a/" * 2000 + "file"),
+        header_only(type=tarfile.DIRTYPE, size=512) + header_only(type=tarfile.GNUTYPE_SPARSE),
+        header_only(type=tarfile.AREGTYPE, size=512, pax_headers={"path": "a/"})
+        + header_only(type=tarfile.GNUTYPE_SPARSE),
+        header_only(size=512, pax_headers={"size": "0"}) + header_only(type=tarfile.GNUTYPE_SPARSE),
     ],
-    ids=["gzip", "bzip2", "xz", "tar-as-bzip2", "tar-as-zstd", "sparse", "pax-sparse", "long-header"],
+    ids=[
+        *("gzip", "bzip2", "xz", "tar-as-bzip2", "tar-as-zstd", "sparse", "pax-sparse", "long-header"),
+        *("folders", "gnu-folders", "behind-a-folder", "behind-an-old-folder", "behind-a-size"),
+    ],
 )
 async def test_a_workers_layer_that_could_unpack_to_any_size_is_not_loaded(tmp_path: Path, layer: bytes) -> None:
     engine = await supply_from(tmp_path, Content(layer), "w1")
@@ -133,3 +150,94 @@ async def test_the_last_sender_is_given_up_when_it_stalls(
     monkeypatch.setattr(download, "SLOWEST", download.Pace(10**6, 0.01))
     with pytest.raises(RefusedError, match=r"less than 1 MB in 0\.01 s"):
         await supply_from(tmp_path, GOOD, slow, trust=FindImageResponse.TRUST_FULL, registry=None)
+
+
+@pytest.mark.parametrize(
+    "layer",
+    [
+        header_only() + header_only(tarfile.GNU_FORMAT, size=-512),
+        header_only() + header_only(pax_headers={"size": "-1536"}),
+        extended_header(b"1" * 2**20) + header_only(),
+        extended_header(b"0 a=\n") + header_only(),
+    ],
+    ids=["negative-size", "negative-pax-size", "digits", "empty-record"],
+)
+async def test_a_workers_layer_cannot_keep_a_node_busy(tmp_path: Path, layer: bytes) -> None:
+    engine = await supply_from(tmp_path, Content(layer), "w1")
+    assert (engine.loaded, engine.names) == ([], {NAME: GOOD.id})
+
+
+@pytest.mark.parametrize("form", [tarfile.PAX_FORMAT, tarfile.GNU_FORMAT])
+async def test_a_workers_layer_may_have_long_names_and_links(tmp_path: Path, form: int) -> None:
+    deep = "node_modules/" * 20
+    folders = (header_only(form, name=deep[:end], type=tarfile.DIRTYPE) for end in range(13, len(deep), 13))
+    links = (header_only(form, name=f"{deep}ü{one}", type=tarfile.SYMTYPE, linkname=deep) for one in range(200))
+    content = Content(b"".join((*folders, *links, GOOD.layer)))
+    assert (await supply_from(tmp_path, content, "w1", registry=content)).loaded == [content.id]
+
+
+@pytest.mark.parametrize(("layer", "is_loaded"), [(EVIL.layer, False), (bytes(1024), True)], ids=["files", "empty"])
+async def test_a_worker_cannot_have_one_layer_unpacked_many_times(
+    tmp_path: Path, layer: bytes, is_loaded: bool
+) -> None:
+    assert bool((await supply_from(tmp_path, Content(layer, times=100), "w1")).loaded) == is_loaded
+
+
+async def test_a_workers_image_that_breaks_the_load_does_not_keep_a_node_from_its_registry(tmp_path: Path) -> None:
+    class Breaking(MemoryEngine):
+        def load(self, archive: Iterable[bytes]) -> str:
+            raise UnavailableError("Docker closed the connection.")
+
+    assert (await supply_from(tmp_path, EVIL, "w1", engine=Breaking())).names == {NAME: GOOD.id}
+
+
+class SlowEngine(MemoryEngine):
+    """Reads an archive, and then takes until `may_finish` to unpack it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.loads, self.may_finish = 0, threading.Event()
+
+    def load(self, archive: Iterable[bytes]) -> str:
+        read = list(archive)
+        self.loads += 1
+        self.may_finish.wait(10)
+        return super().load(read)
+
+
+async def test_a_workers_image_goes_also_if_the_search_ends_while_it_is_loaded(tmp_path: Path) -> None:
+    engine = SlowEngine()
+    search = asyncio.create_task(supply_from(tmp_path, EVIL, "w1", engine=engine))
+    await until(lambda: engine.loads == 1)
+    search.cancel()
+    await asyncio.wait([search], timeout=0.1)
+    engine.may_finish.set()
+    await asyncio.wait([search])
+    await until(lambda: engine.loaded == [EVIL.id])
+    assert not engine.layers
+
+
+async def test_a_fetch_waits_for_the_load_that_a_cancelled_one_began(tmp_path: Path) -> None:
+    images, sources = service_of(engine := SlowEngine(), tmp_path, GOOD), [TransferSource(node="w1")]
+    first, second = (asyncio.create_task(images.fetch(GOOD.id, sources, print)) for _ in range(2))
+    await until(lambda: engine.loads == 1)
+    first.cancel()
+    second.cancel()
+    third = asyncio.create_task(images.fetch(GOOD.id, sources, print))
+    await asyncio.wait([third], timeout=0.1)
+    engine.may_finish.set()
+    await third
+    assert engine.loads == 1
+
+
+async def test_a_worker_cannot_have_the_layers_of_another_fetch_removed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(supply, "UNCONFIRMED_TIMEOUT_S", 0.01)
+    images = service_of(engine := MemoryEngine(), tmp_path, pushed := Content(layer_with("pushed")))
+    other = asyncio.create_task(images.fetch(pushed.id, [TransferSource(node="slow")], print))
+    layer = tmp_path / "incoming" / pushed.id / digest_of(pushed.layer)
+    await until(layer.exists)
+    await supply_from(tmp_path, pushed, "w1", engine=engine, service=images)
+    other.cancel()
+    assert layer.exists()

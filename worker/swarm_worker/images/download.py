@@ -93,6 +93,13 @@ async def _paced(pieces: AsyncGenerator[bytes, None], pace: Pace) -> AsyncGenera
             yield data
 
 
+async def receive_in_order(layers: Sequence[Layer], pieces: AsyncGenerator[bytes, None]) -> None:
+    """Complete layers from one stream.  Raises BadImageError and TooSlowError."""
+    async with aclosing(_paced(pieces, SLOWEST)) as paced:
+        for layer in layers:
+            await layer.receive(paced)
+
+
 async def read_manifest(read: Read, source: TransferSource, image_id: str, *, is_last: bool = True) -> ImageManifest:
     """The manifest of an image, whose sizes are only the sender's word. `is_last`: no other sender is left to ask.
 

@@ -25,15 +25,15 @@ async def collect(
     await in_thread(store.forget_removed)
     managed = [image for image in await in_thread(store.all) if image.is_managed]
     kept = await kept_of([name for image in managed for name in all_names(image)]) if managed else ()
-    unused = []
+    unused, used_at_s = [], {image.engine_id: store.used_at_s(image) for image in managed}
     for image in managed:
         if image.has_containers or any(name in kept for name in all_names(image)):
             await in_thread(store.manage, image.engine_id)
         else:
-            unused.append((time.time() - store.used_at_s(image), image))
+            unused.append((time.time() - used_at_s[image.engine_id], image))
     for image in garbage(unused, max_age_s, limit_bytes):
         try:
-            if await in_thread(store.remove, image):
+            if await in_thread(store.remove, image, used_at_s[image.engine_id]):
                 log.info("unused image removed", id=image.id, names=list(image.names))
         except RefusedError as error:
             log.info("unused image stays", id=image.id, reason=str(error))

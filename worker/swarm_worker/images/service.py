@@ -1,11 +1,13 @@
 """What managers ask of this node about images (images.proto)."""
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from weakref import WeakValueDictionary
 
-from swarm_api.image_archive import require_plain_layer, sizes_of
+from swarm_api.background_tasks import SharedTasks
+from swarm_api.image_archive import sizes_of
 from swarm_api.image_names import digest_of
 from swarm_api.images_pb2 import (
     ImageManifest,
@@ -21,7 +23,8 @@ from swarm_api.transfers_pb2 import TransferSource
 
 from swarm_worker.engine.node_description import disk_of
 from swarm_worker.errors import CallError
-from swarm_worker.images.download import Download, Layer, Progress, read_manifest
+from swarm_worker.images.download import Download, Layer, Progress, read_manifest, receive_in_order
+from swarm_worker.images.plain_layers import require_distinct_layers, require_plain_layer
 from swarm_worker.images.store import Export, ImageStore, in_thread
 from swarm_worker.tasks.runtime import RefusedError
 from swarm_worker.transfers.service import Transfers
@@ -37,6 +40,9 @@ class ImageService:
         self._transfers = transfers
         self._exports: dict[str, Export] = {}  # by the image's id
         self._receiving: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._arriving: Counter[str] = Counter()  # fetches and uploads, by the image's id
+        self._loads: SharedTasks[None] = SharedTasks()  # by the image's id; the engine goes on when a caller leaves
+        self._look_ups: SharedTasks[str] = SharedTasks()  # by the engine's id; each may export the whole image
 
     async def adopt(self, name: str) -> str:
         """Take over an image that was built or pulled here under this name or id; its id."""
@@ -57,6 +63,8 @@ class ImageService:
         for first, source in enumerate(sources):  # with wrong sizes from the first, all others would seem to fail
             try:
                 manifest = await read_manifest(read, source, image_id, is_last=first == len(sources) - 1)
+                if not is_trusted:
+                    require_distinct_layers(manifest.config)
                 async with self._received(manifest) as layers:
                     await Download(read, sources[first:], layers).run(progress)
                     for layer in () if is_trusted else layers:
@@ -67,6 +75,12 @@ class ImageService:
                 return
         raise RefusedError(failure or "no node that has the image answers")
 
+    async def discard(self, image_id: str, unless_in: str) -> None:
+        """As `ImageStore.discard`, unless another caller is receiving the image."""
+        await self._loads.wait(image_id)
+        if not self._arriving[image_id]:
+            await in_thread(self.store.discard, image_id, unless_in)
+
     async def ListImages(self, _: ListImagesRequest) -> AsyncIterator[NodeImages]:
         """All images, and the disk that they are on."""
         disk = await in_thread(lambda: disk_of(self.store.engine.storage().folder))
@@ -76,7 +90,9 @@ class ImageService:
     async def LookUpImage(self, request: ImageOnNode) -> ImageOnNode:
         """The id of an image, if it is here."""
         found = await in_thread(self.store.find, request.name)
-        return ImageOnNode(id=await in_thread(self.store.id_of, found) if found else "")
+        if found is None:
+            return ImageOnNode()
+        return ImageOnNode(id=await self._look_ups.result(found.engine_id, lambda: in_thread(self.store.id_of, found)))
 
     async def OfferImage(self, request: OfferImageRequest) -> AsyncIterator[TransferSource]:
         """Let another node read an image until the call ends."""
@@ -111,9 +127,7 @@ class ImageService:
         async with self._received((await anext(requests)).manifest) as layers:
             missing = [UploadImageResponse.Layer(digest=layer.digest, offset=layer.offset) for layer in layers]
             yield UploadImageResponse(missing=missing)
-            pieces = (request.data async for request in requests)
-            for layer in layers:
-                await layer.receive(pieces)
+            await receive_in_order(layers, (request.data async for request in requests))
 
     @asynccontextmanager
     async def _received(self, manifest: ImageManifest) -> AsyncIterator[list[Layer]]:
@@ -123,10 +137,15 @@ class ImageService:
         """
         sizes, image_id = sizes_of(manifest), digest_of(manifest.config)
         folder = self.store.incoming / image_id
-        async with self._receiving.setdefault(next(iter(sizes), ""), asyncio.Lock()):
-            if await in_thread(self.store.find, image_id):
-                yield []
-                return
-            missing = await in_thread(self.store.prepare, manifest.config, sizes, folder)
-            yield [await in_thread(Layer, folder / digest, sizes[digest]) for digest in missing]
-            await in_thread(self.store.load, manifest.config, folder, missing)
+        self._arriving[image_id] += 1
+        try:
+            async with self._receiving.setdefault(next(iter(sizes), ""), asyncio.Lock()):
+                await self._loads.wait(image_id)
+                if await in_thread(self.store.find, image_id):
+                    yield []
+                    return
+                missing = await in_thread(self.store.prepare, manifest.config, sizes, folder)
+                yield [await in_thread(Layer, folder / digest, sizes[digest]) for digest in missing]
+                await self._loads.result(image_id, lambda: in_thread(self.store.load, manifest.config, folder, missing))
+        finally:
+            self._arriving -= Counter([image_id])

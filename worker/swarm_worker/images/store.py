@@ -125,10 +125,10 @@ class ImageStore:
         if self._note(image.engine_id).used_at_s:
             self.manage(name if is_new else image.engine_id)
 
-    def remove(self, image: Image) -> bool:
-        """Remove an image that `all` listed, unless its names have changed since; whether it is gone."""
+    def remove(self, image: Image, used_at_s: float) -> bool:
+        """Remove an image that `all` listed, unless its names or its last use have changed; whether it is gone."""
         now = self.engine.inspect(image.engine_id)
-        if now is not None and now.names != list(image.names):
+        if now is not None and (now.names != list(image.names) or self.used_at_s(image) != used_at_s):
             return False
         self.engine.remove(image)
         return True
@@ -182,8 +182,11 @@ class ImageStore:
             with contextlib.suppress(OSError):  # another storage driver
                 direct = Overlay2Image(storage.folder, image.engine_id)
                 return direct, direct.manifest()
-        saved = stack.enter_context(self._saved(image))
-        return saved, saved.manifest()
+        with contextlib.ExitStack() as attempt:
+            saved = attempt.enter_context(self._saved(image))
+            manifest = saved.manifest()
+            stack.enter_context(attempt.pop_all())
+        return saved, manifest
 
     @contextlib.contextmanager
     def _saved(self, image: Inspected) -> Iterator[SavedImage]:

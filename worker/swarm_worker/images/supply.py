@@ -94,13 +94,13 @@ class Supply:
         try:
             async with asyncio.timeout(UNCONFIRMED_TIMEOUT_S):
                 await self._images.fetch(found.id, found.sources, self._progress, is_trusted=False)
-        except (RefusedError, TimeoutError) as error:
+        except (EngineError, TimeoutError) as error:  # if the engine is down, the pull tells
             log.info("unconfirmed copy not loaded", image=self._name, reason=str(error) or "it takes too long")
 
     async def _discard_unconfirmed(self) -> None:
         for image_id in self._unconfirmed:
             try:
-                await in_thread(self._images.store.discard, image_id, self._name)
+                await self._images.discard(image_id, self._name)
             except EngineError as error:
                 log.info("unconfirmed copy stays until it is garbage", id=image_id, reason=str(error))
 

@@ -1,0 +1,75 @@
+"""What other nodes and users can make a node spend on its images."""
+
+import asyncio
+import threading
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+from swarm_api.image_archive import loadable
+from swarm_api.image_names import digest_of
+from swarm_api.images_pb2 import ImageManifest, ImageOnNode, UploadImageRequest
+from swarm_api.transfers_pb2 import TransferSource
+from swarm_worker.engine.images import Storage
+from swarm_worker.images import download
+from swarm_worker.images.store import MANIFEST, Export, ImageStore
+
+from tests.unit.worker.image_engine import Content, MemoryEngine, service_of
+
+pytestmark = pytest.mark.timeout(20)
+
+WEB = Content(b"web")
+
+
+class Exporting(MemoryEngine):
+    """The containerd store with one image, `web`, which it gives only as a whole."""
+
+    def __init__(self, content: Content, folder: Path) -> None:
+        super().__init__()
+        self.put(content, "web")
+        (folder / "layer").write_bytes(content.layer)
+        self._archive = list(loadable(content.config, {digest_of(content.layer): folder / "layer"}))
+        self.exports, self.may_finish = 0, threading.Event()
+
+    def storage(self) -> Storage:
+        return Storage(is_containerd=True, folder=None)
+
+    def save(self, engine_id: str) -> Iterator[bytes]:
+        self.exports += 1
+        self.may_finish.wait(10)
+        yield from self._archive
+
+
+async def test_an_image_is_exported_once_for_all_who_ask_for_its_id(tmp_path: Path) -> None:
+    images = service_of(engine := Exporting(WEB, tmp_path), tmp_path)
+    impatient, *others = (asyncio.create_task(images.LookUpImage(ImageOnNode(name="web"))) for _ in range(30))
+    await asyncio.wait(others, timeout=0.1)
+    impatient.cancel()
+    engine.may_finish.set()
+    assert {found.id for found in await asyncio.gather(*others)} == {WEB.id}
+    assert engine.exports == 1
+
+
+def test_an_export_that_cannot_be_sent_does_not_stay_on_the_disk(tmp_path: Path) -> None:
+    engine = Exporting(zstd := Content(b"\x28\xb5\x2f\xfd"), tmp_path)
+    engine.may_finish.set()
+    export = Export(ImageStore(engine, tmp_path), zstd.id)
+    for _ in range(3):
+        with pytest.raises(OSError, match="zstd"):
+            list(export.read(MANIFEST, 0))
+    assert not list(tmp_path.glob("exports/*"))
+
+
+async def test_an_upload_that_stalls_does_not_hold_up_a_fetch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def requests() -> AsyncIterator[UploadImageRequest]:
+        yield UploadImageRequest(manifest=ImageManifest(config=WEB.config, layer_sizes_bytes=[len(WEB.layer)]))
+        await asyncio.Future()
+
+    images = service_of(engine := MemoryEngine(), tmp_path, WEB)
+    upload = images.UploadImage(requests())
+    await anext(upload)
+    with monkeypatch.context() as patch, pytest.raises(OSError, match="less than 1 MB"):
+        patch.setattr(download, "SLOWEST", download.Pace(10**6, 0.01))
+        await anext(upload)
+    await images.fetch(WEB.id, [TransferSource(node="w1")], print)
+    assert engine.loaded == [WEB.id]
