@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager
 
+from swarm_api.background_tasks import SharedTasks
 from swarm_api.image_names import all_names, is_digest, listed_name, needed_images
 from swarm_api.images_pb2 import (
     FindImageRequest,
@@ -54,6 +55,7 @@ class ImageRpcs:
         self._nodes = nodes
         self._audit = UseAudit(store, record)
         self._pulls: dict[str, tuple[str, asyncio.Event]] = {}  # by image: the node that goes first, and its end
+        self._surveys: SharedTasks[sources.Claims] = SharedTasks()
 
     async def ListImages(self, request: ListImagesRequest) -> AsyncIterator[NodeImages]:
         """The images of each node."""
@@ -159,8 +161,10 @@ class ImageRpcs:
             view = self._store.snapshot
             others = _like(view, reader)
             asked = [node for node in others if sources.has_engine(node)]
-            node_ids = [node.id for node in asked] if request.everywhere else _likely(view, asked, name, first)
-            claims = await sources.survey(self._nodes, node_ids, name)
+            if request.everywhere:
+                claims = await self._survey_all(name, reader, [node.id for node in asked])
+            else:
+                claims = await sources.survey(self._nodes, _likely(view, asked, name, first), name)
             view = self._store.snapshot  # a node that did not answer may be down by now
             found = sources.judge(view, name, claims, [node.id for node in others])
             if found.id:
@@ -175,6 +179,12 @@ class ImageRpcs:
     async def ListKeptImages(self, request: ImageNames) -> ImageNames:
         """Those that a node must not remove."""
         return ImageNames(names=sorted(_kept(await self._store.catch_up()).intersection(request.names)))
+
+    async def _survey_all(self, name: str, reader: str, others: list[str]) -> sources.Claims:
+        """What the others have. Readers share a survey: when all nodes lack an image, each would ask all the rest."""
+        node_ids = frozenset((reader, *others))
+        claims = await self._surveys.result((name, node_ids), lambda: sources.survey(self._nodes, node_ids, name))
+        return {node_id: found for node_id, found in claims.items() if node_id != reader}
 
     async def _wait_for_first(self, name: str) -> str:
         """The node that was pulling the image, when it is done; empty: none was."""

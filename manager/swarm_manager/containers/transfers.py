@@ -11,6 +11,8 @@ from swarm_manager.errors import RefusedError
 from swarm_manager.rpc.auth import caller
 from swarm_manager.store.interface import Store
 
+_LONGEST_TICKET = 128  # characters; a worker chooses it, and it goes into a message with those of others
+
 
 class TransferRpcs:
     """Every RPC of transfers.proto."""
@@ -34,4 +36,5 @@ def located(view: View, node_id: str, offered: TransferSource) -> TransferSource
     node = view.nodes.get(node_id)
     host = node.status.address if node else ""
     port = offered.port if host else 0
-    return TransferSource(ticket=offered.ticket, port=port, node_id=node_id, node=view.name_of_node(node_id), host=host)
+    ticket = offered.ticket[:_LONGEST_TICKET]
+    return TransferSource(ticket=ticket, port=port, node_id=node_id, node=view.name_of_node(node_id), host=host)

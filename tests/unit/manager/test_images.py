@@ -28,7 +28,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 from swarm_manager.containers.images import ImageRpcs
-from swarm_manager.containers.transfers import TransferRpcs
+from swarm_manager.containers.transfers import TransferRpcs, located
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller, set_caller
 
@@ -46,6 +46,7 @@ class Nodes:
         self.images = images
         self.listed: list[Image] = []
         self.audited: list[bytes] = []
+        self.look_ups = 0
         self.store = furnished(cluster(), node("m1", NODE_ROLE_MANAGER), *map(node, ("w1", "w2", "w3")), *objects)
         self.rpcs = ImageRpcs(self.store, self, self._record)
 
@@ -63,6 +64,7 @@ class Nodes:
         if self.images.get(node_id) in (SILENT, DIES):
             raise UnavailableError("Lost it.")
         if method == "LookUpImage":
+            self.look_ups += 1
             yield ImageOnNode(id=self.images.get(node_id)).SerializeToString()
         elif method == "ListImages":
             yield NodeImages(images=self.listed).SerializeToString()
@@ -176,6 +178,24 @@ async def test_one_node_pulls_and_the_others_wait_for_its_layers() -> None:
         nodes.images["w1"] = GOOD
     assert [source.node_id for source in (await waiting).sources] == ["w1"]
     assert (await second()).sources, "also for a node that asks before the first has reported its images"
+
+
+async def test_nodes_that_search_at_once_share_the_answers_of_all_nodes() -> None:
+    readers = [f"r{number}" for number in range(50)]
+    nodes = Nodes(*map(node, readers), *(task(reader, "web") for reader in readers), w1=GOOD)
+
+    async def search(reader: str) -> Any:
+        async with nodes.finding(reader, "web") as answers:
+            return await anext(answers)
+
+    assert {found.id for found in await asyncio.gather(*map(search, readers))} == {GOOD}
+    assert nodes.look_ups == len(nodes.store.snapshot.nodes)
+    nodes.images.update(w1=EVIL, r0=GOOD)
+    assert (await search("r0")).id == EVIL, "a later search asks again, and is not told of its own copy"
+
+
+def test_a_sender_cannot_make_the_list_of_sources_too_large_for_its_reader() -> None:
+    assert located(Nodes().store.snapshot, "w1", TransferSource(ticket="t" * 2**21)).ByteSize() < 1000
 
 
 async def test_an_image_is_spread_by_its_id_to_all_nodes_that_answer() -> None:
