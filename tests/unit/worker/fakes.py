@@ -77,7 +77,7 @@ class FakeEngine:
 
     def pull(self, image: str, sources: Sequence[RegistrySource] = ()) -> None:
         self._note(f"pull {image}")
-        if not image.startswith("remote/"):
+        if not image.startswith("remote/") and not any(source.password for source in sources):
             raise RefusedError("no registry has it")
         self.images.add(image)
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
@@ -14,6 +14,7 @@ from swarm_worker.net.errors import Problem
 from swarm_worker.tasks import agent
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
+from swarm_worker.tasks.executor import ProvideImage, only_pull
 from swarm_worker.tasks.files import TaskFiles
 
 from tests.unit.worker.fakes import FakeEngine, FakeNetwork
@@ -31,9 +32,19 @@ class _InMemory(TaskFiles):
 class Node:
     """An agent at work, and what it would report."""
 
-    def __init__(self, folder: Path, engine: FakeEngine, network: FakeNetwork) -> None:
+    def __init__(
+        self, folder: Path, engine: FakeEngine, network: FakeNetwork, provide: ProvideImage = only_pull
+    ) -> None:
         self.engine, self.network = engine, network
-        self.agent = Agent(engine, network, AssignmentsFile(folder), _InMemory(folder), node_id="n1", cluster_id="cl")
+        self.agent = Agent(
+            engine,
+            network,
+            AssignmentsFile(folder),
+            _InMemory(folder),
+            node_id="n1",
+            cluster_id="cl",
+            provide_image=provide,
+        )
         self.sequence = 0
 
     def assign(self, *items: Task | Assignment) -> None:
@@ -50,8 +61,10 @@ class Node:
 
 
 @contextlib.asynccontextmanager
-async def at_work(folder: Path, engine: FakeEngine | None = None) -> AsyncIterator[Node]:
-    worker = Node(folder, engine or FakeEngine(), FakeNetwork())
+async def at_work(
+    folder: Path, engine: FakeEngine | None = None, provide: ProvideImage = only_pull
+) -> AsyncIterator[Node]:
+    worker = Node(folder, engine or FakeEngine(), FakeNetwork(), provide)
     running = asyncio.create_task(worker.agent.run())
     await asyncio.wait_for(worker.agent.described.wait(), 10)
     try:
@@ -107,6 +120,36 @@ async def test_a_missing_image_is_pulled_once_for_all_tasks_that_wait_for_it(tmp
         await until(lambda: all(worker.state(t.id) == TaskState.TASK_STATE_RUNNING for t in tasks))
         assert worker.engine.calls.count("pull remote/web:1") == 1
         assert TaskStatus.PULL_COMPLETE in {report.status.pull for report in worker.agent.reports.batch(3)}
+
+
+async def test_a_pull_has_a_login_also_if_the_task_that_began_the_search_is_gone(tmp_path: Path) -> None:
+    searches: list[Callable[[str], None]] = []
+    may_pull = asyncio.Event()
+
+    async def provide(_image: str, pull: Callable[[], Awaitable[None]], progress: Callable[[str], None]) -> None:
+        searches.append(progress)
+        await may_pull.wait()
+        await pull()
+
+    def assign(task_id: str) -> None:
+        task, login = make_task(task_id), Assignment(key=f"registry/{task_id}")
+        task.spec.container.image = "private/web:1"
+        login.registry.sources.add(host="docker.io", username="me", password="secret")
+        worker.assign(task, login)
+
+    def is_waiting(task_id: str) -> bool:
+        for progress in searches:
+            progress("looking")
+        return any(one.task_id == task_id and "looking" in one.status.message for one in worker.agent.reports.batch(9))
+
+    async with at_work(tmp_path, provide=provide) as worker:
+        assign("t1")
+        await until(lambda: is_waiting("t1"))
+        assign("t2")
+        await until(lambda: is_waiting("t2"))
+        may_pull.set()
+        await until(lambda: worker.state("t2") >= TaskState.TASK_STATE_RUNNING)
+        assert worker.state("t2") == TaskState.TASK_STATE_RUNNING
 
 
 async def test_an_image_that_a_task_mounts_is_fetched_too(tmp_path: Path) -> None:

@@ -186,7 +186,8 @@ class TaskExecutor:
             if spec.pull_policy == ContainerSpec.PULL_POLICY_NEVER:
                 shown = spec.image if image == local_name(spec) else image
                 raise RefusedError(f"image {shown} is not on this node, and its pull policy is never")
-            await asyncio.gather(*(self._pull(task_id, image) for task_id in waiting))
+            in_order = sorted(waiting, key=lambda one: not self._sources(one))  # a task that is gone has no login
+            await asyncio.gather(*(self._pull(task_id, image) for task_id in in_order))
 
         def progress(text: str) -> None:
             for task_id in waiting:
