@@ -1,6 +1,6 @@
 """Checks that an image which only a worker vouches for cannot unpack to much more than was sent.
 
-The module tarfile does not walk these files: a hostile one can keep it busy for ever, or show it other entries than the
+The module tarfile does not walk these files: a hostile one can keep it busy forever, or show it other entries than the
 engine sees.  So this accepts only the forms that have one meaning; an unusual image comes from its registry instead.
 """
 

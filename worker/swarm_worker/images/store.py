@@ -117,7 +117,7 @@ class ImageStore:
                 note.names = sorted({*note.names, listed_name(name)})
 
     def name(self, image_id: str, name: str) -> None:
-        """Give an image a name. One that it has already remains the name of whoever gave it."""
+        """Give an image a name. One that it has already does not become the cluster's."""
         image = self.get(image_id)
         is_new = name != image_id and listed_name(name) not in image.names
         if is_new:
