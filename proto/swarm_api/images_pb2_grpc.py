@@ -99,8 +99,8 @@ class ImagesServicer:
         raise NotImplementedError('Method not implemented!')
 
     def FindImage(self, request, context):
-        """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. If it has none, other
-        callers wait meanwhile, so that a registry sends the image once. PERMISSION_DENIED: none of the node's tasks names the image.
+        """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
+        so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -45,8 +45,8 @@ class ImagesStub:
     RemoveImage: _grpc.UnaryUnaryMultiCallable[_images_pb2.RemoveImageRequest, _images_pb2.RemoveImageResponse]
     """Removes an image from a node's engine, if it is there. FAILED_PRECONDITION: a service or a container uses it."""
     FindImage: _grpc.UnaryStreamMultiCallable[_images_pb2.FindImageRequest, _images_pb2.FindImageResponse]
-    """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. If it has none, other
-    callers wait meanwhile, so that a registry sends the image once. PERMISSION_DENIED: none of the node's tasks names the image.
+    """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
+    so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
     """
     ListKeptImages: _grpc.UnaryUnaryMultiCallable[_images_pb2.ImageNames, _images_pb2.ImageNames]
     """Which of these names and ids a kept version of a service or a stack names."""
@@ -65,8 +65,8 @@ class ImagesAsyncStub(ImagesStub):
     RemoveImage: _aio.UnaryUnaryMultiCallable[_images_pb2.RemoveImageRequest, _images_pb2.RemoveImageResponse]  # type: ignore[assignment]
     """Removes an image from a node's engine, if it is there. FAILED_PRECONDITION: a service or a container uses it."""
     FindImage: _aio.UnaryStreamMultiCallable[_images_pb2.FindImageRequest, _images_pb2.FindImageResponse]  # type: ignore[assignment]
-    """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. If it has none, other
-    callers wait meanwhile, so that a registry sends the image once. PERMISSION_DENIED: none of the node's tasks names the image.
+    """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
+    so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
     """
     ListKeptImages: _aio.UnaryUnaryMultiCallable[_images_pb2.ImageNames, _images_pb2.ImageNames]  # type: ignore[assignment]
     """Which of these names and ids a kept version of a service or a stack names."""
@@ -112,8 +112,8 @@ class ImagesServicer(metaclass=_abc_1.ABCMeta):
         request: _images_pb2.FindImageRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_images_pb2.FindImageResponse], _abc.AsyncIterator[_images_pb2.FindImageResponse]]:
-        """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. If it has none, other
-        callers wait meanwhile, so that a registry sends the image once. PERMISSION_DENIED: none of the node's tasks names the image.
+        """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
+        so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
         """
 
     @_abc_1.abstractmethod

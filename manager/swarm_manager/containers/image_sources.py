@@ -26,6 +26,8 @@ from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.lookup import first_few
 
 MAX_SOURCES = 3
+READERS_OF_HOLDER = 4  # a sender has streams for so many
+TURN_TIMEOUT_S = 300.0
 ASKED_AT_ONCE = 32
 ANSWER_TIMEOUT_S = 30.0
 #: How a call to a node fails.
@@ -44,6 +46,30 @@ def has_engine(node: Node) -> bool:
 def is_manager(node: Node) -> bool:
     """Whether the node is trusted with the whole cluster anyway."""
     return node.role == node.spec.role == NODE_ROLE_MANAGER
+
+
+class Readers:
+    """Turns to get one image: one while no node has it, else a few for each that has. So it spreads as a tree."""
+
+    def __init__(self) -> None:
+        self.holders: set[str] = set()
+        self._turns = asyncio.Semaphore(1)
+
+    def add_holders(self, node_ids: Iterable[str]) -> None:
+        """Note nodes that probably have the image."""
+        for node_id in set(node_ids) - self.holders:
+            for _ in range(READERS_OF_HOLDER - (not self.holders)):  # the first takes over the turn that there was
+                self._turns.release()
+            self.holders.add(node_id)
+
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        """Wait for a turn, but no longer than `TURN_TIMEOUT_S`: those who have one may hang."""
+        async with AsyncExitStack() as held:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(TURN_TIMEOUT_S):
+                    await held.enter_async_context(self._turns)
+            yield
 
 
 async def survey(nodes: NodeCalls, node_ids: Iterable[str], name: str) -> Claims:
@@ -66,10 +92,10 @@ def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> Fin
     ids = Counter(filter(None, claims.values()))
     of_managers = {found for node_id, found in claims.items() if found and is_manager(view.nodes.get(node_id, Node()))}
     if "@" not in name:  # only a pull gives an image such a name
-        if digest_in(name) in ids:
-            return FindImageResponse(id=digest_in(name), trust=FindImageResponse.TRUST_FULL)
         if len(of_managers) == 1 and not is_digest(name):
             return FindImageResponse(id=of_managers.pop(), trust=FindImageResponse.TRUST_FULL)
+        if digest_in(name) in ids:  # second, because a worker may claim the digest of a registry's manifest as an id
+            return FindImageResponse(id=digest_in(name), trust=FindImageResponse.TRUST_FULL)
     silent = [node_id for node_id in others if node_id not in claims]
     # A node that is down still contradicts: its loss must not leave a liar as the only witness.
     said = {**{node_id: _reported_id(view, node_id, name) for node_id in silent}, **claims}

@@ -1,11 +1,12 @@
 """The Images service: decides which node gets which image from where. The layers go from node to node."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Iterator
-from contextlib import aclosing, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Collection, Iterable
+from contextlib import aclosing, asynccontextmanager, nullcontext
+from weakref import WeakValueDictionary
 
 from swarm_api.background_tasks import SharedTasks
-from swarm_api.image_names import all_names, is_digest, listed_name, needed_images
+from swarm_api.image_names import all_names, engine_name, is_digest, listed_name, needed_images
 from swarm_api.images_pb2 import (
     FindImageRequest,
     FindImageResponse,
@@ -40,8 +41,6 @@ from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.interface import Store
 from swarm_manager.store.lookup import shown_name
 
-FIRST_READERS = 4  # of an image that is spread; each that has it makes room for one more
-PULL_TIMEOUT_S = 300.0  # for how long nodes wait for another one's pull
 _REPORT_DELAY_S = 5.0  # until the state says that a node has pulled an image
 _POLL_INTERVAL_S = 5.0
 _NO_ANSWER = "The node did not answer in time."
@@ -54,7 +53,7 @@ class ImageRpcs:
         self._store = store
         self._nodes = nodes
         self._audit = UseAudit(store, record)
-        self._pulls: dict[str, tuple[str, asyncio.Event]] = {}  # by image: the node that goes first, and its end
+        self._readers: WeakValueDictionary[str, sources.Readers] = WeakValueDictionary()  # by the image's name
         self._surveys: SharedTasks[sources.Claims] = SharedTasks()
 
     async def ListImages(self, request: ListImagesRequest) -> AsyncIterator[NodeImages]:
@@ -112,21 +111,24 @@ class ImageRpcs:
         found = sources.judge(view, request.id or name, claims, view.nodes)
         if found.trust != FindImageResponse.TRUST_FULL:
             raise NotFoundError(f"The image {name} cannot be spread: {found.summary}.")
-        holders = set(sources.holders_of(claims, found.id))
+        readers = sources.Readers()
+        readers.add_holders(sources.holders_of(claims, found.id))
+        holders = readers.holders
         parts: FanOut[ImageProgress] = FanOut(self._store, self._nodes)
-        turns = asyncio.Semaphore(FIRST_READERS)
 
         async def spread_to(node_id: str) -> None:
             last = ImageProgress(node=view.name_of_node(node_id), is_done=True)
             offer = OfferImageRequest(id=found.id, reader_id=node_id)
             try:
-                async with turns, sources.offers(view, self._nodes, () if node_id in holders else holders, offer) as at:
+                async with (
+                    readers.turn(),
+                    sources.offers(view, self._nodes, () if node_id in holders else holders, offer) as at,
+                ):
                     fetch = FetchImageRequest(name=name, id=found.id, sources=at)
                     async with parts.call(node_id, "FetchImage", fetch) as answers:
                         async for answer in answers:
                             await parts.send(ImageProgress(node=last.node, text=ImageProgress.FromString(answer).text))
-                holders.add(node_id)
-                turns.release()
+                readers.add_holders([node_id])
             except sources.NODE_ERRORS as error:
                 last.error = str(error) or _NO_ANSWER
             await parts.send(last)
@@ -154,23 +156,20 @@ class ImageRpcs:
         reader, name = caller().id, listed_name(request.name)
         if not _needs(await self._store.catch_up(), reader, name):
             raise DeniedError("None of this node's tasks names this image.")
-        first = "" if request.everywhere else await self._wait_for_first(name)
-        with self._going_first(name, reader) as let_others_go:
-            if first or request.everywhere:
-                let_others_go.set()
+        async with nullcontext(sources.Readers()) if request.everywhere else self._turn(name, reader) as readers:
             view = self._store.snapshot
             others = _like(view, reader)
             asked = [node for node in others if sources.has_engine(node)]
             if request.everywhere:
                 claims = await self._survey_all(name, reader, [node.id for node in asked])
             else:
-                claims = await sources.survey(self._nodes, _likely(view, asked, name, first), name)
+                claims = await sources.survey(self._nodes, _likely(view, asked, name, readers.holders), name)
             view = self._store.snapshot  # a node that did not answer may be down by now
             found = sources.judge(view, name, claims, [node.id for node in others])
-            if found.id:
-                let_others_go.set()
+            holders = sources.holders_of(claims, found.id)
+            readers.add_holders(holders)
             offer = OfferImageRequest(id=found.id, reader_id=reader)
-            async with sources.offers(view, self._nodes, sources.holders_of(claims, found.id), offer) as offered:
+            async with sources.offers(view, self._nodes, holders, offer) as offered:
                 found.sources.extend(offered)
                 yield found
                 while _needs(self._store.snapshot, reader, name):  # noqa: ASYNC110 - cheaper than a look at each commit
@@ -186,27 +185,16 @@ class ImageRpcs:
         claims = await self._surveys.result((name, node_ids), lambda: sources.survey(self._nodes, node_ids, name))
         return {node_id: found for node_id, found in claims.items() if node_id != reader}
 
-    async def _wait_for_first(self, name: str) -> str:
-        """The node that was pulling the image, when it is done; empty: none was."""
-        if name not in self._pulls:
-            return ""
-        node_id, done = self._pulls[name]
-        await done.wait()
-        return node_id
-
-    @contextmanager
-    def _going_first(self, name: str, node_id: str) -> Iterator[asyncio.Event]:
-        """Have others that need the image wait meanwhile, or until the event is set; unless a node does so already."""
-        done = asyncio.Event()
-        is_first = self._pulls.setdefault(name, (node_id, done))[1] is done
-        timeout = asyncio.get_running_loop().call_later(PULL_TIMEOUT_S, done.set)
-        try:
-            yield done
-        finally:
-            timeout.cancel()
-            done.set()
-            if is_first:
-                asyncio.get_running_loop().call_later(_REPORT_DELAY_S, self._pulls.pop, name)
+    @asynccontextmanager
+    async def _turn(self, name: str, node_id: str) -> AsyncIterator[sources.Readers]:
+        """A node's turn to get an image. Afterwards it counts as a holder: if it has failed, more nodes try."""
+        readers = self._readers.setdefault(name, sources.Readers())
+        async with readers.turn():
+            try:
+                yield readers
+            finally:
+                readers.add_holders([node_id])
+                asyncio.get_running_loop().call_later(_REPORT_DELAY_S, lambda: readers)  # keeps them so long
 
     @asynccontextmanager
     async def _recorded_node(self, image: ImageOnNode, verb: str) -> AsyncIterator[Node]:
@@ -229,7 +217,7 @@ def _required(name: str) -> str:
 
 def _lost_with(name: str, images: Iterable[Image]) -> set[str]:
     """The names and ids that a node no longer has when this one is removed. Engines also take the start of an id."""
-    listed, digits = listed_name(name), name.removeprefix("sha256:")
+    listed, digits = listed_name(name), engine_name(name).removeprefix("sha256:")
     lost = {listed}
     for image in images:
         is_id = any(one.removeprefix("sha256:").startswith(digits) for one in (image.id, image.engine_id))
@@ -250,10 +238,11 @@ def _like(view: View, node_id: str) -> list[Node]:
     return [node for node in view.nodes.values() if node.id != node_id and node.description.platform == platform]
 
 
-def _likely(view: View, nodes: list[Node], name: str, first: str) -> set[str]:
-    """Whom to ask first: the managers, the node that has just pulled the image, and a few that said they have it."""
+def _likely(view: View, nodes: list[Node], name: str, recent: Collection[str]) -> set[str]:
+    """Whom to ask first: the managers, a few nodes that have just got the image, and a few that said they have it."""
+    just_got = sources.some_of([node.id for node in nodes if node.id in recent])
     known = sources.some_of([node.id for node in nodes if name in view.facts[node.id].images])
-    return {*known, *(node.id for node in nodes if node.id == first or sources.is_manager(node))}
+    return {*just_got, *known, *(node.id for node in nodes if sources.is_manager(node))}
 
 
 def _kept(view: View) -> set[str]:

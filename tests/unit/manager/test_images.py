@@ -95,6 +95,7 @@ def task(node_id: str, image: str, state: int = TASK_STATE_PREPARING) -> Task:
         ("docker.io/library/web", {"m1": GOOD, "w1": EVIL, "w2": EVIL}, "FULL", ["m1"]),
         (PINNED, {"w1": EVIL, "w2": GOOD}, "FULL", ["w2"]),
         (PINNED, {"w1": EVIL}, "NONE", []),
+        (f"web:sha256-{'e' * 64}", {"m1": GOOD, "w1": EVIL}, "FULL", ["m1"]),  # the digest of a registry's manifest
         (f"web@{GOOD}", {"w1": EVIL}, "NONE", []),
         ("web", {"w1": EVIL, "w2": GOOD}, "NONE", []),
         ("web", {"w1": EVIL, "m1": SILENT}, "NONE", []),
@@ -130,7 +131,8 @@ async def test_a_node_that_is_down_contradicts_by_its_last_report(down: str, rep
     [
         ("web", ["web:latest"], "web", True),
         ("web", ["web:latest"], GOOD, True),
-        ("web", ["web:latest"], "aaaa", True),
+        ("web", ["web:latest"], "a" * 12, True),
+        ("web", ["web:latest"], "aaaa", False),
         ("web", ["web:latest"], "sha256:aaaa", True),
         ("web", ["web:latest"], f"web@{EVIL}", True),
         (GOOD, ["web:latest"], "web", True),
@@ -196,6 +198,31 @@ async def test_nodes_that_search_at_once_share_the_answers_of_all_nodes() -> Non
 
 def test_a_sender_cannot_make_the_list_of_sources_too_large_for_its_reader() -> None:
     assert located(Nodes().store.snapshot, "w1", TransferSource(ticket="t" * 2**21)).ByteSize() < 1000
+
+
+async def test_many_nodes_get_an_image_a_few_for_each_that_has_it() -> None:
+    readers = [f"r{number}" for number in range(20)]
+    nodes = Nodes(*map(node, readers), *(task(reader, "web") for reader in readers))
+    searches: asyncio.Queue[tuple[str, FindImageResponse, asyncio.Event]] = asyncio.Queue()
+
+    async def search(reader: str) -> None:
+        async with nodes.finding(reader, "web", everywhere=False) as answers:
+            searches.put_nowait((reader, await anext(answers), done := asyncio.Event()))
+            await done.wait()
+            nodes.images[reader] = GOOD
+
+    rounds = []
+    async with asyncio.TaskGroup() as group:
+        for reader in readers:
+            group.create_task(search(reader))
+        while sum(map(len, rounds)) < len(readers):
+            for _ in range(200):  # the nodes answer without waiting
+                await asyncio.sleep(0)
+            rounds.append([searches.get_nowait() for _ in range(searches.qsize())])
+            for _, _, done in rounds[-1]:
+                done.set()
+    assert list(map(len, rounds)) == [1, 4, 15]
+    assert len({source.node_id for _, found, _ in rounds[-1] for source in found.sources}) > 1
 
 
 async def test_an_image_is_spread_by_its_id_to_all_nodes_that_answer() -> None:

@@ -92,19 +92,22 @@ class MemoryEngine:
 
 
 class Holders:
-    """Nodes that have one image. One whose name says so sends a byte at a time, without end."""
+    """Nodes that have one image. One whose name says so stalls after a byte, or claims another size."""
 
     def __init__(self, content: Content) -> None:
         self._content = content
 
     async def read(self, source: TransferSource, part: str, offset: int) -> AsyncGenerator[bytes, None]:
         layer = self._content.layer
-        manifest = ImageManifest(config=self._content.config, layer_sizes_bytes=[len(layer)] * self._content.times)
+        size_bytes = len(layer) + {"slow-and-larger": 1, "slow-and-smaller": -2048}.get(source.node, 0)
+        manifest = ImageManifest(config=self._content.config, layer_sizes_bytes=[size_bytes] * self._content.times)
         data = (manifest.SerializeToString() if part == MANIFEST else layer)[offset:]
-        if source.node == ("slow-manifest" if part == MANIFEST else "slow"):
-            yield data[:1]
+        if source.node.startswith("slow") and (part == MANIFEST) == (source.node == "slow-manifest"):
+            if data:
+                yield data[:1]
             await asyncio.Future()
-        yield data
+        for start in range(0, len(data), 1024):
+            yield data[start : start + 1024]
 
 
 def service_of(engine: MemoryEngine, folder: Path, offered: Content | None = None) -> ImageService:

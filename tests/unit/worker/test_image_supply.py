@@ -23,8 +23,6 @@ from swarm_worker.tasks.runtime import RefusedError, UnavailableError
 from tests.unit.worker.image_engine import Content, MemoryEngine, layer_with, service_of
 from tests.unit.worker.waiting import until
 
-pytestmark = pytest.mark.timeout(20)
-
 GOOD, EVIL = Content(layer_with("good")), Content(layer_with("evil"))
 NAME = "registry.example/web:1"
 
@@ -136,7 +134,7 @@ async def test_a_slow_worker_does_not_keep_a_node_from_its_registry(
     assert (await supply_from(tmp_path, EVIL, "slow")).names == {NAME: GOOD.id}
 
 
-@pytest.mark.parametrize("slow", ["slow", "slow-manifest"])
+@pytest.mark.parametrize("slow", ["slow", "slow-manifest", "slow-and-larger", "slow-and-smaller"])
 async def test_a_slow_sender_makes_way_for_another(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slow: str) -> None:
     monkeypatch.setattr(download, "FAST", download.Pace(10**6, 0.01))
     engine = await supply_from(tmp_path, GOOD, slow, "w2", trust=FindImageResponse.TRUST_FULL, registry=None)

@@ -15,7 +15,7 @@ from swarm_api.images_pb2 import ImageManifest
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.engine.overlay2 import Overlay2Image
 from swarm_worker.errors import CallError
-from swarm_worker.images.download import Download, Layer, read_manifest
+from swarm_worker.images.download import SLOWEST, Download, Layer, read_manifest
 from swarm_worker.tasks.runtime import RefusedError
 from swarm_worker.transfers.disk import require_room
 
@@ -41,10 +41,15 @@ class Senders:
             yield b"more"
         yield data[offset + 4 :]
 
+    async def size_from(self, *_: object) -> int:
+        return len(DATA)
+
     async def download(self, folder: Path, nodes: str, *digests: str) -> str:
         said: list[str] = []
         sources = [TransferSource(node=node) for node in nodes.split()]
-        await Download(self.read, sources, [Layer(folder / one, len(DATA)) for one in digests]).run(said.append)
+        await Download(self.read, self.size_from, sources, [Layer(folder / one, len(DATA)) for one in digests]).run(
+            said.append
+        )
         return said[-1]
 
 
@@ -76,7 +81,7 @@ async def test_the_config_of_another_image_is_refused() -> None:
         yield ImageManifest(config=CONFIG).SerializeToString()
 
     with pytest.raises(BadImageError, match="does not match"):
-        await read_manifest(read, TransferSource(), DIGEST)
+        await read_manifest(read, TransferSource(), DIGEST, SLOWEST)
 
 
 @pytest.mark.parametrize("config", [b"", b"[]", b'{"rootfs": 1}', b'{"rootfs": {"diff_ids": ["../../etc/passwd"]}}'])

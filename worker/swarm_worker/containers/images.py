@@ -2,6 +2,7 @@
 
 from urllib.parse import quote
 
+from swarm_api.image_names import engine_name
 from swarm_api.images_pb2 import (
     RemoveImageRequest,
     RemoveImageResponse,
@@ -15,6 +16,6 @@ class ImageRpcs(ContainerRpcs):
 
     async def RemoveImage(self, request: RemoveImageRequest) -> RemoveImageResponse:
         """Remove the name, and the image if it has no other."""
-        await self._delete(f"/images/{quote(request.image.name, safe='')}")
+        await self._delete(f"/images/{quote(engine_name(request.image.name), safe='')}")
         await self._images.describe()
         return RemoveImageResponse()

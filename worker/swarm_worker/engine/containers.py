@@ -5,7 +5,6 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 
 from swarm_api import naming
-from swarm_api.image_names import local_name
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.host_paths import folder_of
 from swarm_api.specs_pb2 import Hook
@@ -139,7 +138,7 @@ class DockerRuntime:
         # The engine drops the image's command only for an entrypoint.
         if container.clear_args and "Entrypoint" not in body:
             with self._api.call(SHORT_TIMEOUT_S) as client:
-                body["Entrypoint"] = client.inspect_image(local_name(container))["Config"].get("Entrypoint")
+                body["Entrypoint"] = client.inspect_image(body["Image"])["Config"].get("Entrypoint")
         return body
 
     def _partner(self, task: Task) -> str:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 import docker.utils
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.image_archive import PIECE_BYTES
+from swarm_api.image_names import engine_name
 from swarm_api.images_pb2 import Image
 
 from swarm_worker.engine import parse
@@ -66,7 +67,7 @@ class DockerImages:
     def inspect(self, name: str) -> Inspected | None:
         """The image of this name or engine id; None if there is none."""
         with contextlib.suppress(ImageMissingError, NotFoundError), self._api.call(SHORT_TIMEOUT_S) as client:
-            found = client.inspect_image(name)
+            found = client.inspect_image(engine_name(name))
             layers = found["RootFS"].get("Layers") or []
             return Inspected(found["Id"], parse.image_names(found, "RepoTags"), layers, found["Size"])
         return None

@@ -9,7 +9,7 @@ from typing import Any
 
 from swarm_api import naming
 from swarm_api.defaults import ENGINE_NETWORKS
-from swarm_api.image_names import local_name
+from swarm_api.image_names import engine_name, local_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.privileges import split_option
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
@@ -39,7 +39,7 @@ def create_body(order: CreateOrder, networks: Mapping[str, str], version: ApiVer
     """
     task, spec = order.task, order.task.spec.container
     body: Json = {
-        "Image": local_name(spec),
+        "Image": engine_name(local_name(spec)),
         "Labels": labels(order),
         "Hostname": spec.hostname,
         "Domainname": spec.domainname,
@@ -245,7 +245,7 @@ def _healthcheck(check: HealthConfig, version: ApiVersion) -> Json:
 def _mount(mount: Mount, version: ApiVersion) -> Json:
     body: Json = {
         "Type": _MOUNT_TYPES[mount.type],
-        "Source": mount.source,
+        "Source": engine_name(mount.source) if mount.type == Mount.TYPE_IMAGE else mount.source,
         "Target": mount.target,
         "ReadOnly": mount.read_only,
     }

@@ -3,7 +3,7 @@
 import asyncio
 import hashlib
 from collections import Counter
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from pathlib import Path
 from typing import NamedTuple
@@ -25,6 +25,8 @@ PROGRESS_INTERVAL_S = 1.0  # each report of a task is a commit
 #: `transfers.service.Transfers.read`
 Read = Callable[[TransferSource, str, int], AsyncGenerator[bytes, None]]
 Progress = Callable[[str], None]
+#: The size in bytes that a source claims for a layer, asked at a pace. Raises as `read_manifest` does.
+SizeFrom = Callable[[TransferSource, "Layer", "Pace"], Awaitable[int]]
 
 log = structlog.get_logger(__name__)
 
@@ -75,6 +77,11 @@ class Layer:
         self.offset += len(data)
 
 
+def pace_of(*, is_last: bool) -> Pace:
+    """What a sender must keep; `is_last`: no other one may be faster."""
+    return SLOWEST if is_last else FAST
+
+
 async def _paced(pieces: AsyncGenerator[bytes, None], pace: Pace) -> AsyncGenerator[bytes, None]:
     """The pieces; TooSlowError when they do not keep the pace."""
     clock, owed_bytes, deadline = asyncio.get_running_loop().time, 0, 0.0
@@ -100,13 +107,13 @@ async def receive_in_order(layers: Sequence[Layer], pieces: AsyncGenerator[bytes
             await layer.receive(paced)
 
 
-async def read_manifest(read: Read, source: TransferSource, image_id: str, *, is_last: bool = True) -> ImageManifest:
-    """The manifest of an image, whose sizes are only the sender's word. `is_last`: no other sender is left to ask.
+async def read_manifest(read: Read, source: TransferSource, image_id: str, pace: Pace) -> ImageManifest:
+    """The manifest of an image, whose sizes are only the sender's word.
 
     Raises CallError, BadImageError and TooSlowError.
     """
     data = b""
-    async with aclosing(_paced(read(source, MANIFEST, 0), SLOWEST if is_last else FAST)) as pieces:
+    async with aclosing(_paced(read(source, MANIFEST, 0), pace)) as pieces:
         while len(data) <= MAX_MANIFEST_BYTES and (piece := await anext(pieces, b"")):
             data += piece
     try:
@@ -121,11 +128,14 @@ async def read_manifest(read: Read, source: TransferSource, image_id: str, *, is
 class Download:
     """Reads several layers at a time, each from the source that has the least to do.
 
-    A source that fails is dropped. One that is slow is used again only when all are.
+    A source that fails is dropped. One that is slow is used again only when all are. Each is held to the sizes that it
+    claims itself, so that a liar cannot make the others seem to fail.
     """
 
-    def __init__(self, read: Read, sources: Sequence[TransferSource], layers: Sequence[Layer]) -> None:
-        self._read = read
+    def __init__(
+        self, read: Read, size_from: SizeFrom, sources: Sequence[TransferSource], layers: Sequence[Layer]
+    ) -> None:
+        self._read, self._size_from = read, size_from
         self._sources = {source.node: source for source in sources}
         self._layers = layers
         self._streams: Counter[str] = Counter()  # of every source that was used
@@ -163,8 +173,9 @@ class Download:
         began_at = layer.offset
         self._streams[node] += 1
         try:
-            stream = self._read(self._sources[node], layer.digest, began_at)
-            async with aclosing(_paced(stream, FAST if may_switch else SLOWEST)) as pieces:
+            source, pace = self._sources[node], pace_of(is_last=not may_switch)
+            layer.size_bytes = await self._size_from(source, layer, pace)
+            async with aclosing(_paced(self._read(source, layer.digest, began_at), pace)) as pieces:
                 await layer.receive(pieces)
         except (CallError, BadImageError, TooSlowError) as error:
             log.warning("layer not received", node=node, layer=layer.digest, offset=layer.offset, reason=str(error))

@@ -23,10 +23,11 @@ from swarm_api.transfers_pb2 import TransferSource
 
 from swarm_worker.engine.node_description import disk_of
 from swarm_worker.errors import CallError
-from swarm_worker.images.download import Download, Layer, Progress, read_manifest, receive_in_order
+from swarm_worker.images.download import Download, Layer, Pace, Progress, pace_of, read_manifest, receive_in_order
 from swarm_worker.images.plain_layers import require_distinct_layers, require_plain_layer
 from swarm_worker.images.store import Export, ImageStore, in_thread
 from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.transfers.disk import require_room
 from swarm_worker.transfers.service import Transfers
 
 
@@ -60,13 +61,24 @@ class ImageService:
         if await in_thread(self.store.find, image_id):
             return
         failure, read = "", self._transfers.read
-        for first, source in enumerate(sources):  # with wrong sizes from the first, all others would seem to fail
+        manifests: dict[str, ImageManifest] = {}  # by node
+
+        async def size_from(source: TransferSource, layer: Layer, pace: Pace) -> int:
+            if source.node not in manifests:
+                manifests[source.node] = await read_manifest(read, source, image_id, pace)
+            size_bytes = sizes_of(manifests[source.node])[layer.digest]
+            if size_bytes > layer.size_bytes:
+                await in_thread(require_room, layer.path.parent, 3 * size_bytes)  # as `ImageStore.prepare` does
+            return size_bytes
+
+        for first, source in enumerate(sources):  # the first one may be lost, or claim more than there is room for
             try:
-                manifest = await read_manifest(read, source, image_id, is_last=first == len(sources) - 1)
+                pace = pace_of(is_last=first == len(sources) - 1)
+                manifest = manifests[source.node] = await read_manifest(read, source, image_id, pace)
                 if not is_trusted:
                     require_distinct_layers(manifest.config)
                 async with self._received(manifest) as layers:
-                    await Download(read, sources[first:], layers).run(progress)
+                    await Download(read, size_from, sources[first:], layers).run(progress)
                     for layer in () if is_trusted else layers:
                         await in_thread(require_plain_layer, layer.path)
             except (CallError, OSError, RefusedError) as error:
