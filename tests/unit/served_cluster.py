@@ -147,7 +147,8 @@ class ServedCluster:
         async def stream(request: Any) -> AsyncIterator[Message]:
             begin(request)
             async with aclosing(handler(request)) as messages:
-                yield await anext(messages)
+                if (first := await anext(messages, None)) is not None:
+                    yield first
                 if self.breaks_next:
                     raise self.breaks_next.pop(0)
                 while isinstance(request, WatchRequest | ReadEventsRequest) and self.when_watched:
