@@ -31,12 +31,15 @@ _SYNONYMS = {
     "list": "ls", "delete": "rm", "remove": "rm", "show": "inspect", "describe": "inspect", "get": "inspect",
     "tasks": "ps", "new": "create", "add": "create", "edit": "update", "undo": "rollback", "rm": "remove",
 }  # fmt: skip
-#: What docker and docker compose have without a noun, and kubectl and nomad have elsewhere.
+#: What docker and docker compose have without a noun or with another, and kubectl and nomad have elsewhere.
 ELSEWHERE = {
     "create": "service create", "deploy": "stack deploy", "drain": "node drain",
     "help": "--help", "inspect": "service inspect", "history": "stack history", "plan": "stack plan",
     "promote": "node promote", "rm": "service rm",
     "rollback": "service rollback", "update": "service update",
+    "rmi": "image rm", "load": "image push", "logout": "registry logout", "image build": "build",
+    "image load": "image push", "image pull": "pull", "system events": "events", "system info": "info",
+    "system prune": "image prune",
 }  # fmt: skip
 #: Commands that take the options of a project only before their name.
 _INTO_CONTAINERS = ("exec", "attach", "run", "cp", "port-forward")
@@ -244,7 +247,9 @@ def _problem(error: click.UsageError) -> str:
         known = cast("click.Group", error.ctx.command).list_commands(error.ctx)
         other = _SYNONYMS.get(error.command_name, "")
         if other not in known:
-            other = ELSEWHERE.get(error.command_name, "") if error.ctx.parent is None else ""
+            group = error.ctx.command_path.split()[1:]
+            other = ELSEWHERE.get(" ".join([*group, error.command_name]), "")
+            other = f"swarm-cli {other}" if other and group else other
         hint = f"; did you mean {other!r}?" if other else did_you_mean(error.command_name, known)
         text = f"There is no command '{error.ctx.command_path} {error.command_name}'{hint}"
     elif isinstance(error, click.exceptions.NoSuchOption):

@@ -14,7 +14,16 @@ from functools import cached_property
 
 from swarm_api.client.errors import DeniedError, PreconditionError, StreamBrokenError
 from swarm_api.client.resources import make_filter
-from swarm_api.image_names import all_names, is_digest, listed_name, local_name, make_pin, pinned_digest
+from swarm_api.image_names import (
+    all_names,
+    digest_in,
+    is_digest,
+    listed_name,
+    local_name,
+    make_pin,
+    pinned_digest,
+    pinned_name,
+)
 from swarm_api.images_pb2 import NodeImages
 from swarm_api.kinds import name_of
 from swarm_api.naming import shortened
@@ -68,6 +77,11 @@ class Pins:
         """The nodes that have an image of this name now."""
         name = listed_name(image)
         return [node for node in self._listed if any(name in all_names(one) for one in node.images)]
+
+    def unneeded_pins(self, image: str) -> set[str]:
+        """What nodes call the digests of an image that no service and no rollback needs."""
+        names = {name for node in self._listed for one in node.images if not one.is_kept for name in one.names}
+        return {name for name in names if digest_in(name) and name == pinned_name(listed_name(image), digest_in(name))}
 
     def noted(self, service: str, image: str) -> str:
         """The digest of the latest build or pull of the image for this service; empty: there was none."""

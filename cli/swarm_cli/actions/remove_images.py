@@ -40,6 +40,7 @@ def remove_images(session: Session, project: Project, pinned: Mapping[str, str],
             pins.forget(full)
             if service.get("build"):
                 built.add(name)
+                images[name] |= pins.unneeded_pins(name)  # earlier builds
     nodes = session.client.nodes.list()
     for name in sorted(images):
         kept: dict[str, list[str]] = {}  # why -> where

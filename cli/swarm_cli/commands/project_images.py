@@ -3,10 +3,12 @@
 import os
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 
 import click
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.client.errors import PreconditionError
+from swarm_api.compose import DEFAULT_FILES, ComposeError
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.selection import selected
 from swarm_api.defaults import BUILD_TIMEOUT_S
@@ -62,7 +64,7 @@ def build(
     agents = {name: path for name, _, path in (text.partition("=") for text in ssh)}
     builds = [replace(one, ssh={**one.ssh, **agents}) for one in conversion.builds]
     if not builds:
-        warn("No service has a 'build' key, so nothing is built.")
+        warn(f"{_none_of(services)} has a 'build' key, so nothing is built.")
     for one in builds:
         one.options.no_cache |= no_cache
         one.options.pull |= fresh
@@ -72,7 +74,7 @@ def build(
     for one, digest in build_all(current(), builds, Builder(local, node, timeout, quiet)):
         echo(f"Built {one.image} {digest}")
     if then_push:
-        _push(conversion)
+        _push(conversion, services)
 
 
 @click.command()
@@ -88,6 +90,7 @@ def pull(
 
     No service changes until the next 'up'. SERVICE is a name in the compose file. Default: all services.
     """
+    _refuse_images(services, "A node pulls an image when a task needs it")
     conversion, pins = _converted(project, services), Pins(current())
     buildable = {one.image for one in conversion.builds}
     left_out = {one.image for one in conversion.builds if ignore_buildable or one.is_forced or not one.is_named}
@@ -123,13 +126,14 @@ def push(services: tuple[str, ...], project: ProjectChoice) -> None:
     As in compose, that concerns services with both 'build' and 'image'. SERVICE is a name in the compose file. Default:
     all services.
     """
-    _push(_converted(project, services))
+    _refuse_images(services, "'swarm-cli image push' copies an image to the nodes")
+    _push(_converted(project, services), services)
 
 
-def _push(conversion: Conversion) -> None:
+def _push(conversion: Conversion, services: Sequence[str]) -> None:
     pins, wanted = Pins(current()), {one.service: one.image for one in conversion.builds if one.is_named}
     if not wanted:
-        warn("No service has both 'build' and 'image', so nothing is pushed.")
+        warn(f"{_none_of(services)} has both 'build' and 'image', so nothing is pushed.")
 
     def push_one(service: str) -> None:
         image = wanted[service]
@@ -152,15 +156,32 @@ def _push(conversion: Conversion) -> None:
 @wide_option
 def images(services: tuple[str, ...], project: ProjectChoice) -> None:
     """List the images that the services of this folder's compose project run, and the nodes that have them."""
+    try:
+        deployed = deployed_services(project, services)
+    except ComposeError as error:
+        if project.files or any(Path(name).exists() for name in DEFAULT_FILES):
+            raise
+        raise CliError(f"{error} 'swarm-cli image ls' lists all images of the nodes.") from error
     pins, rows = Pins(current()), []
     table = Table([Column("SERVICE"), Column("IMAGE"), Column("DIGEST"), Column("NODES", may_wrap=True)])
-    for service in deployed_services(project, services):
+    for service in deployed:
         container = service.spec.task.container
         digest = pinned_digest(container.image, container.image_pin)
         nodes = [one.node for one in pins.holders(local_name(container))]
         rows.append({"service": name_of(service), "image": container.image, "digest": digest, "nodes": nodes})
         table.add(name_of(service), container.image, digest.partition(":")[2][:12], ", ".join(nodes))
     current().show({"images": rows}, lambda: table)
+
+
+def _refuse_images(services: Sequence[str], instead: str) -> None:
+    """`docker pull` and `docker push` take images; no service has a tag or a registry in its name."""
+    for name in services:
+        if ":" in name or "/" in name:
+            raise click.UsageError(f"{name} is an image, not a service of a compose file. {instead}")
+
+
+def _none_of(services: Sequence[str]) -> str:
+    return "No service that you named" if services else "No service"
 
 
 def _converted(project: ProjectChoice, services: Sequence[str]) -> Conversion:

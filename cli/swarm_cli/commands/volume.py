@@ -2,6 +2,7 @@
 
 import sys
 from contextlib import nullcontext
+from itertools import chain
 from pathlib import Path
 from typing import IO
 
@@ -18,7 +19,15 @@ from swarm_cli.actions.move_volumes import follow_move, services_of
 from swarm_cli.actions.remove_volumes import remove_volume
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
 from swarm_cli.errors import CliError
-from swarm_cli.flags.common import each, filter_option, list_options, object_filter, reading_options, wait_options
+from swarm_cli.flags.common import (
+    each,
+    filter_option,
+    is_dangling,
+    list_options,
+    object_filter,
+    reading_options,
+    wait_options,
+)
 from swarm_cli.flags.object_names import NODE, VOLUME
 from swarm_cli.flags.param_type import PAIR
 from swarm_cli.local.consent import ask
@@ -55,12 +64,18 @@ def create(name: str, driver: str, opt: _Pairs, label: _Pairs) -> None:
 
 
 @volume.command("ls")
-@list_options("id", "name", "label")
+@list_options("id", "name", "label", "dangling")
 @click.option("--size", "-s", is_flag=True, help="Show how much disk they take on each node.")
 def list_(filters: dict[str, list[str]], size: bool) -> None:
-    """List volumes, with the nodes that have their data."""
+    """List volumes, with the nodes that have their data.
+
+    A volume is dangling if no service names it.
+    """
     client = current().client
-    volumes = client.volumes.list(object_filter(filters))
+    volumes = list(client.volumes.list(object_filter(filters)))
+    if (dangling := is_dangling(filters)) is not None:
+        unused = {one.id for one in client.volumes.unused(object_filter(filters))}
+        volumes = [one for one in volumes if (one.id in unused) == dangling]
 
     def nodes() -> dict[str, str]:
         return {node.id: node_name(node) for node in client.nodes.list()}
@@ -117,7 +132,7 @@ def _remove_all(names: list[str], *, force: bool) -> None:
 
 
 @volume.command("move")
-@click.argument("names", nargs=-1, required=True, type=VOLUME, metavar="VOLUME...")
+@click.argument("names", nargs=-1, type=VOLUME, metavar="VOLUME...")
 @click.argument("node", type=NODE)
 @click.option("--from", "source", type=NODE, default="", help="The node whose data move, if several have some.")
 @wait_options
@@ -127,11 +142,16 @@ def move(names: tuple[str, ...], node: str, source: str, detach: bool, quiet: bo
     The tasks stop, the data are copied and checked, and the tasks start on NODE. If that fails, they start where they
     were.
     """
+    if not names:  # click would say that VOLUME is missing
+        raise click.UsageError(f"Name the volume and then the node, as in 'swarm-cli volume move {node} NODE'")
     client = current().client
     if (move_id := client.volumes.move(names, node, source)) and not detach:
         with goes_on_when_interrupted():
             moved = follow_move(client, names, move_id, timeout_s, quiet=quiet)
         wait_for(current(), services_of(client, moved), Wait(quiet=quiet, timeout_s=timeout_s))
+    if not (detach or quiet):
+        for name in names:
+            echo(f"{name}: {'moved to' if move_id else 'nothing to copy; its place is'} {node}", err=True)
     echo("\n".join(names))
 
 
@@ -158,6 +178,8 @@ def backup(name: str, file: str, node: str, live: bool, force: bool) -> None:
         raise CliError("A backup is not written to a terminal; name a file, or redirect the output.")
     with nullcontext(sys.stdout.buffer) if file == "-" else new_file(Path(file), force=force) as target:
         write_archive(current().client.volumes.backup(BackupVolumeRequest(volume=name, node=node, live=live)), target)
+    if file != "-":
+        echo(f"Saved the volume {name} to {file}.")
 
 
 @volume.command("restore")
@@ -170,7 +192,8 @@ def restore(name: str, file: IO[bytes], node: str, force: bool) -> None:
 
     The volume is created if it is missing. It gets all files or none. FILE may be - for standard input.
     """
-    client = current().client
+    client, chunks = current().client, read_archive(file)
+    first = next(chunks)  # a file that is no backup creates no volume
     found = client.volumes.list(make_filter(names=[name]))
     if {one.id for one in client.nodes.list()}.isdisjoint(data.node_id for one in found for data in one.data):
         if not node:
@@ -179,5 +202,5 @@ def restore(name: str, file: IO[bytes], node: str, force: bool) -> None:
         if not found:
             client.volumes.create(VolumeSpec(annotations=Annotations(name=name)))
         client.volumes.move([name], node, source=node)  # gives it its place, and never copies
-    client.volumes.restore(RestoreVolumeRequest(volume=name, node=node, replace=force), read_archive(file))
+    client.volumes.restore(RestoreVolumeRequest(volume=name, node=node, replace=force), chain([first], chunks))
     echo(name)

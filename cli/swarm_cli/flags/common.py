@@ -7,7 +7,7 @@ import click
 from swarm_api.client.resources import make_filter
 from swarm_api.control_pb2 import Filter
 
-from swarm_cli.errors import CliError
+from swarm_cli.errors import EXIT_FAILED, CliError
 from swarm_cli.flags.output_format import OUTPUT_FORMAT
 from swarm_cli.render.output import echo
 from swarm_cli.session import current
@@ -152,6 +152,12 @@ def object_filter(filters: Mapping[str, Sequence[str]]) -> Filter:
     )
 
 
+def is_dangling(filters: Mapping[str, Sequence[str]]) -> bool | None:
+    """The value of Docker's filter `dangling`; None without it."""
+    values = filters.get("dangling")
+    return click.BOOL.convert(values[-1], None, click.get_current_context()) if values else None
+
+
 def each(names: Sequence[str], what: str, act: Callable[[str], None]) -> None:
     """Call `act` for every name; refusals are printed, and raise CliError at the end."""
     from swarm_api.client.errors import RequestError
@@ -160,8 +166,8 @@ def each(names: Sequence[str], what: str, act: Callable[[str], None]) -> None:
     for name in names:
         try:
             act(name)
-        except RequestError as error:
-            if len(names) == 1:
+        except (RequestError, CliError) as error:
+            if len(names) == 1 or (isinstance(error, CliError) and error.exit_code != EXIT_FAILED):
                 raise
             echo(f"Error: {name}: {error}", err=True)
             failed.append(name)
