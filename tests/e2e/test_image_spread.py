@@ -47,7 +47,7 @@ def test_images_are_pushed_listed_and_removed(swarm: Swarm) -> None:
     listed = swarm.ask("image", "ls", "pushed")["images"]
     assert [(one["name"], len(one["nodes"])) for one in listed] == [("pushed:1", 5), ("pushed:2", 5)]
     assert {one["images"][0]["id"] for one in swarm.ask("image", "inspect", "pushed:1")} == {listed[0]["id"]}
-    swarm.cli("service", "create", "--name", "old", "--replicas", "0", "pushed:1")
+    swarm.cli("service", "create", "--name", "old", "--init", "pushed:1", "sleep", "3600")  # its container stays
     swarm.cli("service", "update", "--image", "busybox:local", "old")
     usage = swarm.ask("system", "df")["nodes"][0]
     assert usage["disk_bytes"] > usage["free_bytes"] > 0 and usage["images_bytes"] > usage["reclaimable_bytes"] > 0

@@ -52,6 +52,9 @@ class Pins:
         if is_there or policy == ContainerSpec.PULL_POLICY_NEVER or is_digest(container.image):
             container.image_pin = ""
         elif self.are_supported and not any(problems(spec)) and (why := self.resolve(spec)):
+            if policy == ContainerSpec.PULL_POLICY_MISSING and self.holders(container.image):  # not reported yet
+                container.image_pin = ""
+                return
             kept = "keeps its digest" if local_name(container) != container.image else "is not pinned to a digest"
             warn(f"The service {spec.annotations.name} {kept}. {why}")
 

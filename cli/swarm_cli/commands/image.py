@@ -126,7 +126,7 @@ def push(names: tuple[str, ...]) -> None:
 
 @image.command("rm")
 @click.argument("names", nargs=-1, required=True, metavar="IMAGE...")
-@click.option("--force", "-f", is_flag=True, help="Also remove images that a rollback would need.")
+@click.option("--force", "-f", is_flag=True, help="Also remove images that a rollback or an ended task has.")
 def remove(names: tuple[str, ...], force: bool) -> None:
     """Remove images from all nodes.
 
@@ -144,7 +144,7 @@ def remove(names: tuple[str, ...], force: bool) -> None:
                     f"The image {name} is in use by a service, or by an earlier version of one: remove the service, "
                     "or give up the rollback with --force."
                 )
-            removed.append(_remove(node, name, [own] if has_others else [*one.names, one.engine_id]))
+            removed.append(_remove(node, name, [own] if has_others else [*one.names, one.engine_id], force=force))
             if has_others and removed[-1]:
                 one.names.remove(own)  # the next name may be its last
         if not all(removed):
@@ -199,11 +199,11 @@ def _copies(nodes: Iterable[NodeImages], name: str) -> list[tuple[NodeImages, Im
     return found
 
 
-def _remove(node: NodeImages, shown: str, names: Iterable[str]) -> bool:
+def _remove(node: NodeImages, shown: str, names: Iterable[str], *, force: bool = False) -> bool:
     """Whether the names are gone from the node; a warning says why not."""
     try:
         for name in names:
-            current().client.images.remove(ImageOnNode(node_id=node.node_id, name=name))
+            current().client.images.remove(ImageOnNode(node_id=node.node_id, name=name), force=force)
     except PreconditionError as error:
         warn(f"The image {shown} stays on {node.node}: {error}")
         return False

@@ -57,9 +57,13 @@ class Images:
         self._connection.refuse_new_feature(request)
         yield from answers_of(self._stub().SpreadImage(request))
 
-    def remove(self, image: ImageOnNode) -> None:
-        """Remove an image from a node, if it is there; PreconditionError when a service or a container uses it."""
-        self._connection.call_on(lambda channel: ImagesStub(channel).RemoveImage, RemoveImageRequest(image=image))
+    def remove(self, image: ImageOnNode, *, force: bool = False) -> None:
+        """Remove an image from a node, if it is there.
+
+        PreconditionError: a service or a container uses it; with `force`, stopped containers do not count.
+        """
+        request = RemoveImageRequest(image=image, force=force)
+        self._connection.call_on(lambda channel: ImagesStub(channel).RemoveImage, request)
 
     def _stub(self) -> ImagesStub:
         return ImagesStub(self._connection.channel(self._connection.current()))

@@ -13,6 +13,7 @@ from swarm_api.containers_pb2 import DeleteVolumeDataResponse
 from swarm_api.images_pb2 import Image, ImageOnNode, ImageProgress, NodeImages, RemoveImageRequest, RemoveImageResponse
 from swarm_api.node_volumes_pb2 import VolumeCopy
 from swarm_api.volumes_pb2 import FilePart, RestoreVolumeRequest, RestoreVolumeResponse, VolumeChunk
+from swarm_manager.errors import RefusedError
 
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_documented_commands import DOCS
@@ -31,12 +32,16 @@ class Engines(EnginesWithImages):
         super().__init__()
         self.images = {WEB: ["shop-web:7"], OLD: [PIN], TOOL: ["tool:1", "tool:2"], NAMELESS: []}
         self.restored: list[bytes] = []
+        self.of_ended_tasks: set[str] = set()  # names of images that stopped containers have
 
     async def ListImages(self, _: object) -> Message:
         return NodeImages(images=[Image(id=key, engine_id=key, names=names) for key, names in self.images.items()])
 
     async def RemoveImage(self, requests: AsyncIterator[bytes]) -> Message:
-        name = RemoveImageRequest.FromString(await anext(requests)).image.name
+        request = RemoveImageRequest.FromString(await anext(requests))
+        name = request.image.name
+        if name in self.of_ended_tasks and not request.force:
+            raise RefusedError("A container is using it.")
         others = {key: [one for one in names if one != name] for key, names in self.images.items() if key != name}
         self.images = {key: names for key, names in others.items() if names or not self.images[key]}
         return RemoveImageResponse()
@@ -177,6 +182,18 @@ def test_rm_spares_what_a_rollback_needs(swarm: Run, engines: Engines, kept: str
     assert any(kept in one for one in engines.images.values())
     assert swarm("image", "rm", "--force", kept).code == 0
     assert "shop-web:latest" in engines.images[OLD]
+
+
+def test_rm_with_force_removes_the_image_of_an_ended_task(swarm: Run, engines: Engines) -> None:
+    engines.of_ended_tasks.add("shop-web:7")
+    assert (swarm("image", "rm", "shop-web:7").code, WEB in engines.images) == (1, True)
+    assert (swarm("image", "rm", "--force", "shop-web:7").code, WEB in engines.images) == (0, False)
+
+
+def test_an_image_that_a_node_has_not_reported_yet_causes_no_warning(swarm: Run, engines: Engines) -> None:
+    engines.registry = {}
+    assert "not pinned" not in swarm("service", "create", "-d", "--name", "web", "shop-web:7").err
+    assert "not pinned" in swarm("service", "create", "-d", "--name", "other", "shop-web:8").err
 
 
 def test_prune_says_what_it_would_remove_and_why_it_removed_nothing(swarm: Run) -> None:

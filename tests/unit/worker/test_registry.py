@@ -31,6 +31,23 @@ def test_an_error_never_repeats_the_password() -> None:
     assert str(raised.value) == "reg.example: bad request: Basic (redacted) ((redacted))"
 
 
+@pytest.mark.parametrize(
+    ("said", "reason"),
+    [
+        ("dial tcp: lookup reg.example on 10.0.0.1:53: no such host", "its name is not found"),
+        ("dial tcp 10.0.0.9:443: connect: connection refused", "connection refused"),
+        ("dial tcp: lookup reg.example on [::1]:53: read udp [::1]:4->[::1]:53: i/o timeout", "its name is not found"),
+    ],
+)
+def test_a_registry_out_of_reach_takes_few_words(said: str, reason: str) -> None:
+    class Unreachable(EchoedEngine):
+        def inspect_distribution(self, _image: str, auth_config: dict[str, str]) -> None:
+            raise RefusedError(f'Get "https://reg.example/v2/": {said}')
+
+    with pytest.raises(RefusedError, match=f"^reg.example cannot be reached: {reason}$"):
+        registry.resolve(cast("Any", Unreachable()), "reg.example/web", [])
+
+
 def test_a_relay_leads_only_to_its_registry_and_only_meanwhile() -> None:
     request = b"CONNECT 127.0.0.1:22 HTTP/1.1\r\nHost: 127.0.0.1:22\r\n\r\n"
     with socket.create_server(("127.0.0.1", 0)) as server:

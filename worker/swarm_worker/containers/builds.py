@@ -48,10 +48,9 @@ class BuildRpcs(ContainerRpcs):
 
     async def _name(self, engine_id: str, start: BuildStart) -> str:
         """Give a new image its names; its digest."""
-        for name in start.options.tags:
-            await self._engine.post(f"/images/{engine_id}/tag", repo=name)
         digest = await self._images.adopt(engine_id)
-        await self._engine.post(f"/images/{engine_id}/tag", repo=pinned_name(start.image, digest))
+        for name in (*start.options.tags, pinned_name(start.image, digest)):
+            await asyncio.to_thread(self._images.store.name, engine_id, name)
         await self._images.describe()
         return digest
 

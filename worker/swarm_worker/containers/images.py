@@ -16,6 +16,6 @@ class ImageRpcs(ContainerRpcs):
 
     async def RemoveImage(self, request: RemoveImageRequest) -> RemoveImageResponse:
         """Remove the name, and the image if it has no other."""
-        await self._delete(f"/images/{quote(engine_name(request.image.name), safe='')}")
+        await self._delete(f"/images/{quote(engine_name(request.image.name), safe='')}?force={request.force:d}")
         await self._images.describe()
         return RemoveImageResponse()
