@@ -1,12 +1,13 @@
 """`swarm-cli volume`: the data of tasks, and the nodes that have them."""
 
 import sys
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from itertools import chain
 from pathlib import Path
 from typing import IO
 
 import click
+from swarm_api.client.errors import DeniedError
 from swarm_api.client.resources import make_filter
 from swarm_api.control_pb2 import ListVolumesResponse
 from swarm_api.kinds import name_of
@@ -34,7 +35,7 @@ from swarm_cli.local.consent import ask
 from swarm_cli.local.new_file import new_file
 from swarm_cli.local.volume_file import read_archive, write_archive
 from swarm_cli.render.inspect import show_objects
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.render.volumes import size_table, volume_table
 from swarm_cli.session import current
 
@@ -60,7 +61,13 @@ def create(name: str, driver: str, opt: _Pairs, label: _Pairs) -> None:
     Services that mount it get its driver and options.
     """
     spec = VolumeSpec(annotations=Annotations(name=name, labels=dict(label)), driver=driver, driver_opts=dict(opt))
-    echo(name_of(current().client.volumes.create(spec)))
+    client = current().client
+    echo(name_of(client.volumes.create(spec)))
+    with suppress(DeniedError):  # not every user may list nodes
+        nodes = client.nodes.list() if driver not in ("", "local") else []
+        plugins = {plugin.removesuffix(":latest") for node in nodes for plugin in node.description.engine.plugins}
+        if nodes and f"Volume/{driver.removesuffix(':latest')}" not in plugins:
+            warn(f"No node reports the driver {driver}; tasks that mount the volume fail until it is installed.")
 
 
 @volume.command("ls")

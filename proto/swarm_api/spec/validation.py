@@ -356,6 +356,8 @@ def _stack(request: DeployStackRequest) -> Iterator[str]:
 
 def _volume(spec: VolumeSpec) -> Iterator[str]:
     yield from _named(spec.annotations, "volume")
+    if len(spec.annotations.name) == 1:
+        yield "Docker takes no volume name of one character; use a longer one."
     yield from _size(spec, "volume", MAX_OBJECT_SIZE_BYTES)
     options = set(spec.driver_opts)
     if any("{{" in value for value in spec.driver_opts.values()):

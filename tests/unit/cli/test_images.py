@@ -252,6 +252,12 @@ def test_volumes_say_where_they_went_and_whether_they_dangle(swarm: Run) -> None
     assert [names(swarm, "volume", "ls", "-f", f"dangling={one}") for one in (1, 0)] == [["spare"], ["used"]]
 
 
+def test_create_says_what_docker_would_refuse(swarm: Run) -> None:
+    assert "one character" in swarm("volume", "create", "d").err
+    assert "No node reports the driver nope" in swarm("volume", "create", "-d", "nope", "data").err
+    assert not swarm("volume", "create", "-d", "local", "other").err
+
+
 def test_a_file_that_is_no_backup_creates_no_volume(swarm: Run) -> None:
     Path("notes").write_text("text")
     assert "not a .tar.gz file" in swarm("volume", "restore", "--node", "n1", "db", "notes").err
