@@ -28,7 +28,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 from swarm_manager.containers.images import ImageRpcs
-from swarm_manager.containers.transfers import TransferRpcs
+from swarm_manager.containers.transfers import TransferRpcs, located
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller, set_caller
 
@@ -46,6 +46,7 @@ class Nodes:
         self.images = images
         self.listed: list[Image] = []
         self.audited: list[bytes] = []
+        self.look_ups = 0
         self.store = furnished(cluster(), node("m1", NODE_ROLE_MANAGER), *map(node, ("w1", "w2", "w3")), *objects)
         self.rpcs = ImageRpcs(self.store, self, self._record)
 
@@ -63,6 +64,7 @@ class Nodes:
         if self.images.get(node_id) in (SILENT, DIES):
             raise UnavailableError("Lost it.")
         if method == "LookUpImage":
+            self.look_ups += 1
             yield ImageOnNode(id=self.images.get(node_id)).SerializeToString()
         elif method == "ListImages":
             yield NodeImages(images=self.listed).SerializeToString()
@@ -93,6 +95,7 @@ def task(node_id: str, image: str, state: int = TASK_STATE_PREPARING) -> Task:
         ("docker.io/library/web", {"m1": GOOD, "w1": EVIL, "w2": EVIL}, "FULL", ["m1"]),
         (PINNED, {"w1": EVIL, "w2": GOOD}, "FULL", ["w2"]),
         (PINNED, {"w1": EVIL}, "NONE", []),
+        (f"web:sha256-{'e' * 64}", {"m1": GOOD, "w1": EVIL}, "FULL", ["m1"]),  # the digest of a registry's manifest
         (f"web@{GOOD}", {"w1": EVIL}, "NONE", []),
         ("web", {"w1": EVIL, "w2": GOOD}, "NONE", []),
         ("web", {"w1": EVIL, "m1": SILENT}, "NONE", []),
@@ -128,7 +131,8 @@ async def test_a_node_that_is_down_contradicts_by_its_last_report(down: str, rep
     [
         ("web", ["web:latest"], "web", True),
         ("web", ["web:latest"], GOOD, True),
-        ("web", ["web:latest"], "aaaa", True),
+        ("web", ["web:latest"], "a" * 12, True),
+        ("web", ["web:latest"], "aaaa", False),
         ("web", ["web:latest"], "sha256:aaaa", True),
         ("web", ["web:latest"], f"web@{EVIL}", True),
         (GOOD, ["web:latest"], "web", True),
@@ -176,6 +180,49 @@ async def test_one_node_pulls_and_the_others_wait_for_its_layers() -> None:
         nodes.images["w1"] = GOOD
     assert [source.node_id for source in (await waiting).sources] == ["w1"]
     assert (await second()).sources, "also for a node that asks before the first has reported its images"
+
+
+async def test_nodes_that_search_at_once_share_the_answers_of_all_nodes() -> None:
+    readers = [f"r{number}" for number in range(50)]
+    nodes = Nodes(*map(node, readers), *(task(reader, "web") for reader in readers), w1=GOOD)
+
+    async def search(reader: str) -> Any:
+        async with nodes.finding(reader, "web") as answers:
+            return await anext(answers)
+
+    assert {found.id for found in await asyncio.gather(*map(search, readers))} == {GOOD}
+    assert nodes.look_ups == len(nodes.store.snapshot.nodes)
+    nodes.images.update(w1=EVIL, r0=GOOD)
+    assert (await search("r0")).id == EVIL, "a later search asks again, and is not told of its own copy"
+
+
+def test_a_sender_cannot_make_the_list_of_sources_too_large_for_its_reader() -> None:
+    assert located(Nodes().store.snapshot, "w1", TransferSource(ticket="t" * 2**21)).ByteSize() < 1000
+
+
+async def test_many_nodes_get_an_image_a_few_for_each_that_has_it() -> None:
+    readers = [f"r{number}" for number in range(20)]
+    nodes = Nodes(*map(node, readers), *(task(reader, "web") for reader in readers))
+    searches: asyncio.Queue[tuple[str, FindImageResponse, asyncio.Event]] = asyncio.Queue()
+
+    async def search(reader: str) -> None:
+        async with nodes.finding(reader, "web", everywhere=False) as answers:
+            searches.put_nowait((reader, await anext(answers), done := asyncio.Event()))
+            await done.wait()
+            nodes.images[reader] = GOOD
+
+    rounds = []
+    async with asyncio.TaskGroup() as group:
+        for reader in readers:
+            group.create_task(search(reader))
+        while sum(map(len, rounds)) < len(readers):
+            for _ in range(200):  # the nodes answer without waiting
+                await asyncio.sleep(0)
+            rounds.append([searches.get_nowait() for _ in range(searches.qsize())])
+            for _, _, done in rounds[-1]:
+                done.set()
+    assert list(map(len, rounds)) == [1, 4, 15]
+    assert len({source.node_id for _, found, _ in rounds[-1] for source in found.sources}) > 1
 
 
 async def test_an_image_is_spread_by_its_id_to_all_nodes_that_answer() -> None:
