@@ -266,9 +266,9 @@ def test_a_file_that_is_no_backup_creates_no_volume(swarm: Run) -> None:
 
 def test_prune_goes_on_after_a_volume_on_a_node_that_is_down(cluster: ServedCluster, swarm: Run) -> None:
     cluster.add_node("n2")
-    for name, node in (("a", "n2"), ("b", "n1")):
+    for name, node in (("away", "n2"), ("here", "n1")):
         swarm("volume", "create", name)
         swarm("volume", "move", name, node)
     cluster.lose_node("n2")
     assert swarm("volume", "prune", "-af").code == 1
-    assert names(swarm, "volume", "ls") == ["a"]
+    assert names(swarm, "volume", "ls") == ["away"]
