@@ -4,33 +4,18 @@ Errors name the file, the line, the path and the problem; for an unknown key the
 """
 
 import contextlib
-import json
-import re
 from collections.abc import Iterator, Mapping
-from functools import cache
-from importlib.resources import files
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from swarm_api.compose import ComposeError
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.reader import Document, Position
+from swarm_api.compose.schema import kind_of, violations
 from swarm_api.similar_names import did_you_mean
 from swarm_api.spec.validation_common import find_cycle
 from swarm_api.syntax.mounts import parse_short_volume
 
-if TYPE_CHECKING:
-    from jsonschema import Draft7Validator, ValidationError
-
 _SECTIONS = ("services", "include", "networks", "volumes", "secrets", "configs")
-_TYPES = {
-    "object": "a mapping (key: value)",
-    "array": "a list",
-    "string": "a string",
-    "integer": "a whole number",
-    "number": "a number",
-    "boolean": "true or false",
-    "null": "empty",
-}
 
 
 class Problem(NamedTuple):
@@ -41,24 +26,17 @@ class Problem(NamedTuple):
     key: str = ""
 
 
-@cache
-def _validator() -> "Draft7Validator":
-    from jsonschema import Draft7Validator
-
-    return Draft7Validator(json.loads(files("swarm_api.compose").joinpath("schema.json").read_text()))
-
-
 def remove_malformed(document: Document, data: Any) -> list[Problem]:
     """Remove what breaks the schema, as `remove_wrong` does; `data` is the document's, without tags."""
     if not isinstance(data, dict):
-        what = "empty" if data is None else f"{_TYPES[_type_name(data)]}, not a mapping"
+        what = "empty" if data is None else f"{kind_of(data)}, not a mapping"
         raise ComposeError(f"{document.path} is not a compose file: it is {what}; it must have 'services:' at its top.")
     if not any(key in data for key in _SECTIONS):
         is_v1 = any(isinstance(value, dict) and ("image" in value or "build" in value) for value in data.values())
         hint = "; a file of version 1 must put its services below 'services:'" if is_v1 else ""
         raise ComposeError(f"{document.path} is not a compose file: it has no 'services:'{hint}.")
-    errors = sorted(_validator().iter_errors(data), key=lambda error: document.line(tuple(error.absolute_path)))
-    found = {sentence: place for error in errors for place, sentence in _sentences(document, _innermost(error))}
+    wrong = sorted(violations(data), key=lambda one: document.line(one[0]))
+    found = {f"{document.where(place)}: {path_text(place)} {words}": place for place, words in wrong}
     return remove_wrong(document, found)
 
 
@@ -84,73 +62,6 @@ def remove_wrong(document: Document, found: Mapping[str, Position]) -> list[Prob
 def _entry(data: Any, kind: str, name: str | int) -> Any:
     section = data.get(kind) if isinstance(data, dict) else None
     return section.get(name) if isinstance(section, dict) else None
-
-
-def _innermost(error: "ValidationError") -> "ValidationError":
-    """For an `anyOf` or `oneOf`, the error inside the option that fits best."""
-    while error.context:
-        deeper = max(error.context, key=lambda inner: (len(inner.absolute_path), inner.validator != "type"))
-        if len(deeper.absolute_path) <= len(error.absolute_path) and deeper.validator == "type":
-            return error
-        error = deeper
-    return error
-
-
-def _sentences(document: Document, error: "ValidationError") -> Iterator[tuple[Position, str]]:
-    position: Position = tuple(error.absolute_path)
-    if error.validator == "additionalProperties":
-        yield from _unknown_keys(document, error, position)
-    else:
-        yield position, f"{document.where(position)}: {path_text(position)} {_complaint(error)}."
-
-
-def _unknown_keys(document: Document, error: "ValidationError", position: Position) -> Iterator[tuple[Position, str]]:
-    schema: Any = error.schema
-    known = list(schema.get("properties", ()))
-    patterns = [re.compile(pattern) for pattern in schema.get("patternProperties", ())]
-    for key in _any(error.instance):
-        if key in known or any(pattern.search(key) for pattern in patterns):
-            continue
-        place = (*position, key)
-        hint = did_you_mean(key, known) or "; own keys begin with 'x-'."
-        if not known:
-            hint = "; names are of letters, digits, '.', '_' and '-'."
-        yield place, f"{document.where(place)}: {path_text(place)} is not a key of the compose format{hint}"
-
-
-def _complaint(error: "ValidationError") -> str:
-    allowed = _any(error.validator_value)
-    if error.validator == "type":
-        return f"must be {_type_text(error.validator_value)}, not {_type_text(_type_name(error.instance))}"
-    if error.validator in ("oneOf", "anyOf"):
-        kinds = [option.get("type") for option in allowed if isinstance(option.get("type"), str)]
-        if kinds:
-            return f"must be {' or '.join(_type_text(kind) for kind in kinds)}"
-        return f"has a form the format does not know ({str(error.instance)[:60]})"
-    if error.validator == "enum":
-        return f"is {error.instance!r}; it must be one of {', '.join(map(str, allowed))}"
-    if error.validator == "pattern":
-        return f"is {error.instance!r}, which does not have the right form"
-    if error.validator == "required":
-        return f"lacks a key: {error.message}"
-    if error.validator == "uniqueItems":
-        return "has the same item twice"
-    return error.message[:200]
-
-
-def _any(value: object) -> Any:
-    """Drop the "may be unset" of the type stubs, which does not apply to reported errors."""
-    return value
-
-
-def _type_text(kind: Any) -> str:
-    kinds = kind if isinstance(kind, list) else [kind]
-    return " or ".join(_TYPES.get(one, str(one)) for one in kinds)
-
-
-def _type_name(value: Any) -> str:
-    names = {dict: "object", list: "array", str: "string", bool: "boolean", int: "integer", float: "number"}
-    return names.get(type(value), "null")
 
 
 def declare_volumes(document: Document, data: dict[str, Any]) -> list[str]:

@@ -1,0 +1,126 @@
+"""Where data break the compose-spec's schema, in words for people.
+
+`schema.json` is the specification's own file.  It needs a dozen keywords of JSON Schema (draft 7), and the options of
+each `oneOf` differ in their types.  A general validator takes longer to import than this one takes for a large file;
+a test holds the two against each other.
+"""
+
+import json
+import re
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from swarm_api.compose.reader import Position
+from swarm_api.similar_names import did_you_mean
+
+_Schema = dict[str, Any]
+#: A part of the data, and the words that follow its path in a sentence.
+_Violations = Iterator[tuple[Position, str]]
+
+_TYPES = {
+    dict: "object",
+    list: "array",
+    str: "string",
+    bool: "boolean",
+    int: "integer",
+    float: "number",
+    type(None): "null",
+}
+_WORDS = {
+    "object": "a mapping (key: value)",
+    "array": "a list",
+    "string": "a string",
+    "integer": "a whole number",
+    "number": "a number",
+    "boolean": "true or false",
+    "null": "empty",
+}
+
+
+@cache
+def schema() -> _Schema:
+    """The compose-spec's schema."""
+    return dict(json.loads(Path(__file__).with_name("schema.json").read_bytes()))
+
+
+def violations(data: Any) -> _Violations:
+    """All that is wrong with a compose file's data, which have no tags."""
+    return _check(data, schema(), ())
+
+
+def kind_of(value: Any) -> str:
+    """`a list`, `a string`."""
+    return _WORDS[_type_of(value)]
+
+
+def _check(value: Any, rules: _Schema, position: Position) -> _Violations:
+    rules = _resolved(rules)
+    options = [_resolved(option) for option in rules["oneOf"]] if "oneOf" in rules else [rules]
+    fitting = next((option for option in options if _has_type(value, option)), None)
+    if fitting is None:
+        allowed = " or ".join(_WORDS[name] for option in options for name in _types(option))
+        yield position, f"must be {allowed}, not {kind_of(value)}."
+    elif isinstance(value, dict):
+        yield from _check_mapping(value, fitting, position)
+    elif isinstance(value, list):
+        yield from _check_list(value, fitting, position)
+    elif complaint := _complaint(value, fitting):
+        yield position, complaint
+
+
+def _check_mapping(mapping: dict[str, Any], rules: _Schema, position: Position) -> _Violations:
+    known, patterns = rules.get("properties", {}), rules.get("patternProperties", {})
+    for key in rules.get("required", ()):
+        if key not in mapping:
+            yield position, f"lacks the key {key!r}."
+    for key, value in mapping.items():
+        applying = [known[key]] if key in known else [one for text, one in patterns.items() if re.search(text, key)]
+        for inner in applying:
+            yield from _check(value, inner, (*position, key))
+        if not applying and rules.get("additionalProperties") is False:
+            hint = "; own keys begin with 'x-'." if known else "; names are of letters, digits, '.', '_' and '-'."
+            yield (*position, key), f"is not a key of the compose format{did_you_mean(key, known) or hint}"
+
+
+def _check_list(items: list[Any], rules: _Schema, position: Position) -> _Violations:
+    if rules.get("uniqueItems") and len(set(map(repr, items))) < len(items):
+        yield position, "has the same item twice."
+    if "items" in rules:
+        for number, item in enumerate(items):
+            yield from _check(item, rules["items"], (*position, number))
+
+
+def _complaint(scalar: Any, rules: _Schema) -> str:
+    if "enum" in rules and scalar not in rules["enum"]:
+        return f"is {scalar!r:.60}; it must be one of {', '.join(rules['enum'])}."
+    if "pattern" in rules and not re.search(rules["pattern"], scalar):
+        return f"is {scalar!r:.60}, which does not have the right form."
+    if "minimum" in rules and scalar < rules["minimum"]:
+        return f"is {scalar}; it must be at least {rules['minimum']}."
+    if "maximum" in rules and scalar > rules["maximum"]:
+        return f"is {scalar}; it must be at most {rules['maximum']}."
+    return ""
+
+
+def _resolved(rules: _Schema) -> _Schema:
+    return schema()["definitions"][rules["$ref"].rpartition("/")[2]] if "$ref" in rules else rules
+
+
+def _types(rules: _Schema) -> list[str]:
+    named = rules.get("type", [])
+    return [named] if isinstance(named, str) else named
+
+
+def _has_type(value: Any, rules: _Schema) -> bool:
+    allowed, found = _types(rules), _type_of(value)
+    if not allowed or found in allowed:
+        return True
+    if found == "number":
+        return "integer" in allowed and value.is_integer()
+    return found == "integer" and "number" in allowed
+
+
+def _type_of(value: Any) -> str:
+    return _TYPES.get(type(value), "integer")  # an Octal
