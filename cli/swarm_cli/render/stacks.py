@@ -35,8 +35,8 @@ def show_plan(changes: Sequence[StackChange]) -> None:
     """Print the changes of a dry run, each with its fields and its tasks."""
     for change, line in zip(changes, plain_lines(_change_table(changes, is_done=False)), strict=True):
         echo(line, color=_COLORS.get(change.action))
-        for detail in (*_field_lines(change), *(_task_line(change.name, task) for task in change.tasks)):
-            echo(f"    {one_line(detail)}")
+        details = (*_field_lines(change), *(_task_line(change.name, task) for task in change.tasks))
+        echo("".join(f"    {one_line(detail)}\n" for detail in details), nl=False)
 
 
 def _change_table(changes: Sequence[StackChange], *, is_done: bool) -> Table:

@@ -16,6 +16,7 @@ import contextlib
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Any
 
 from swarm_api.ids import ID_LENGTH
@@ -123,11 +124,10 @@ def expand_container(spec: ContainerSpec, values: Values) -> ContainerSpec:
             raise TemplateError(
                 f"{expanded.hostname!r} has {length} characters; a host name has at most {MAX_HOST_NAME}"
             )
-    for number, entry in enumerate(spec.env):
-        with _naming("env"):
-            expanded.env[number] = expand(entry, values)
-    for mount in expanded.mounts:
-        with _naming("mounts"):
+    with _naming("env"):
+        expanded.env[:] = [expand(entry, values) for entry in spec.env]
+    with _naming("mounts"):
+        for mount in expanded.mounts:
             expand_mount(mount, values)
     return expanded
 
@@ -164,6 +164,7 @@ def data_template_problems(data: bytes) -> Iterator[str]:
         yield f"data: {error}."
 
 
+@cache
 def _some_values() -> Values:
     return Values({name: "x" * (ID_LENGTH if name.endswith(".ID") else 1) for name in _FIELDS}, _EveryLabel())
 

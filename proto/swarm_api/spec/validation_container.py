@@ -20,6 +20,7 @@ _IMAGE = re.compile(
     rf"(?:{_HOST}/)?{_PART}(?:/{_PART})*(?::[A-Za-z0-9_][A-Za-z0-9_.-]{{0,127}})?"
     r"(?:@[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9a-fA-F]{32,})?"
 )
+_VARIABLE = re.compile(r"[^\s\0]+")
 _VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*")
 _HOSTNAME = re.compile(rf"{_LABEL}(?:\.{_LABEL})*")
 _SHORTEST_HEALTH_NS = 10**6
@@ -60,8 +61,7 @@ def image_problems(image: str) -> Iterator[str]:
 
 def _environment(spec: ContainerSpec) -> Iterator[str]:
     for entry in spec.env:
-        name = entry.partition("=")[0]
-        if not name or any(c.isspace() or c == "\0" for c in name):
+        if not _VARIABLE.fullmatch(entry.partition("=")[0]):
             yield f"task.container.env has the entry {entry!r}; use NAME=value, or NAME alone, without blanks in NAME."
     for entry in spec.hosts:
         name, separator, address = entry.partition(":")
