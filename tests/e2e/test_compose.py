@@ -67,7 +67,7 @@ def run_line(swarm: Swarm, folder: Path, line: str) -> None:
 
 
 def test_the_examples_do_what_their_readmes_say(swarm: Swarm) -> None:
-    folders = [CHECKOUT / "examples" / name for name in ("blog", "voting", "secrets", "ingress", "cron")]
+    folders = [CHECKOUT / "examples" / name for name in ("rnn", "blog", "voting", "secrets", "ingress", "cron")]
     with ThreadPoolExecutor(3) as pool:  # they mostly wait
         list(pool.map(lambda folder: follow_readme(swarm, folder), folders))
     assert "401" in swarm.hosts[1].run(["curl", "-sS", "--user", "ann:first", "http://127.0.0.1:8082/"]).stdout
