@@ -2,7 +2,8 @@
 
 Counted    the files below --corpus that `docker compose config` accepts, with no variable set but HOME
 Accepted   the file is converted, and a real manager accepts a dry run of it under the policy `privileged`
-Equal      `swarm-cli config` has the same data as `docker compose config`; each difference is printed, with its reason
+Equal      `swarm-cli config` has the same data as `docker compose config`; each difference is printed, with its reason.
+           It follows compose 5: give that with --compose, since Debian's, version 2, prints more defaults
 As meant   accepted, and none of the printed rules applies. No container is started: this is a judgement, not a trial
 Assumed    what compose needs, too, is there: external objects, and the files of secrets and configs. A corpus has no
            other files of its projects either: most relative binds are judged as missing folders, and nothing is built
@@ -89,6 +90,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         swarm.cli("cluster", "update", "--policy", "privileged")
         with Raftswarm(arena.hosts).client() as client:
             verdicts = {path: _judge(client, path, theirs) for path, theirs in resolved.items() if theirs}
+    print(subprocess.run([compose, "version"], capture_output=True, text=True, check=True).stdout, end="")
     _explain(verdicts)
     _report(list(verdicts.values())).print()
     return 0

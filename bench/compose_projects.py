@@ -21,7 +21,7 @@ from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
 from swarm_api.compose.validate import dependencies
-from swarm_api.naming import SERVICE_NAME_LABEL
+from swarm_api.naming import SERVICE_NAME_LABEL, name_in_stack
 from swarm_api.spec.network_modes import is_network
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Mount, RestartPolicy
@@ -35,7 +35,6 @@ from testbed.layout import CHECKOUT
 from testbed.process import wait_until
 from testbed.swarm import Swarm
 
-STACK = "real"
 PORT = 65000
 TIMEOUT_S = 420
 RESET = ("build", "command", "pull_policy", "platform", "ulimits", "privileged", "cap_add", "devices", "healthcheck")
@@ -66,17 +65,18 @@ class Trial:
     def __init__(self, arena: Arena, file: Path, override: Path) -> None:
         self._arena, self._file, self._override = arena, file, override
         self._swarm = Swarm(arena.hosts)
-        self._project = load([str(file)], name=STACK, environ={})
+        self._project = load([str(file)], environ={})
+        self._shorts = {name_in_stack(self._project.name, short): short for short in self._project.services}
         self._one_shots = {
             name
             for service in self._project.services.values()
             for name, options in dependencies(service).items()
             if options.get("condition") == "service_completed_successfully"
         }
-        specs = {spec.annotations.name: spec for spec in convert(self._project, STACK).request.services}
+        specs = {spec.annotations.name: spec for spec in convert(self._project, self._project.name).request.services}
         never = RestartPolicy.CONDITION_NONE
-        self._one_shots |= {_short(name) for name, spec in specs.items() if spec.task.restart.condition == never}
-        self._specs = {name: spec for name, spec in specs.items() if _short(name) not in self._one_shots}
+        self._one_shots |= {self._shorts[name] for name, spec in specs.items() if spec.task.restart.condition == never}
+        self._specs = {name: spec for name, spec in specs.items() if self._shorts[name] not in self._one_shots}
 
     def run(self) -> str:
         """What was seen; TestbedError says what did not hold."""
@@ -108,7 +108,9 @@ class Trial:
             lines += [f"  {name}:", *(f"    {key}: {value}" for key, value in keys.items())]
         self._override.write_text("\n".join(lines))
         files = ("-c", self._file, "-c", self._override)
-        self._swarm.cli("stack", "deploy", *files, "--timeout", str(TIMEOUT_S), STACK, timeout_s=TIMEOUT_S + 60)
+        self._swarm.cli(
+            "stack", "deploy", *files, "--timeout", str(TIMEOUT_S), self._project.name, timeout_s=TIMEOUT_S + 60
+        )
 
     def _containers(self) -> dict[str, tuple[Host, str]]:
         """A running container of each service, as the engines say."""
@@ -162,11 +164,9 @@ class Trial:
     def _requests(self, spec: ServiceSpec) -> list[str]:
         needed = (one.service for one in spec.depends_on if one.service in self._specs)
         reached = (name for name in needed if _networks(spec) & _networks(self._specs[name]))
-        return [f"timeout 20 wget -Y off -q -O /dev/null http://{_short(name)}:{PORT}/hostname" for name in reached]
-
-
-def _short(name: str) -> str:
-    return name.removeprefix(f"{STACK}_")
+        return [
+            f"timeout 20 wget -Y off -q -O /dev/null http://{self._shorts[name]}:{PORT}/hostname" for name in reached
+        ]
 
 
 def _volumes(spec: ServiceSpec) -> list[Mount]:

@@ -32,6 +32,7 @@ VXLAN_PREFIX = "swx-"
 WIREGUARD_DEVICE = "sw-wireguard"  # carries the encrypted overlay networks
 MTU_OPTION = "com.docker.network.driver.mtu"  # of a network, as in Docker
 MAX_NAME_LENGTH = 63
+_KEPT_LENGTH = MAX_NAME_LENGTH - 8  # of a name that is shortened
 
 _OBJECT_NAME = re.compile(r"[a-zA-Z0-9](?:[-_.]*[A-Za-z0-9]+)*")
 
@@ -56,12 +57,16 @@ def name_error(name: str, what: str) -> str | None:
 
 def shortened(name: str) -> str:
     """The name, or one that is short enough: its beginning and a checksum."""
-    return name if len(name) <= MAX_NAME_LENGTH else f"{name[: MAX_NAME_LENGTH - 8]}{zlib.crc32(name.encode()):08x}"
+    return name if len(name) <= MAX_NAME_LENGTH else f"{name[:_KEPT_LENGTH]}{zlib.crc32(name.encode()):08x}"
 
 
 def name_in_stack(stack: str, short: str) -> str:
-    """What the cluster calls an object that a compose file names `short`."""
-    return f"{stack}_{short}"
+    """What the cluster calls an object that a compose file names `short`.
+
+    Where only the two together are too long, the end is a checksum; the stack's prefix always stays.
+    """
+    name = f"{stack}_{short}"
+    return shortened(name) if len(short) <= MAX_NAME_LENGTH and len(stack) < _KEPT_LENGTH else name
 
 
 def name_in_file(stack: str, name: str) -> str:

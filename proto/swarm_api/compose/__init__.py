@@ -3,13 +3,22 @@
 Imports specs and syntax of swarm_api, and nothing of the command line: web page and Python client share it.
 """
 
+#: More are not looked for: aliases can repeat a mistake without end.
+MAX_PROBLEMS = 100
+
 
 class ComposeError(Exception):
     """A compose file is wrong; `problems` say where and what, one sentence each.  The request is not sent."""
 
     def __init__(self, *problems: str) -> None:
+        if len(problems) > MAX_PROBLEMS:
+            problems = (*problems[:MAX_PROBLEMS], f"There are more than {MAX_PROBLEMS} errors; correct these first.")
         super().__init__("\n".join(problems))
         self.problems = problems
+
+
+class TooLargeError(ComposeError):
+    """The files unfold to too much; nothing more of them is read."""
 
 
 #: The names of a compose file that needs no naming, the first first. Here, because looking for one must cost nothing.

@@ -15,21 +15,30 @@ from swarm_api.compose.convert_networks import used_networks
 from swarm_api.compose.convert_service import environment, labels_of, long_ports
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, names_of
-from swarm_api.compose.paths import absolute, build_context
+from swarm_api.compose.paths import absolute, additional_context, build_context
 from swarm_api.compose.reader import Octal
-from swarm_api.compose.section import Section, Warnings, host_entries, pairs, scalar_text, texts, texts_by_key, words
+from swarm_api.compose.section import Section, Warnings, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies, named_volumes
 from swarm_api.compose.volumes import Volume, long_volumes
+from swarm_api.compose.words import words
 from swarm_api.syntax.container_options import parse_device
 from swarm_api.syntax.quantities import parse_duration_ns, parse_mode, parse_size
 
 _SECTIONS = ("networks", "volumes", "secrets", "configs")
-_FALSE_BY_DEFAULT = frozenset(
+#: Compose leaves out what is zero, false or empty; but these keys then mean something else than when they are absent.
+_KEPT_IF_ZERO = frozenset(
     {
-        *("attachable", "disable", "external", "internal", "no_cache", "oom_kill_disable"),
-        *("privileged", "pull", "read_only", "restart", "stdin_open", "tty"),
+        *("init", "attach", "required", "create_host_path", "enable_ipv4", "enable_ipv6"),
+        *("replicas", "scale", "parallelism", "max_attempts", "retries", "count", "command", "entrypoint", "mode"),
+        *("deploy", "healthcheck", "logging", "bind", "volume", "tmpfs", "limits", "reservations"),
+        *("restart_policy", "update_config", "rollback_config", "provenance", "sbom", "content"),
     }
 )
+#: Mappings whose keys the author chooses, to values, or to mappings with keys of the format.
+_OF_VALUES = frozenset(
+    {"environment", "labels", "annotations", "args", "sysctls", "options", "driver_opts", "storage_opt", "ulimits"}
+)
+_OF_MAPPINGS = frozenset({"networks", "depends_on", "models"})
 
 
 def canonical(project: Project) -> dict[str, Any]:
@@ -56,7 +65,7 @@ def canonical(project: Project) -> dict[str, Any]:
             for short, definition in definitions.items()
             if short in used[kind]
         }
-    kept = {key: value for key, value in found.items() if key != "version" and (value or key == "services")}
+    kept = {key: value for key, value in found.items() if key != "version" and (value or key not in _SECTIONS)}
     return {key: _escaped(value) for key, value in kept.items()}
 
 
@@ -80,11 +89,11 @@ def _definition(project: Project, definition: dict[str, Any]) -> dict[str, Any]:
         definition["external"] = True
     if "driver_opts" in definition:
         definition["driver_opts"] = driver_options(project, definition)
-    return _without_false(definition)
+    return _without_defaults(definition)
 
 
 def _service(project: Project, section: Section, service: Mapping[str, Any]) -> dict[str, Any]:
-    found = _without_false(section.parsed(service, partial(_with_forms, **_FORMS), section.position))
+    found = section.parsed(service, partial(_with_forms, **_FORMS), section.position)
     found["environment"] = environment(project, section)
     found["labels"] = labels_of(project, section)
     for key in ("env_file", "label_file", "extends"):
@@ -96,15 +105,15 @@ def _service(project: Project, section: Section, service: Mapping[str, Any]) -> 
     if "scale" in found and "deploy" in found:
         found["deploy"].setdefault("replicas", found["scale"])
     found["ports"] = [_port(long) for long, _ in long_ports(section)]
-    found["volumes"] = [_volume(project, section, volume) for volume in long_volumes(section)]
     found["depends_on"] = {
-        name: _without_false({"condition": "service_started", "required": True, **options})
+        name: {"condition": "service_started", "required": True, **options}
         for name, options in dependencies(service).items()
     }
     if "network_mode" not in found:
         written = found.get("networks") or [DEFAULT_NETWORK]
         found["networks"] = dict.fromkeys(written) if isinstance(written, list) else written
-    return {key: value for key, value in found.items() if value not in ({}, [], "") or key in ("command", "entrypoint")}
+    found = _without_defaults(found | {"volumes": [_volume(project, section, one) for one in long_volumes(section)]})
+    return found | {key: None for key, value in service.items() if value is None and key.startswith("x-")}
 
 
 def _build(project: Project, written: Any) -> dict[str, Any]:
@@ -113,18 +122,14 @@ def _build(project: Project, written: Any) -> dict[str, Any]:
     if "dockerfile_inline" not in build:
         build.setdefault("dockerfile", "Dockerfile")
     if "args" in build:
-        build["args"] = {
-            key: project.lookup(key) if value is None else value for key, value in pairs(build["args"]).items()
-        }
+        args = {key: project.lookup(key) if value is None else value for key, value in pairs(build["args"]).items()}
+        build["args"] = _with_forms(args)
     if "labels" in build:
         build["labels"] = texts_by_key(build["labels"])
     if "additional_contexts" in build:
-        build["additional_contexts"] = {
-            name: absolute(project.folder, value) if value and value.startswith(".") else value
-            for name, value in pairs(build["additional_contexts"]).items()
-        }
-    build = _with_forms(build, secrets=_references, extra_hosts=_hosts, shm_size=_size, ssh=ssh_agents)
-    return {key: value for key, value in _without_false(build).items() if value != ""}
+        contexts = texts_by_key(build["additional_contexts"])
+        build["additional_contexts"] = {name: additional_context(project.folder, one) for name, one in contexts.items()}
+    return _with_forms(build, secrets=_references, extra_hosts=_hosts, shm_size=_size, ssh=ssh_agents)
 
 
 def _port(long: dict[str, Any]) -> dict[str, Any]:
@@ -140,7 +145,7 @@ def _volume(project: Project, section: Section, volume: Volume) -> dict[str, Any
             found["source"] = absolute(project.folder, found.get("source", ""))
     if found.get("bind", {}).get("create_host_path") is True:
         found["bind"] = {key: value for key, value in found["bind"].items() if key != "create_host_path"}
-    return found if FOLDER_KEY in found else _without_false(found)  # of the project's files, `rw` means something
+    return found
 
 
 def _with_forms(mapping: Mapping[str, Any], /, **forms: Callable[[Any], Any]) -> dict[str, Any]:
@@ -148,8 +153,28 @@ def _with_forms(mapping: Mapping[str, Any], /, **forms: Callable[[Any], Any]) ->
     return {key: forms[key](value) if key in forms else value for key, value in mapping.items() if value is not None}
 
 
-def _without_false(mapping: Mapping[str, Any]) -> dict[str, Any]:
-    return {key: value for key, value in mapping.items() if value is not False or key not in _FALSE_BY_DEFAULT}
+def _without_defaults(mapping: Mapping[str, Any]) -> dict[str, Any]:
+    """The mapping, and those in it, without the keys whose values say nothing."""
+    found = {}
+    for key, written in mapping.items():
+        value = written if key in _OF_VALUES or key.startswith("x-") else _inner_without_defaults(key, written)
+        is_said = key == "read_only" and FOLDER_KEY in mapping  # of the project's files, `rw` means something
+        if value or key.startswith("x-") or is_said or (key in _KEPT_IF_ZERO and _is_zero_of(key, value)):
+            found[key] = value
+    return found
+
+
+def _is_zero_of(key: str, value: Any) -> bool:
+    """Whether an empty value is a setting: `tmpfs` is also a list, and `mode` also a text."""
+    return key in ("command", "entrypoint", "content") or isinstance(value, dict | int)
+
+
+def _inner_without_defaults(key: str, value: Any) -> Any:
+    if isinstance(value, list):
+        return [_without_defaults(item) if isinstance(item, dict) else item for item in value]
+    if isinstance(value, dict) and key in _OF_MAPPINGS:
+        return {name: inner and _without_defaults(inner) for name, inner in value.items()}
+    return _without_defaults(value) if isinstance(value, dict) else value
 
 
 def _duration(value: Any) -> str:
@@ -163,13 +188,16 @@ def _duration(value: Any) -> str:
 
 
 def _hooks(value: list[Any]) -> list[dict[str, Any]]:
-    return [_without_false(_with_forms(hook, command=words, environment=pairs)) for hook in value]
+    return [_with_forms(hook, command=words, environment=pairs) for hook in value]
 
 
 def _requests(value: Any) -> list[dict[str, Any]]:
     """Requests for devices; the count -1 means all."""
     requests = (one if "device_ids" in one else {"count": -1} | one for one in ([{}] if value == "all" else value))
-    return [_with_forms(request, count=lambda count: -1 if count == "all" else int(count)) for request in requests]
+    return [
+        _with_forms(one, count=lambda count: -1 if count == "all" else int(count), options=texts_by_key)
+        for one in requests
+    ]
 
 
 def _develop(project: Project, value: dict[str, Any]) -> dict[str, Any]:
@@ -179,7 +207,8 @@ def _develop(project: Project, value: dict[str, Any]) -> dict[str, Any]:
 
 
 def _size(value: Any) -> str:
-    return str(value) if str(value) == "-1" else str(parse_size(value))
+    """In bytes; empty for 0, which is the default of every size."""
+    return str(value) if str(value) == "-1" else str(parse_size(value) or "")
 
 
 def _mode(value: Any) -> str:
@@ -217,13 +246,14 @@ def _deploy(value: dict[str, Any]) -> dict[str, Any]:
     amounts = partial(_with_forms, memory=_size, cpus=float, devices=_requests)
     timed = partial(_with_forms, delay=_duration, window=_duration, monitor=_duration)
     resources = partial(_with_forms, limits=amounts, reservations=amounts)
-    policies = dict.fromkeys(("restart_policy", "update_config", "rollback_config"), timed)
+    update = partial(timed, delay=lambda delay: _duration(delay) if parse_duration_ns(delay) else "")
+    policies = {"restart_policy": timed, "update_config": update, "rollback_config": update}
     return _with_forms(value, resources=resources, labels=texts_by_key, replicas=int, **policies)
 
 
 def _health(value: dict[str, Any]) -> dict[str, Any]:
     times = dict.fromkeys(("interval", "timeout", "start_period", "start_interval"), _duration)
-    found = _without_false(_with_forms(value, retries=int, **times))
+    found = _with_forms(value, retries=int, **times)
     return found | {"test": ["CMD-SHELL", found["test"]]} if isinstance(found.get("test"), str) else found
 
 
@@ -236,9 +266,11 @@ _FORMS: dict[str, Callable[[Any], Any]] = {
     **dict.fromkeys(("command", "entrypoint"), words),
     **dict.fromkeys(("annotations", "sysctls"), texts_by_key),
     **dict.fromkeys(("mem_limit", "mem_reservation", "memswap_limit", "shm_size"), _size),
-    **dict.fromkeys(("tmpfs", "dns", "dns_search", "expose", "group_add"), texts),
+    **dict.fromkeys(("tmpfs", "dns_search", "expose", "group_add"), texts),
     **dict.fromkeys(("post_start", "pre_stop"), _hooks),
     "cpus": float,
+    "dns": lambda servers: list(filter(None, texts(servers))),
+    "mem_swappiness": scalar_text,
     "gpus": _requests,
     "logging": partial(_with_forms, options=texts_by_key),
     "pull_policy": lambda policy: "missing" if policy == "if_not_present" else policy,

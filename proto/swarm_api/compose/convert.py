@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 
-from swarm_api.compose import ComposeError
+from swarm_api.compose import MAX_PROBLEMS, ComposeError, TooLargeError
 from swarm_api.compose.carried_files import CarriedFiles
 from swarm_api.compose.convert_build import Build, build_of
 from swarm_api.compose.convert_deploy import has_number
@@ -19,8 +19,9 @@ from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, built_image, names_of
 from swarm_api.compose.section import Section, Warnings
-from swarm_api.compose.validate import says_what_to_run
+from swarm_api.compose.validate import says_what_to_run, sentences
 from swarm_api.control_pb2 import DeployStackRequest
+from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES
 from swarm_api.naming import name_error
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import ServiceSpec
@@ -43,7 +44,7 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
     reason = name_error(stack, "stack")
     if reason:
         raise ComposeError(reason)
-    warnings = Warnings(project.document, list(project.warnings), [one.sentence for one in project.problems])
+    warnings = Warnings(project.document, dict.fromkeys(project.warnings), sentences(project.problems))
     project = _without_wrong_keys(project)
     names = names_of(project, stack)
     carried = CarriedFiles(names)
@@ -51,17 +52,27 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
 
     def add(kind: str, definitions: Mapping[str, Any], make: Callable[[str, Section], Any]) -> None:
         for short, definition in definitions.items():
+            if len(warnings.problems) > MAX_PROBLEMS:
+                return
             section = Section(definition, (kind, short), warnings)
             if not _is_external(definition) and (spec := _valid(section, partial(make, short))) is not None:
                 getattr(request, kind).append(spec)
 
     builds: list[Build] = []
+    size_bytes = 0
 
     def service(short: str, section: Section) -> ServiceSpec:
+        nonlocal size_bytes
         if "build" in section:
             image, is_named = str(deployable[short]["image"]), bool(project.services[short].get("image"))
             builds.append(build_of(project, section, names.service(short), image, is_named=is_named))
         spec = service_spec(project, carried, short, section)
+        size_bytes += spec.ByteSize()
+        if size_bytes > MAX_OBJECT_SIZE_BYTES:  # env files and ranges of ports make much of a few words
+            limit = f"{MAX_OBJECT_SIZE_BYTES // 1024} KiB"
+            raise section.error(
+                f"with it the services exceed the {limit} of a deploy; split the project", kind=TooLargeError
+            )
         if not has_number(project.services[short]):
             request.keep_replicas.append(spec.annotations.name)
         return spec
@@ -84,7 +95,7 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
     for key in ("version", "name", "services", "networks", "volumes", "secrets", "configs"):
         top.take(key)
     top.finish()
-    return Conversion(request, warnings.sentences, builds)
+    return Conversion(request, list(warnings.sentences), builds)
 
 
 def _without_wrong_keys(project: Project) -> Project:

@@ -195,7 +195,7 @@ def _restart(spec: ServiceSpec, deploy: Section, service: Section) -> None:
     """
     older = service.take("restart")
     if "restart_policy" not in deploy:
-        text = "on-failure" if older is None else str(older)
+        text = "on-failure" if older in (None, "") else str(older)
         spec.task.restart.CopyFrom(service.parsed(text, parse_restart, (*service.position, "restart")))
         return
     section = deploy.section("restart_policy")
@@ -225,9 +225,9 @@ def parse_restart(text: str) -> RestartPolicy:
             condition=RestartPolicy.CONDITION_ON_FAILURE,
             max_attempts=parse_whole(attempts, "number of attempts") if colon else 0,
         )
-    if text in ("always", "unless-stopped"):
+    if text in ("always", "unless-stopped", "any"):
         return RestartPolicy(condition=RestartPolicy.CONDITION_ANY)
-    if text in ("no", "false", "False"):
+    if text in ("no", "none", "false", "False"):
         return RestartPolicy(condition=RestartPolicy.CONDITION_NONE)
     raise ValueError(f"{text!r} is not a restart policy; use no, always, on-failure[:N] or unless-stopped")
 
@@ -237,7 +237,7 @@ def _update(config: UpdateConfig, section: Section) -> None:
     config.parallelism = 1 if parallelism is None else parallelism  # 0 is: all at once
     for key in ("delay", "monitor"):
         duration = section.parse(key, parse_duration)
-        if duration is not None:
+        if duration is not None and (key == "monitor" or duration.ToNanoseconds()):  # no delay is the default
             getattr(config, key).CopyFrom(duration)
     action = section.parse("failure_action", _choice(UpdateConfig.FailureAction, "failure action"))
     config.failure_action = action or UpdateConfig.FAILURE_ACTION_PAUSE

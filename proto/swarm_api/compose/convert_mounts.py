@@ -99,7 +99,7 @@ def _name_volume(project: Project, names: Names, mount: Mount, short: str) -> No
     if not short:
         return
     mount.source = names.volumes[short]
-    definition = project.section("volumes").get(short, {})
+    definition = project.definition("volumes", short)
     if definition.get("external"):
         return
     mount.volume_driver = str(definition.get("driver") or "")

@@ -6,6 +6,7 @@ from typing import Any
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, Names
 from swarm_api.compose.section import Section, scalar_text, texts_by_key
+from swarm_api.compose.validate import aliased_links
 from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.spec.network_modes import is_network, sharing
 from swarm_api.spec.networks import OVERLAY, is_ipv6_config, is_macvlan
@@ -14,6 +15,7 @@ from swarm_api.specs_pb2 import IpamConfig, NetworkSpec
 from swarm_api.types_pb2 import NetworkAttachmentConfig, PortConfig
 
 _REPLACED_DRIVERS = ("bridge", "default")
+_OWN_NETWORKS = (None, "", "default")  # as `network_mode`; an unset variable gives the empty one
 
 
 def network_spec(name: str, section: Section) -> NetworkSpec:
@@ -72,7 +74,7 @@ def _driver(section: Section) -> str:
 
 def used_networks(project: Project) -> set[str]:
     """The networks that services attach to, by their short names."""
-    joining = (service for service in project.services.values() if service.get("network_mode") in (None, "default"))
+    joining = (service for service in project.services.values() if service.get("network_mode") in _OWN_NETWORKS)
     return {name for service in joining for name in service.get("networks") or [DEFAULT_NETWORK]}
 
 
@@ -96,18 +98,18 @@ def _why_not(mode: str) -> str:
 def attachments(project: Project, names: Names, short: str, section: Section) -> list[NetworkAttachmentConfig]:
     """The networks a service attaches to; its short name is an alias in each, as in Docker."""
     partner = partner_of(project, project.services[short])
-    mode = section.take("network_mode")
+    mode = section.take("network_mode") or None
     if mode is not None and "networks" in section:
         raise section.error("'network_mode' and 'networks' cannot go together")
     if mode in ENGINE_NETWORKS:
         return [NetworkAttachmentConfig(target=mode)]
     if partner is not None:
         return [NetworkAttachmentConfig(target=sharing(names.service(partner)))]
-    if mode is not None and mode != "default":
+    if mode not in _OWN_NETWORKS:
         raise section.error(_why_not(str(mode)), (*section.position, "network_mode"))
     further = _further_names(project, short, section)
-    written: Any = section.take("networks", {"default": None})
-    wanted = dict.fromkeys(written) if isinstance(written, list) else written or {"default": None}
+    written: Any = section.take("networks") or [DEFAULT_NETWORK]
+    wanted = dict.fromkeys(written) if isinstance(written, list) else written
     found = []
     for name, written_options in sorted(wanted.items(), key=lambda item: -((item[1] or {}).get("priority") or 0)):
         options = Section(written_options, (*section.position, "networks", name), section.warnings)
@@ -133,8 +135,8 @@ def _further_names(project: Project, short: str, section: Section) -> list[str]:
             "names the service in its networks, and not a container: the cluster names those.",
         )
         names.append(str(name))
-    owners = {alias: target for service in project.defined.values() for target, alias in _links(service)}
-    for target, alias in _links(project.services[short]):
+    owners = project.link_targets
+    for target, alias in aliased_links(project.services[short]):
         if owners[alias] != target or (alias in project.services and alias != target):
             other = owners[alias] if owners[alias] != target else alias
             raise section.error(
@@ -144,12 +146,6 @@ def _further_names(project: Project, short: str, section: Section) -> list[str]:
             )
     section.take("links")
     return names + [alias for alias, target in owners.items() if target == short]
-
-
-def _links(service: Mapping[str, Any]) -> list[tuple[str, str]]:
-    """The services that one links to under another name, with that name."""
-    links = [str(link).partition(":") for link in service.get("links") or ()]
-    return [(target, alias) for target, _, alias in links if alias and alias != target]
 
 
 def reachable_ports(

@@ -1,11 +1,12 @@
 """A service of a compose file as a ServiceSpec."""
 
 import ipaddress
-from collections.abc import Callable
-from pathlib import Path
-from typing import Any
+import os
+from collections.abc import Callable, Iterator, Mapping
+from itertools import islice
+from typing import Any, TypeVar
 
-from swarm_api.compose import ComposeError
+from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.carried_files import CarriedFiles
 from swarm_api.compose.convert_deploy import apply_deploy
 from swarm_api.compose.convert_files import config_references, secret_references
@@ -13,11 +14,11 @@ from swarm_api.compose.convert_mounts import add_mounts
 from swarm_api.compose.convert_networks import attachments, reachable_ports
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
-from swarm_api.compose.paths import with_home
+from swarm_api.compose.paths import absolute
 from swarm_api.compose.reader import Position
-from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key, words
+from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies
-from swarm_api.compose.variables import read_env_file
+from swarm_api.compose.words import take_words
 from swarm_api.naming import STACK_LABEL, name_error
 from swarm_api.spec.templates import quote_foreign
 from swarm_api.specs_pb2 import ContainerSpec, Device, Hook, ServiceDependency, ServiceSpec, Ulimit
@@ -36,6 +37,8 @@ from swarm_api.syntax.ports import (
 from swarm_api.syntax.quantities import parse_duration, parse_size, parse_whole
 from swarm_api.types_pb2 import HealthConfig, PortConfig
 
+_Port = TypeVar("_Port")
+_MAX_PORTS = 4096  # of one service: a few words can name all there are
 _CONDITIONS = {
     "service_started": ServiceDependency.CONDITION_STARTED,
     "service_healthy": ServiceDependency.CONDITION_HEALTHY,
@@ -90,7 +93,7 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
     driver, options = logging.take("driver", ""), logging.take("options", {})
     if driver or options:
         spec.task.log_driver.name = str(driver)
-        spec.task.log_driver.options.update({key: scalar_text(value) for key, value in options.items()})
+        spec.task.log_driver.options.update(texts_by_key(options))
     logging.finish()
     _depends_on(spec, names, project, short, section)
     for key in _WITHOUT_EFFECT:
@@ -137,7 +140,7 @@ def _identity(container: ContainerSpec, project: Project, section: Section, stac
 
 
 def _commands(container: ContainerSpec, section: Section) -> None:
-    entrypoint, command = section.parse("entrypoint", words), section.parse("command", words)
+    entrypoint, command = take_words(section, "entrypoint"), take_words(section, "command")
     container.command.extend(entrypoint or ())
     container.args.extend(command or ())
     container.clear_command, container.clear_args = entrypoint == [], command == []
@@ -152,7 +155,7 @@ def _hooks(container: ContainerSpec, project: Project, section: Section) -> None
         for item, position in section.items(key):
             written = Section(item, position, section.warnings)
             hook = Hook(
-                command=written.parse("command", words),
+                command=take_words(written, "command"),
                 user=written.take("user"),
                 dir=written.take("working_dir"),
                 env=_entries(environment(project, written)),
@@ -176,7 +179,7 @@ def environment(project: Project, section: Section) -> dict[str, str | None]:
         entry = Section({"path": item} if isinstance(item, str) else item, position, section.warnings)
         path, is_required, form = entry.take("path", ""), entry.take("required", True), entry.take("format", "")
         entry.finish()
-        if _full(project, path).exists() or is_required is not False:
+        if is_required is not False or os.path.exists(absolute(project.folder, path)):  # noqa: PTH110 - never raises
             found.update(_read(project, section, position, path, is_raw=form == "raw"))
     for key, value in pairs(section.take("environment")).items():
         if not key:
@@ -191,16 +194,12 @@ def _entries(variables: dict[str, str | None]) -> list[str]:
 
 def _read(
     project: Project, section: Section, position: Position, path: object, *, is_raw: bool = False
-) -> dict[str, str | None]:
+) -> Mapping[str, str | None]:
     """The variables of an env file; ComposeError also says where the compose file names it."""
     try:
-        return read_env_file(_full(project, path), project.lookup, is_raw=is_raw)
+        return project.env_file(path, is_raw=is_raw)
     except ComposeError as error:
         raise section.error(str(error), position) from error
-
-
-def _full(project: Project, path: object) -> Path:
-    return project.folder / with_home(path)
 
 
 def _health(check: HealthConfig, section: Section) -> None:
@@ -230,8 +229,8 @@ def _isolation(container: ContainerSpec, section: Section) -> None:
         getattr(container, key).extend(texts(section.take(key)))
     container.sysctls.update(texts_by_key(section.take("sysctls")))
     container.hosts.extend(_hosts(section))
-    container.dns_config.nameservers.extend(texts(section.take("dns")))
-    container.dns_config.search.extend(texts(section.take("dns_search")))
+    container.dns_config.nameservers.extend(filter(None, texts(section.take("dns"))))
+    container.dns_config.search.extend(filter(None, texts(section.take("dns_search"))))
     container.dns_config.options.extend(texts(section.take("dns_opt")))
     links = (link.partition(":") for link in texts(section.take("external_links")))
     container.dns_config.aliases.update({alias: name for name, _, alias in links if alias})
@@ -272,7 +271,7 @@ def _hosts(section: Section) -> list[str]:
         if not sign or not name or not address:
             place = (*section.position, "extra_hosts", number)
             raise section.error(f"{item!r} is not an extra host: write NAME=ADDRESS", place)
-        found.append(f"{name}:{address.strip('[]')}")
+        found.append(f"{name}:{address}")
     return sorted(found)
 
 
@@ -309,19 +308,26 @@ def _ulimit(value: Any) -> int:
 
 
 def ports(section: Section) -> list[PortConfig]:
-    """The published ports."""
-    return [
-        port for item, position in long_ports(section) for port in _long_port(Section(item, position, section.warnings))
-    ]
+    """The published ports; one that the file has in two forms, or for IPv4 and IPv6, counts once."""
+    found = (port for item, place in long_ports(section) for port in _long_port(Section(item, place, section.warnings)))
+    return list({port.SerializeToString(): port for port in _bounded(found, section)}.values())
 
 
 def long_ports(section: Section) -> list[tuple[dict[str, Any], Position]]:
     """Take `ports`: each in its long form, with its position."""
-    return [
+    found = (
         (long, position)
         for item, position in section.items("ports")
         for long in ([item] if isinstance(item, dict) else section.parsed(scalar_text(item), _written_out, position))
-    ]
+    )
+    return _bounded(found, section)
+
+
+def _bounded(ports: Iterator[_Port], section: Section) -> list[_Port]:
+    found = list(islice(ports, _MAX_PORTS + 1))
+    if len(found) > _MAX_PORTS:
+        raise section.error(f"it publishes more than {_MAX_PORTS} ports; use 'network_mode: host'", kind=TooLargeError)
+    return found
 
 
 def _written_out(text: str) -> list[dict[str, Any]]:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from swarm_api.compose import ComposeError
+from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.merge import merge
 from swarm_api.compose.paths import build_context
 from swarm_api.compose.reader import MAX_PARTS, Document, Override, untagged, without_tags
@@ -57,10 +57,12 @@ class _Resolver:
             return service
         where = document.where(("services", name, "extends"))
         if len(trail) > _MAX_DEPTH:
-            raise ComposeError(f"{where}: services extend each other more than {_MAX_DEPTH} deep.")
+            raise TooLargeError(f"{where}: services extend each other more than {_MAX_DEPTH} deep.")
         merged = {key: value for key, value in service.items() if key != "extends"}
         try:
             other, base_name = self._base(path, name, extends, trail)
+        except TooLargeError:
+            raise
         except ComposeError as error:
             self.problems += [f"{where}: {problem}" for problem in error.problems]
         else:
@@ -68,7 +70,7 @@ class _Resolver:
             merged = merge(rebased(base, other.parent, path.parent), merged)
         self._parts += _count(merged)
         if self._parts > MAX_PARTS:
-            raise ComposeError(f"{where}: the services that extend others have more than {MAX_PARTS} parts in total.")
+            raise TooLargeError(f"{where}: the services that extend others have more than {MAX_PARTS} parts in total.")
         self._resolved[path, name] = merged
         return merged
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from swarm_api.compose import ComposeError
+from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.extends import rebased
 from swarm_api.compose.reader import Document, Override, untagged, without_tags
 
@@ -32,35 +32,41 @@ class Inclusion:
 ReadProject = Callable[[Inclusion], Document]
 
 
-def with_included(document: Document, folder: Path, read: ReadProject, depth: int) -> dict[str, Any]:
-    """The document's data with everything that it includes."""
-    data = {key: value for key, value in document.data.items() if key != "include"}
-    problems = []
-    for number, entry in enumerate(without_tags(untagged(document.data.get("include"))) or ()):
+def add_included(document: Document, folder: Path, read: ReadProject, depth: int) -> list[str]:
+    """Put what the document includes in the place of its `include`; returns a sentence for each problem."""
+    problems: list[str] = []
+    for number, entry in enumerate(without_tags(untagged(document.data.pop("include", None))) or ()):
         where = document.where(("include", number))
         if depth > _MAX_DEPTH:
-            raise ComposeError(f"{where}: files include each other more than {_MAX_DEPTH} deep; is there a circle?")
-        inclusion = _inclusion(entry, folder, where)
-        if missing := [path for path in inclusion.paths if not os.path.isfile(path)]:  # noqa: PTH113 - never raises
-            problems += [f"{where}: the included file {path} does not exist." for path in missing]
+            raise TooLargeError(f"{where}: files include each other more than {_MAX_DEPTH} deep; is there a circle?")
+        try:
+            inclusion = _inclusion(entry, folder)
+            other = read(inclusion)
+        except TooLargeError:
+            raise
+        except ComposeError as error:
+            problems += [f"{where}: {problem}" for problem in error.problems]
             continue
-        other = read(inclusion)
         for kind, name, value in _parts(other.data, inclusion.folder, folder):
-            section = dict(untagged(data.get(kind)) or {})
-            data[kind] = Override(section) if isinstance(data.get(kind), Override) else section
-            if section.setdefault(name, value) != value:
+            if _section(document.data, kind).setdefault(name, value) != value:
                 problems.append(f"{where}: {kind}.{name} of the included file is defined here, too; rename one.")
             document.included[kind, name] = other
-    if problems:
-        raise ComposeError(*problems)
-    return data
+    return problems
 
 
-def _inclusion(entry: Any, folder: Path, where: str) -> Inclusion:
+def _section(data: dict[str, Any], kind: str) -> dict[str, Any]:
+    """The mapping to which objects of this kind are added."""
+    if untagged(data.get(kind)) is None:
+        data[kind] = Override({}) if isinstance(data.get(kind), Override) else {}
+    section: dict[str, Any] = untagged(data[kind])
+    return section
+
+
+def _inclusion(entry: Any, folder: Path) -> Inclusion:
     options = entry if isinstance(entry, dict) else {"path": entry}
     paths = tuple(os.path.normpath(folder / path) for path in _listed(options.get("path")))
     if not paths:
-        raise ComposeError(f"{where}: the entry names no file; write 'path: FILE'.")
+        raise ComposeError("the entry names no file; write 'path: FILE'.")
     chosen = options.get("project_directory")
     own_folder = Path(os.path.normpath(folder / chosen)) if chosen else Path(paths[0]).parent
     return Inclusion(paths, own_folder, tuple(str(folder / path) for path in _listed(options.get("env_file"))))

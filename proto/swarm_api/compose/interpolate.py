@@ -6,16 +6,16 @@ itself.  A `$` that begins none of these stands for itself.
 
 import re
 from collections.abc import Callable
+from functools import cache
 from typing import Any
 
-from swarm_api.compose import ComposeError
-from swarm_api.compose.reader import MAX_CHARACTERS, Document, Octal, Override, Position
+from swarm_api.compose import MAX_PROBLEMS, TooLargeError
+from swarm_api.compose.reader import MAX_CHARACTERS, Document, Override, Position
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _BRACE = re.compile(r"\$\{|\}")
 _OPERATORS = (":-", ":?", ":+", "-", "?", "+")
 _MAX_DEPTH = 20  # of variables in the defaults of others
-_MAX_PROBLEMS = 100  # aliases can repeat a wrong value without end
 _MAX_VARIABLES = 100_000
 _TOO_MUCH = f"its variables make more than {MAX_CHARACTERS // 2**20} MiB of text"
 
@@ -30,6 +30,8 @@ class Template:
 
     def substitute(self, lookup: Lookup, on_unset: Callable[[str], None]) -> str:
         """The text with values; `on_unset` gets each variable that has none.  ValueError says what is wrong."""
+        if "$" not in self._text:
+            return self._text
         parts: list[str] = []
         at = length = 0
         while (dollar := self._text.find("$", at)) >= 0:
@@ -75,8 +77,8 @@ class Template:
         name, rest = match.group(), inner[match.end() :]
         if not rest:
             return _plain(name, lookup, on_unset)
-        operator = next((known for known in _OPERATORS if rest.startswith(known)), None)
-        if operator is None:
+        operator = rest[:2] if rest.startswith(":") else rest[0]
+        if operator not in _OPERATORS:
             raise ValueError(f"'${{{inner[:40]}}}' is not a variable: after the name come :-, :?, :+ or nothing")
         return _with_operator(name, operator, rest[len(operator) :], lookup, on_unset)
 
@@ -122,20 +124,20 @@ def interpolate(document: Document, lookup: Lookup, on_unset: Callable[[str], No
             return value
         variables += value.count("$")
         if variables > _MAX_VARIABLES:
-            raise ComposeError(f"{document.where(position)}: the file uses more than {_MAX_VARIABLES} variables.")
+            raise TooLargeError(f"{document.where(position)}: the file uses more than {_MAX_VARIABLES} variables.")
         try:
             if "$" not in value:
-                return _boolean(value) if _type_at(position) == "boolean" else value
+                return _cast(value, position)
             substituted = Template(value).substitute(lookup, on_unset)
             made += len(substituted)
             if made > MAX_CHARACTERS:
                 raise ValueError(_TOO_MUCH)
-            return cast(substituted, position)
+            return _cast(substituted, position)
         except ValueError as error:
             reason = " ".join(str(error).split())  # it quotes the file's text
             wrong[f"{document.where(position)}: {path_text(position)}: {reason}."] = position
-            if reason == _TOO_MUCH or len(wrong) >= _MAX_PROBLEMS:
-                raise ComposeError(*wrong) from error
+            if reason == _TOO_MUCH or len(wrong) > MAX_PROBLEMS:
+                raise TooLargeError(*wrong) from error
             return value
 
     document.data = walk(document.data, ())
@@ -167,6 +169,7 @@ _BOOLEAN_PATHS = (
 )
 _INTEGER_PATHS = (
     "services.*.(scale|oom_score_adj|mem_swappiness|pids_limit)",
+    "services.*.(cpu_count|cpu_shares|cpu_quota|cpu_period|cpu_rt_period|cpu_rt_runtime)",
     "services.*.deploy.replicas",
     "services.*.deploy.(update_config|rollback_config).parallelism",
     "services.*.deploy.restart_policy.max_attempts",
@@ -174,31 +177,34 @@ _INTEGER_PATHS = (
     "services.*.deploy.resources.limits.pids",
     "services.*.healthcheck.retries",
     "services.*.ports.*.target",
-    "services.*.(configs|secrets).*.mode",
     "services.*.ulimits.*",
     "services.*.ulimits.*.(soft|hard)",
 )
 _NUMBER_PATHS = (
     "services.*.deploy.(update_config|rollback_config).max_failure_ratio",
-    "services.*.(cpus|cpu_count|cpu_percent)",
+    "services.*.(cpus|cpu_percent)",
 )
 
 
-def _compiled(paths: tuple[str, ...]) -> re.Pattern[str]:
-    return re.compile("|".join(path.replace(".", "\0").replace("*", "[^\0]*") for path in paths))
-
-
-_CASTS: tuple[tuple[re.Pattern[str], str], ...] = (
-    (_compiled(_BOOLEAN_PATHS), "boolean"),
-    (_compiled(_INTEGER_PATHS), "integer"),
-    (_compiled(_NUMBER_PATHS), "number"),
+_PATHS = {"boolean": _BOOLEAN_PATHS, "integer": _INTEGER_PATHS, "number": _NUMBER_PATHS}
+_TYPED_KEYS = frozenset(
+    re.findall(
+        r"[\w-]+", " ".join(path.removesuffix(".*").rpartition("*.")[2] for paths in _PATHS.values() for path in paths)
+    )
 )
 _SPELLINGS = {"true": True, "yes": True, "y": True, "on": True, "false": False, "no": False, "n": False, "off": False}
 
 
+@cache
+def _pattern(kind: str) -> re.Pattern[str]:
+    return re.compile("|".join(path.replace(".", "\0").replace("*", "[^\0]*") for path in _PATHS[kind]))
+
+
 def _type_at(position: Position) -> str | None:
+    if _TYPED_KEYS.isdisjoint(position[-2:]):  # most text
+        return None
     path = "\0".join(str(part)[:40] for part in position[:8])  # no pattern has a longer word, or as many
-    return next((kind for pattern, kind in _CASTS if pattern.fullmatch(path)), None)
+    return next((kind for kind in _PATHS if _pattern(kind).fullmatch(path)), None)
 
 
 def _boolean(text: str) -> bool:
@@ -209,13 +215,13 @@ def _boolean(text: str) -> bool:
         raise ValueError(f"{text[:40]!r} is neither true nor false") from None
 
 
-def cast(text: str, position: Position) -> Any:
-    """What a variable made is text; where the format wants a number or a boolean, it becomes one."""
+def _cast(text: str, position: Position) -> Any:
+    """Quotes and variables make text; where the format wants a number or a boolean, it becomes one."""
     kind = _type_at(position)
     if kind == "boolean":
         return _boolean(text)
-    if kind == "integer" and re.fullmatch(r"[-+]?\d+", text):
-        return Octal(text, 8) if text.startswith("0") and position[-1] == "mode" else int(text)
+    if kind == "integer" and re.fullmatch(r"[-+]?\d{1,20}", text):
+        return int(text)
     if kind == "number" and re.fullmatch(r"[-+]?\d+(\.\d*)?", text):
         return float(text)
     return text

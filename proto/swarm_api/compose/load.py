@@ -4,24 +4,28 @@ import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from swarm_api.compose import DEFAULT_FILES, ComposeError
+from swarm_api.compose import DEFAULT_FILES, MAX_PROBLEMS, ComposeError
 from swarm_api.compose.extends import resolve_extends
-from swarm_api.compose.include import Inclusion, with_included
+from swarm_api.compose.include import Inclusion, add_included
 from swarm_api.compose.interpolate import Template, interpolate
 from swarm_api.compose.merge import in_mergeable_form, merge
+from swarm_api.compose.paths import absolute
 from swarm_api.compose.reader import Document, OtherFiles, parse, read_file, without_tags
 from swarm_api.compose.validate import (
     Problem,
+    aliased_links,
     declare_volumes,
     file_sources,
     reference_problems,
     remove_malformed,
     remove_wrong,
+    sentences,
 )
-from swarm_api.compose.variables import Lookup, layered, project_lookup
+from swarm_api.compose.variables import Lookup, layered, project_lookup, read_env_file
 
 _OVERRIDES = (
     "compose.override.yaml",
@@ -32,7 +36,7 @@ _OVERRIDES = (
 _PROJECT_NAME = re.compile(r"[a-z0-9][a-z0-9_-]*")
 
 
-@dataclass(slots=True)
+@dataclass
 class Project:
     """A compose file that is valid but for its `problems`, with all variables substituted."""
 
@@ -45,6 +49,7 @@ class Project:
     warnings: list[str] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)  #: left for `convert` to report
     defined: dict[str, dict[str, Any]] = field(default_factory=dict)  #: all services, whatever their profiles
+    _env_files: dict[tuple[str, bool], dict[str, str | None]] = field(default_factory=dict, repr=False)
 
     @property
     def services(self) -> dict[str, dict[str, Any]]:
@@ -53,7 +58,39 @@ class Project:
 
     def service_of_container(self, name: str) -> str | None:
         """The service with this `container_name`."""
-        return next((short for short, one in self.defined.items() if one.get("container_name") == name), None)
+        return self._containers.get(name)
+
+    @cached_property
+    def _containers(self) -> dict[str | None, str]:
+        return {one.get("container_name"): short for short, one in reversed(self.defined.items())}
+
+    def lender(self, entry: str) -> str | None:
+        """The service that an entry of `volumes_from` means: `SERVICE[:MODE]` or `container:NAME[:MODE]`."""
+        name, _, rest = entry.partition(":")
+        if name == "container":
+            return self.service_of_container(rest.partition(":")[0])
+        return name if name in self.defined else None
+
+    @cached_property
+    def lenders(self) -> set[str | None]:
+        """The services whose volumes others mount."""
+        return {self.lender(entry) for one in self.defined.values() for entry in one.get("volumes_from") or ()}
+
+    @cached_property
+    def link_targets(self) -> dict[str, str]:
+        """The service that each alias in `links` names."""
+        return {alias: target for one in self.defined.values() for target, alias in aliased_links(one)}
+
+    def env_file(self, path: object, *, is_raw: bool = False) -> Mapping[str, str | None]:
+        """The variables of an env file, which is read once; ComposeError when it cannot be."""
+        key = absolute(self.folder, path), is_raw
+        if key not in self._env_files:
+            self._env_files[key] = read_env_file(Path(key[0]), self.lookup, is_raw=is_raw)
+        return self._env_files[key]
+
+    def definition(self, kind: str, name: str) -> dict[str, Any]:
+        """One entry of a `section`; empty when there is none."""
+        return (self.data.get(kind) or {}).get(name) or {}
 
     def section(self, name: str) -> dict[str, dict[str, Any]]:
         """`networks`, `volumes`, `secrets` or `configs`, with empty definitions as empty mappings."""
@@ -103,29 +140,33 @@ def load(
     """
     folder = Path.cwd() if paths[0] == "-" else Path(paths[0]).absolute().parent
     variables = project_lookup(folder, tuple(env_files), environ)
+    reading = _Reading()
+    unset, malformed = reading.unset, reading.malformed
     read = [read_file(path) for path in paths]
     documents = [document for text, label in read for document in parse(text, label)]
-    project_name = _project_name(name or variables("COMPOSE_PROJECT_NAME"), documents, variables, folder)
+    try:
+        project_name = _project_name(name or variables("COMPOSE_PROJECT_NAME"), documents, variables, folder)
+    except ComposeError as error:
+        malformed.extend(map(Problem, error.problems))
+        project_name = "unnamed"  # so that the rest can be checked
 
     def lookup(variable: str) -> str | None:
         return project_name if variable == "COMPOSE_PROJECT_NAME" else variables(variable)
 
-    reading = _Reading()
-    unset, malformed = reading.unset, reading.malformed
     try:
         merged = _merged(documents, folder, lookup, reading)
     except ComposeError as error:
-        raise ComposeError(*(one.sentence for one in malformed), *error.problems) from error
+        raise ComposeError(*sentences(malformed), *error.problems) from error
     data = merged.data = without_tags(merged.data)
     defined, warnings = data.get("services") or {}, declare_volumes(merged, data)
     _apply_profiles(data, profiles or re.findall(r"[^,\s]+", lookup("COMPOSE_PROFILES") or ""), enabled)
     source = "\n---\n".join(text for text, _ in read)
     project = Project(project_name, folder, data, merged, source, lookup, warnings, defined=defined)
+    undefined = reference_problems(merged, data, is_whole=reading.is_whole)
     # An image may be missing only because its key was malformed.
-    undefined = [one for one in reference_problems(merged, data) if not (malformed and one.key == "image")]
-    project.problems = malformed + undefined
-    if project.problems and not is_for_convert:
-        raise ComposeError(*(one.sentence for one in project.problems))
+    project.problems = malformed + [one for one in undefined if not (malformed and one.key == "image")]
+    if project.problems and (not is_for_convert or len(project.problems) > MAX_PROBLEMS):
+        raise ComposeError(*sentences(project.problems))
     project.warnings += [f"The variable {variable} is not set; an empty string is used." for variable in unset]
     return project
 
@@ -137,6 +178,7 @@ class _Reading:
     unset: dict[str, None] = field(default_factory=dict)
     malformed: list[Problem] = field(default_factory=list)
     others: OtherFiles = field(default_factory=OtherFiles)
+    is_whole: bool = True  #: no `include` has failed
 
 
 def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading: _Reading, depth: int = 1) -> Document:
@@ -155,7 +197,9 @@ def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading
         document.data = in_mergeable_form(document.data)
         malformed.extend(remove_malformed(document, without_tags(document.data)))
         malformed.extend(map(Problem, resolve_extends(document, _reader_of_others(lookup, reading))))
-        document.data = with_included(document, folder, read_project, depth)
+        if failed := add_included(document, folder, read_project, depth):
+            malformed.extend(map(Problem, failed))
+            reading.is_whole = False
     merged, *others = documents
     for document in others:
         merged.data = merge(merged.data, document.data)
@@ -206,8 +250,9 @@ def _project_name(given: str | None, documents: Sequence[Document], lookup: Look
         return sanitized(folder.name)
     try:
         return sanitized(Template(str(named[-1].data["name"])).substitute(lookup, lambda _: None))
-    except ValueError as error:
-        raise ComposeError(f"{named[-1].where(('name',))}: name: {' '.join(str(error).split())}.") from error
+    except (ValueError, ComposeError) as error:
+        reason = " ".join(str(error).split()).removesuffix(".")
+        raise ComposeError(f"{named[-1].where(('name',))}: name: {reason}.") from error
 
 
 def sanitized(name: str) -> str:

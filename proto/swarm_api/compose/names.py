@@ -32,7 +32,9 @@ def names_of(project: Project, stack: str) -> Names:
     """The names of a project that is deployed as `stack`."""
 
     def full_names(kind: str) -> dict[str, str]:
-        return {short: _full_name(short, definition, stack) for short, definition in project.section(kind).items()}
+        return {
+            short: _full_name(kind, short, definition, stack) for short, definition in project.section(kind).items()
+        }
 
     networks = {DEFAULT_NETWORK: name_in_stack(stack, DEFAULT_NETWORK)} | full_names("networks")
     return Names(stack, networks, full_names("volumes"), full_names("secrets"), full_names("configs"))
@@ -43,10 +45,12 @@ def built_image(stack: str, short: str) -> str:
     return f"{stack}-{short}".lower()
 
 
-def _full_name(short: str, definition: Mapping[str, Any], stack: str) -> str:
+def _full_name(kind: str, short: str, definition: Mapping[str, Any], stack: str) -> str:
     external = definition.get("external")
     if isinstance(external, dict) and external.get("name"):
         return str(external["name"])
     if definition.get("name"):
         return str(definition["name"])
-    return short if external else name_in_stack(stack, short)
+    if external:
+        return short
+    return f"{stack}_{short}" if kind == "volumes" else name_in_stack(stack, short)  # engines take any length

@@ -17,9 +17,14 @@ def absolute(folder: Path, path: object) -> str:
 
 def is_remote(context: str) -> bool:
     """Whether a build's context is a repository or an archive elsewhere."""
-    return "://" in context or context.startswith("git@")
+    return "://" in context or context.startswith(("git@", "github.com/"))
 
 
 def build_context(folder: Path, context: str) -> str:
     """The folder or the remote address that a build reads."""
     return context if is_remote(context) else absolute(folder, context)
+
+
+def additional_context(folder: Path, context: str) -> str:
+    """An entry of `additional_contexts`: a folder, a remote address, `docker-image://NAME` or `service:NAME`."""
+    return context if ":" in context else build_context(folder, context)

@@ -5,6 +5,7 @@ reader (go-yaml v3) has dropped most of that, so plain scalars are resolved here
 comes twice is an error, as it is there; so is an alias that contains itself.
 """
 
+import os
 import re
 from dataclasses import dataclass, field
 from typing import Any
@@ -12,7 +13,7 @@ from typing import Any
 import yaml
 
 from swarm_api.bounded_file import read_bounded
-from swarm_api.compose import ComposeError
+from swarm_api.compose import ComposeError, TooLargeError
 
 Position = tuple[str | int, ...]
 
@@ -134,9 +135,13 @@ class OtherFiles:
         """The file's documents; ComposeError when it has none, or too much was read before."""
         self._reads += 1
         if self._reads > _MAX_READS:
-            raise ComposeError(f"{path}: included and extended files are read more than {_MAX_READS} times; use fewer.")
+            raise TooLargeError(
+                f"{path}: included and extended files are read more than {_MAX_READS} times; use fewer."
+            )
         if self._parts > 2 * MAX_PARTS or self._characters > MAX_CHARACTERS:
-            raise ComposeError(f"{path}: included and extended files are too large together; split the project.")
+            raise TooLargeError(f"{path}: included and extended files are too large together; split the project.")
+        if "\0" not in path and not os.path.isfile(path):  # noqa: PTH113 - never raises; a pipe would never end
+            raise ComposeError(f"the file {path} does not exist, or is no plain file.")
         text, name = read_file(path)
         self._characters += len(text)
         documents = parse(text, name)

@@ -3,12 +3,11 @@
 Converters take the keys they know; `finish` warns about the rest.  So no key is ignored silently.
 """
 
-import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from swarm_api.compose import ComposeError
+from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.reader import Document, Position
 
@@ -21,19 +20,19 @@ class Warnings:
     """The warnings of a conversion, in the file's order, without duplicates; and the problems that forbid it."""
 
     document: Document
-    sentences: list[str] = field(default_factory=list)
+    sentences: dict[str, None] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
 
     def add(self, position: Position, text: str) -> None:
         """`compose.yaml:7: services.web.build <text>`."""
-        sentence = f"{self.document.where(position)}: {path_text(position)} {text}"
-        if sentence not in self.sentences:
-            self.sentences.append(sentence)
+        self.sentences.setdefault(f"{self.document.where(position)}: {path_text(position)} {text}")
 
     def attempt(self, work: Callable[[], _Result]) -> _Result | None:
         """The result; None when it failed: its ComposeError joins the problems, and the conversion continues."""
         try:
             return work()
+        except TooLargeError:
+            raise
         except ComposeError as error:
             self.problems.extend(error.problems)
             return None
@@ -103,10 +102,12 @@ class Section:
         except ValueError as error:
             raise self.error(str(error), position) from error
 
-    def error(self, text: str, position: Position | None = None) -> ComposeError:
+    def error(
+        self, text: str, position: Position | None = None, kind: type[ComposeError] = ComposeError
+    ) -> ComposeError:
         """A ComposeError at a position in this section."""
         place = self.position if position is None else position
-        return ComposeError(f"{self.warnings.document.where(place)}: {path_text(place)}: {text.rstrip('.')}.")
+        return kind(f"{self.warnings.document.where(place)}: {path_text(place)}: {text.rstrip('.')}.")
 
     def finish(self, reasons: Mapping[str, str] | None = None) -> None:
         """Warn about every key that was not taken; `reasons` says why a key has no effect."""
@@ -150,15 +151,7 @@ def texts(value: Any) -> list[str]:
 def host_entries(value: Any) -> list[str]:
     """`extra_hosts` in any of its forms, as a list of `NAME=ADDRESS`."""
     if isinstance(value, dict):
-        return [f"{name}={address}" for name, addresses in value.items() for address in texts(addresses)]
-    return [item if "=" in item else item.replace(":", "=", 1) for item in texts(value)]
-
-
-def words(value: Any) -> list[str]:
-    """A command as a list, or as one string that is split as a shell would."""
-    if isinstance(value, list):
-        return [scalar_text(word) for word in value]
-    try:
-        return shlex.split(str(value))
-    except ValueError as error:
-        raise ValueError(f"the command cannot be split into words: {error}") from error
+        entries = [f"{name}={address}" for name, addresses in value.items() for address in texts(addresses)]
+    else:
+        entries = [item if "=" in item else item.replace(":", "=", 1) for item in texts(value)]
+    return [entry.replace("=[", "=", 1).removesuffix("]") for entry in entries]

@@ -4,10 +4,11 @@ Errors name the file, the line, the path and the problem; for an unknown key the
 """
 
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import islice
 from typing import Any, NamedTuple
 
-from swarm_api.compose import ComposeError
+from swarm_api.compose import MAX_PROBLEMS, ComposeError
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.reader import Document, Position
 from swarm_api.compose.schema import kind_of, violations
@@ -16,14 +17,32 @@ from swarm_api.spec.validation_common import find_cycle
 from swarm_api.syntax.mounts import parse_short_volume
 
 _SECTIONS = ("services", "include", "networks", "volumes", "secrets", "configs")
+_MAX_COMPARED_CHARACTERS = 500_000
 
 
 class Problem(NamedTuple):
     """What is wrong with a key of a service; without these two, with the whole file."""
 
-    sentence: str
+    sentence: str  #: empty: it may only follow from another problem
     service: str = ""
     key: str = ""
+
+
+def sentences(problems: Iterable[Problem]) -> list[str]:
+    """What is said of these problems, each once."""
+    return list(dict.fromkeys(one.sentence for one in problems if one.sentence))
+
+
+class _Hints:
+    """Suggests similar names while that is quick: thousands of wrong names, each against thousands, take minutes."""
+
+    def __init__(self) -> None:
+        self._left = _MAX_COMPARED_CHARACTERS
+
+    def ending(self, written: str, known: Collection[str]) -> str:
+        """The end of a sentence about a name that is not known."""
+        self._left -= max(len(written), 10) ** 2 * len(known)
+        return (did_you_mean(written, known) if self._left >= 0 else "") or "."
 
 
 def remove_malformed(document: Document, data: Any) -> list[Problem]:
@@ -35,7 +54,7 @@ def remove_malformed(document: Document, data: Any) -> list[Problem]:
         is_v1 = any(isinstance(value, dict) and ("image" in value or "build" in value) for value in data.values())
         hint = "; a file of version 1 must put its services below 'services:'" if is_v1 else ""
         raise ComposeError(f"{document.path} is not a compose file: it has no 'services:'{hint}.")
-    wrong = sorted(violations(data), key=lambda one: document.line(one[0]))
+    wrong = sorted(islice(violations(data), MAX_PROBLEMS + 1), key=lambda one: document.line(one[0]))
     found = {f"{document.where(place)}: {path_text(place)} {words}": place for place, words in wrong}
     return remove_wrong(document, found)
 
@@ -45,6 +64,8 @@ def remove_wrong(document: Document, found: Mapping[str, Position]) -> list[Prob
 
     Returns the problems; raises them as a ComposeError when the rest makes no sense without one of the keys.
     """
+    if len(found) > MAX_PROBLEMS:  # the others were not looked for
+        raise ComposeError(*found)
     data = document.data
     for position in found.values():
         match position:
@@ -66,7 +87,7 @@ def _entry(data: Any, kind: str, name: str | int) -> Any:
 
 def declare_volumes(document: Document, data: dict[str, Any]) -> list[str]:
     """Define the volumes that services name and the file does not; returns a warning for each."""
-    defined = dict(data.get("volumes") or {})
+    defined, hints = dict(data.get("volumes") or {}), _Hints()
     missing: dict[str, str] = {}
     for name, service in (data.get("services") or {}).items():
         with contextlib.suppress(ValueError):  # `reference_problems` reports it
@@ -75,17 +96,20 @@ def declare_volumes(document: Document, data: dict[str, Any]) -> list[str]:
         data["volumes"] = defined | dict.fromkeys(missing)
     return [
         f"{document.where(('services', name, 'volumes'))}: services.{name}.volumes names the volume {volume!r}, which "
-        f"the file does not define: it is created{did_you_mean(volume, defined) or '.'}"
+        f"the file does not define: it is created{hints.ending(volume, defined)}"
         for volume, name in missing.items()
     ]
 
 
-def reference_problems(document: Document, data: Mapping[str, Any]) -> Iterator[Problem]:
-    """What services need and the file does not define, and services that depend on themselves."""
-    services = data.get("services") or {}
+def reference_problems(document: Document, data: Mapping[str, Any], *, is_whole: bool) -> Iterator[Problem]:
+    """What services need and the file does not define, and services that depend on themselves.
+
+    Unless the data are whole, what they lack may be in the part that could not be read: that gets no sentence.
+    """
+    services, hints = data.get("services") or {}, _Hints() if is_whole else None
     for name, service in services.items():
-        for key, text in _service_problems(data, service):
-            yield Problem(f"{document.where(('services', name, key))}: services.{name}{text}", name, key)
+        for key, text in _service_problems(data, service, hints):
+            yield Problem(text and f"{document.where(('services', name, key))}: services.{name}{text}", name, key)
     if cycle := find_cycle(services, lambda name: dependencies(services.get(name) or {})):
         yield Problem(f"{document.path}: services depend on each other in a cycle: {' -> '.join(cycle)}.")
 
@@ -95,7 +119,9 @@ def says_what_to_run(service: Mapping[str, Any]) -> bool:
     return any(service.get(key) for key in ("image", "build", "provider"))
 
 
-def _service_problems(data: Mapping[str, Any], service: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def _service_problems(
+    data: Mapping[str, Any], service: Mapping[str, Any], hints: _Hints | None
+) -> Iterator[tuple[str, str]]:
     """Each wrong key, with the words that follow the service's name."""
     if not says_what_to_run(service):
         yield "image", " has neither an image nor a build."
@@ -107,8 +133,8 @@ def _service_problems(data: Mapping[str, Any], service: Mapping[str, Any]) -> It
     for key, section, target in references:
         known = data.get(section) or {}
         if target not in known and (section, target) != ("networks", "default"):
-            hint = did_you_mean(target, known) or "."
-            yield key, f".{key} names the {section[:-1]} {target!r}, which the file does not define{hint}"
+            text = f".{key} names the {section[:-1]} {target!r}, which the file does not define"
+            yield key, text + hints.ending(target, known) if hints else ""
 
 
 def _references(service: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
@@ -155,6 +181,12 @@ def _named_services(service: Mapping[str, Any]) -> list[tuple[str, str]]:
         if kind == "service":
             named.append((key, target))
     return named
+
+
+def aliased_links(service: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """The services that one links to under another name, with that name."""
+    links = [str(link).partition(":") for link in service.get("links") or ()]
+    return [(target, alias) for target, _, alias in links if alias and alias != target]
 
 
 def network_names(service: Mapping[str, Any]) -> list[str]:

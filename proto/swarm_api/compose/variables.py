@@ -14,7 +14,7 @@ from swarm_api.compose.interpolate import Template
 
 Lookup = Callable[[str], str | None]
 
-_NAME = re.compile(r"(?:export[ \t]+)?([A-Za-z_][A-Za-z0-9_.\-\[\]]*)[ \t]*")
+_NAME = re.compile(r"(?:export[ \t]+)?([\w.\-\[\]]+)[ \t]*")
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$$", "'": "'"}
 
 

@@ -1,16 +1,23 @@
 """What a service mounts, in the long form: its own `volumes`, and those that `volumes_from` lends it."""
 
 import posixpath
+from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import PurePosixPath
 from typing import Any
 
+from swarm_api.compose import TooLargeError
 from swarm_api.compose.load import Project
 from swarm_api.compose.reader import Position
 from swarm_api.compose.section import Section, Warnings
 from swarm_api.syntax.mounts import PROPAGATIONS, parse_short_volume
 
 _IGNORED_OPTIONS = frozenset({"consistent", "cached", "delegated"})  # Docker Desktop's
+#: Those of Podman and of mount(8).
+_FOREIGN_OPTIONS = frozenset({"U", "O", "copy", "bind", "rbind", "exec", "noexec", "suid", "nosuid", "dev", "nodev"})
+_MAX_ENTRIES = 1000  # of one service
+_MAX_LENDERS = 20
 _SCRATCH = ("/tmp", "/run", "/var/tmp", "/var/run", "/var/cache")  # noqa: S108 - paths in containers
 
 
@@ -37,12 +44,15 @@ def volumes_of(project: Project, short: str, warnings: Warnings) -> list[Volume]
         if name in seen:
             continue
         seen.add(name)
+        if len(seen) > _MAX_LENDERS + 1:
+            place = Section({}, ("services", short, "volumes_from"), warnings)
+            raise place.error(f"it leads to more than {_MAX_LENDERS} services; name the volumes", kind=TooLargeError)
         section = Section(project.defined[name], ("services", name), warnings)
         for volume in _own_volumes(project, name, section):
             keys = volume.keys | ({"read_only": True} if is_read_only else {})
             found.setdefault(volume.keys.get("target", ""), replace(volume, keys=keys))
         for entry, position in section.items("volumes_from"):
-            lender = _lender(project, entry)
+            lender = project.lender(entry)
             if lender is None:
                 raise section.error(
                     f"{entry!r} is not a service of the file: mount its volumes by their names", position
@@ -53,25 +63,18 @@ def volumes_of(project: Project, short: str, warnings: Warnings) -> list[Volume]
     return list(found.values())
 
 
-def _lender(project: Project, entry: str) -> str | None:
-    """The service that `SERVICE[:MODE]` or `container:NAME[:MODE]` means."""
-    name, _, rest = entry.partition(":")
-    if name == "container":
-        return project.service_of_container(rest.partition(":")[0])
-    return name if name in project.defined else None
-
-
 def _own_volumes(project: Project, short: str, section: Section) -> list[Volume]:
     volumes = long_volumes(section)
-    entries = (entry for service in project.defined.values() for entry in service.get("volumes_from") or ())
-    is_lent = any(_lender(project, entry) == short for entry in entries)
-    targets = {PurePosixPath(volume.keys.get("target", "")) for volume in volumes}
+    is_lent = short in project.lenders
+    targets = {volume.keys.get("target", "") for volume in volumes}
 
     def named(volume: Volume) -> Volume:
         if volume.keys.get("type") != "volume" or volume.keys.get("source"):
             return volume
         target = PurePosixPath(volume.keys.get("target", ""))
-        if not is_lent and (targets.intersection(target.parents) or any(map(target.is_relative_to, _SCRATCH))):
+        if not is_lent and (
+            targets.intersection(map(str, target.parents)) or any(map(target.is_relative_to, _SCRATCH))
+        ):
             return volume
         return replace(volume, kept_as=f"{short}:{target}", suffix="" if is_lent else "-{{.Task.Slot}}")
 
@@ -80,16 +83,19 @@ def _own_volumes(project: Project, short: str, section: Section) -> list[Volume]
 
 def long_volumes(section: Section) -> list[Volume]:
     """Take `volumes`, as they are written."""
-    found = []
-    for item, position in section.items("volumes"):
-        keys = dict(item) if isinstance(item, dict) else section.parsed(item, _long_form, position)
+    found, items = [], section.items("volumes")
+    if len(items) > _MAX_ENTRIES:
+        raise section.error(f"it has more than {_MAX_ENTRIES} volumes; mount fewer", kind=TooLargeError)
+    for item, position in items:
+        parse = partial(_long_form, warn=partial(section.warnings.add, position))
+        keys = dict(item) if isinstance(item, dict) else section.parsed(item, parse, position)
         if keys.get("target"):
-            keys["target"] = posixpath.normpath(keys["target"])
+            keys["target"] = posixpath.normpath(keys["target"]).replace("//", "/")  # POSIX keeps two at the start
         found.append(Volume(keys, position))
     return found
 
 
-def _long_form(text: str) -> dict[str, Any]:
+def _long_form(text: str, warn: Callable[[str], None]) -> dict[str, Any]:
     """The long form of `[SOURCE:]TARGET[:OPTIONS]`; ValueError when it is no volume."""
     short = parse_short_volume(text)
     found: dict[str, Any] = {"type": "bind" if short.is_path else "volume", "target": short.target}
@@ -105,6 +111,8 @@ def _long_form(text: str) -> dict[str, Any]:
             found.setdefault("bind", {})["propagation"] = option
         elif option in ("z", "Z"):
             found.setdefault("bind", {})["selinux"] = option
-        elif option not in _IGNORED_OPTIONS:
+        elif option in _FOREIGN_OPTIONS:
+            warn(f"has the option {option!r}, which has no effect, as in docker compose.")
+        elif option not in _IGNORED_OPTIONS:  # it may be a misspelled `ro`
             raise ValueError(f"{option!r} is not a volume option")
     return found

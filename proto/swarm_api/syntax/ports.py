@@ -89,7 +89,7 @@ def parse_range(text: str, whole: str) -> list[int]:
     if not 0 < first <= last < 65536:
         raise ValueError(f"{whole!r} is not a port: ports are 1 to 65535, and a range goes upwards.")
     if last - first >= _MAX_RANGE:
-        raise ValueError(f"{whole!r} names more than {_MAX_RANGE} ports.")
+        raise ValueError(f"{whole!r} names more than {_MAX_RANGE} ports; use the network 'host' for so many.")
     return list(range(first, last + 1))
 
 

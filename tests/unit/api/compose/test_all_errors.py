@@ -47,11 +47,25 @@ secrets:
         (OF_EVERY_KIND, [2, 3, 6, 7, 11, 12, 15, 16, 18, 20]),
         ("include:\n- a.yaml\n- b.yaml\nservices: {web: {imge: x}}", [2, 3, 4]),
         ("name: ${A:?}\nservices: {web: {image: x}}", [1]),
+        ("name: ${A:?}" + FILE, [1, 5, 6, 7]),
+        ("name: '...'" + FILE, [1, 5, 6, 7]),
+        ("include: [a.yaml, {}]" + FILE, [1, 1, 5, 6, 7]),
+        ("include: [broken.yaml]" + FILE + "    depends_on: [included]\n    networks: [included]", [1, 5, 6, 7]),
     ],
-    ids=["one service", "every kind", "includes", "name"],
+    ids=[
+        "one service",
+        "every kind",
+        "includes",
+        "name",
+        "name and more",
+        "no name",
+        "includes and more",
+        "what an include may have",
+    ],
 )
 def test_each_is_reported_once(tmp_path: Path, text: str, lines: list[int]) -> None:
     (tmp_path / "compose.yaml").write_text(text)
+    (tmp_path / "broken.yaml").write_text("[")
     with pytest.raises(ComposeError) as caught:
         convert(load([str(tmp_path / "compose.yaml")], environ={}, is_for_convert=True), "shop")
     assert sorted(int(problem.split(":")[1]) for problem in caught.value.problems) == lines

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from swarm_api.compose import ComposeError
+from swarm_api.compose import MAX_PROBLEMS, ComposeError
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
 
@@ -15,6 +15,16 @@ CASES = {
     "too large together": WEB + f"include: [{'large.yaml,' * 7}]",
     "extend each other more than": "services:\n" + "".join(f" s{n}: {{extends: s{n + 1}}}\n" for n in range(1100)),
     "does not exist": WEB + f"include: [{'z' * 5000}]",
+    "m500.yaml: included and extended": WEB + f"include: [{','.join(f'm{n}.yaml' for n in range(15_000))}]",
+    "more than 100 errors": "services: {web: {" + "".join(f"imagex{n}: 1, " for n in range(9000)) + "}}",
+    "exceed the 512 KiB": "services:\n" + "".join(f" s{n}: {{image: x, env_file: large.env}}\n" for n in range(2000)),
+    "more than 4096 ports": "services: {web: {image: x, ports: ["
+    + "".join(f"{n}-{n + 999}," for n in range(1, 9000))
+    + "]}}",
+    "more than 1000 volumes": "services: {web: {image: x, volumes: [" + "".join(f"/{n}," for n in range(9000)) + "]}}",
+    "more than 20 services": "services:\n s0: {image: x}\n"
+    + "".join(f" s{n + 1}: {{image: x, volumes_from: [s{n}]}}\n" for n in range(500)),
+    "no plain file": "services: {web: {extends: {file: /dev/stdin, service: x}}}",
     "NUL": 'services: {web: {extends: {file: "a\\0", service: x}}}',
 }
 
@@ -23,6 +33,7 @@ def images(folder: Path, text: str) -> dict[str, str]:
     (folder / "empty.yaml").write_text("services: {}")
     (folder / "ten.yaml").write_text(f"include: [{'empty.yaml,' * 10}]")
     (folder / "large.yaml").write_text(f"services: {{}}\n#{'x' * 900_000}")
+    (folder / "large.env").write_text("".join(f"NAME_{n}={'x' * 100}\n" for n in range(1000)))
     (folder / "compose.yaml").write_text(text)
     project = load([str(folder / "compose.yaml")], environ={}, is_for_convert=True)
     convert(project, "shop")
@@ -40,7 +51,14 @@ def test_a_broken_base_is_read_once(tmp_path: Path) -> None:
     services = (f" s{n}: {{extends: {{file: base.yaml, service: x}}}}\n" for n in range(600))
     with pytest.raises(ComposeError) as caught:
         images(tmp_path, "services:\n" + "".join(services))
-    assert all("not valid YAML" in problem for problem in caught.value.problems)
+    assert ["not valid YAML" in problem for problem in caught.value.problems] == [True] * MAX_PROBLEMS + [False]
+
+
+def test_similar_names_are_suggested_only_while_that_is_quick(tmp_path: Path) -> None:
+    services = (f" service{n}: {{image: x, depends_on: [servicex{n}]}}\n" for n in range(500))
+    with pytest.raises(ComposeError) as caught:
+        images(tmp_path, "services:\n" + "".join(services))
+    assert ["did you mean" in caught.value.problems[number] for number in (0, 50)] == [True, False]
 
 
 @pytest.mark.parametrize(

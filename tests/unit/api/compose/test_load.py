@@ -56,7 +56,7 @@ def loaded(tmp_path: Path) -> Load:
         ("services: {web: {image: x, configs: [{source: c}]}}", "names the config 'c'"),
         ("services: {a: {image: x, depends_on: [b]}, b: {image: x, depends_on: [a]}}", "in a cycle: a -> b -> a"),
         ("services: {a: {image: x, depends_on: [a]}}", "in a cycle: a -> a"),
-        ("services: {a: {image: x}}\ninclude: [b.yaml]", r"compose.yaml:2: the included file .*b.yaml does not exist"),
+        ("services: {a: {image: x}}\ninclude: [b.yaml]", r"compose.yaml:2: the file .*b.yaml does not exist"),
         ("name: '...'\nservices: {a: {image: x}}", "cannot name a project"),
     ],
 )

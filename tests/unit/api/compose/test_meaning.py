@@ -1,5 +1,6 @@
 """What docker compose accepts means the same here, also where a cluster has to get there in another way."""
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -140,6 +141,59 @@ def test_hooks() -> None:
 
 
 @pytest.mark.parametrize(
+    ("written", "args", "is_cut"),
+    [
+        (r'''sh -c "echo \$$A \"b\""''', ["sh", "-c", 'echo $A "b"'], False),
+        (r"""a "b\nc" 'd\ne' f\ g '' # h""", ["a", "b\nc", r"d\ne", "f g", "", "#", "h"], False),
+        ("a `b c` $$(d 'e') $$f", ["a", "`b c`", "$(d 'e')", "$f"], False),
+        ("a 'b && c';", ["a", "b && c"], False),
+        ("a && b", ["a"], True),
+        ("a 2>&1", ["a"], True),
+    ],
+)
+def test_a_command_is_split_as_compose_does(written: str, args: list[str], is_cut: bool) -> None:
+    conversion = convert(project(f"command: {json.dumps(written)}"), "s")
+    assert conversion.request.services[0].task.container.args == args
+    assert ["no shell runs it" in warning for warning in conversion.warnings] == [True] * is_cut
+
+
+@pytest.mark.parametrize(
+    ("written", "same"),
+    [
+        ("restart: '${UNSET}', network_mode: '${UNSET}', dns: '${UNSET}', dns_search: ['${UNSET}']", ""),
+        ("networks: []", ""),
+        ("restart: none", "restart: 'no'"),
+        ("restart: any", "restart: always"),
+        ("ports: ['0.0.0.0:80:80', '[::]:80:80', {target: 80, published: 80}]", "ports: ['80:80']"),
+        ("volumes: ['/a:/a:ro,U,noexec']", "volumes: ['/a:/a:ro']"),
+        ("logging: {options: {tag: null}}", "logging: {options: {tag: ''}}"),
+    ],
+)
+def test_forms_that_compose_accepts(written: str, same: str) -> None:
+    assert web(written) == web(same)
+
+
+def test_a_mode_from_a_variable_is_octal() -> None:
+    found = project("configs: [{source: c, mode: '${UNSET:-440}'}]", rest="configs: {c: {content: x}}")
+    assert convert(found, "s").request.services[0].task.container.configs[0].target.mode == 0o440
+
+
+def test_a_name_in_an_env_file_may_begin_with_a_digit() -> None:
+    Path("a.env").write_text("2FA=on")
+    assert container("env_file: a.env").env == ["2FA=on"]
+
+
+def test_config_resolves_the_contexts_of_a_build() -> None:
+    contexts = "{a: sub, b: 'service:db'}"
+    found = canonical(project(f"build: {{context: github.com/a/b, args: [UNSET], additional_contexts: {contexts}}}"))
+    assert found["services"]["web"]["build"] == {
+        "context": "github.com/a/b",
+        "dockerfile": "Dockerfile",
+        "additional_contexts": {"a": str(Path("sub").absolute()), "b": "service:db"},
+    }
+
+
+@pytest.mark.parametrize(
     ("key", "written", "printed"),
     [
         ("stop_grace_period", "90s", "1m30s"),
@@ -152,7 +206,22 @@ def test_hooks() -> None:
         ("gpus", "all", [{"count": -1}]),
         ("tty", "false", None),
         ("command", "''", []),
+        ("init", "false", False),
+        ("mem_limit", "0", None),
+        ("cpu_shares", "'512'", 512),
+        ("ulimits", "{nofile: '10', core: {soft: 0, hard: '0'}}", {"nofile": 10, "core": {"soft": 0, "hard": 0}}),
+        ("extra_hosts", "['a:[::1]']", ["a=::1"]),
+        ("networks", "{default: {aliases: [], priority: 0}}", {"default": {}}),
+        ("environment", "{mode: '', tty: false}", {"mode": "", "tty": "false"}),
+        ("x-own", "{a: 0, b: []}", {"a": 0, "b": []}),
+        ("deploy", "{resources: {}, placement: {constraints: []}, labels: []}", {}),
+        (
+            "deploy",
+            "{replicas: 0, update_config: {parallelism: '0', delay: 0s}, restart_policy: {delay: 0s}}",
+            {"replicas": 0, "update_config": {"parallelism": 0}, "restart_policy": {"delay": "0s"}},
+        ),
     ],
 )
 def test_config_prints_values_as_compose_does(key: str, written: str, printed: Any) -> None:
     assert canonical(project(f"{key}: {written}"))["services"]["web"].get(key) == printed
+    assert web(f"{key}: {json.dumps(printed)}" if printed is not None else "") == web(f"{key}: {written}")

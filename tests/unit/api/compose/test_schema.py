@@ -50,7 +50,9 @@ def test_the_schema_needs_only_what_we_implement() -> None:
             assert rules["type"] == "string"
         if rules.keys() & {"minimum", "maximum"}:
             assert rules["type"] == "integer"
-        options = [schema()["definitions"].get(one.get("$ref", "").split("/")[-1], one) for one in rules.get("oneOf", ())]
+        options = [
+            schema()["definitions"].get(one.get("$ref", "").split("/")[-1], one) for one in rules.get("oneOf", ())
+        ]
         types = [name for one in options for name in (one["type"] if isinstance(one["type"], list) else [one["type"]])]
         assert len({name.replace("integer", "number") for name in types}) == len(types)
 
