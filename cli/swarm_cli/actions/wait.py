@@ -4,9 +4,11 @@ import contextlib
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 
-from swarm_api.client.errors import DeniedError, NotConvergedError
+from swarm_api.client.errors import DeniedError, NotConvergedError, NotFoundError
 from swarm_api.naming import node_name
+from swarm_api.objects_pb2 import Node
 from swarm_api.states import is_over
 from swarm_api.types_pb2 import NodeState
 
@@ -60,9 +62,10 @@ def wait_until_stopped(session: Session, service_ids: Sequence[str], wait: Wait)
     deadline = time.monotonic() + wait.timeout_s if wait.timeout_s else None
     with goes_on_when_interrupted():
         while left := [task for task in session.client.tasks.list(service_ids=service_ids) if not is_over(task)]:
-            down = _nodes_down(session)
-            if all(task.node_id in down for task in left):
-                for name in sorted({down[task.node_id] for task in left}):
+            node_ids = {task.node_id for task in left}
+            down = list(takewhile(bool, (name_if_down(session, one) for one in node_ids)))  # mostly one call
+            if len(down) == len(node_ids):
+                for name in sorted(down):
                     warn(f"Node {name} is down; containers that still run there are stopped when it returns.")
                 return
             if deadline is not None and time.monotonic() > deadline:
@@ -73,10 +76,10 @@ def wait_until_stopped(session: Session, service_ids: Sequence[str], wait: Wait)
             time.sleep(_POLL_INTERVAL_S)
 
 
-def _nodes_down(session: Session) -> dict[str, str]:
-    """The names of the nodes that are down, by id; none for a user who may not list nodes."""
+def name_if_down(session: Session, node_id: str) -> str:
+    """The name of a node that is down; empty for any other, and for a user who may not see it."""
     try:
-        nodes = session.client.nodes.list()
-    except DeniedError:
-        return {}
-    return {node.id: node_name(node) for node in nodes if node.status.state == NodeState.NODE_STATE_DOWN}
+        node = session.client.nodes.get(node_id) if node_id else Node()
+    except (DeniedError, NotFoundError):
+        return ""
+    return node_name(node) if node.status.state == NodeState.NODE_STATE_DOWN else ""

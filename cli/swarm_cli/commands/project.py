@@ -1,6 +1,6 @@
 """The commands of docker compose, such as `up`, `ps` and `down`: for the compose file of the working folder."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -15,19 +15,19 @@ from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.enums import from_label
 from swarm_api.kinds import name_of
 from swarm_api.naming import STACK_LABEL, container_name, name_in_stack, task_name
-from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Service
+from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Service, Volume
 from swarm_api.similar_names import did_you_mean
 from swarm_api.spec.modes import is_job, is_scaled_to_zero, is_stopped
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_over, is_wanted
-from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
+from swarm_api.types_pb2 import PortConfig, TaskState
 
 from swarm_cli.actions.deploy import deploy, remove
 from swarm_cli.actions.remove_images import pinned_images, remove_images
 from swarm_cli.actions.remove_volumes import remove_volume
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import project_task_options, show_tasks
-from swarm_cli.actions.wait import Wait, wait_for, wait_until_stopped
+from swarm_cli.actions.wait import Wait, name_if_down, wait_for, wait_until_stopped
 from swarm_cli.commands.service import parse_targets, scale_one
 from swarm_cli.commands.service_running import change, port_argument, show_ports
 from swarm_cli.commands.stack import show_stacks, stack_services
@@ -45,6 +45,7 @@ from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import ProjectChoice, project_log_options, project_options
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.stacks import show_changes
+from swarm_cli.render.volumes import volume_users
 from swarm_cli.session import current
 
 _grace_option = click.option(
@@ -261,12 +262,16 @@ def deployed_services(project: ProjectChoice, names: Sequence[str]) -> list[Serv
         name_of(one): one for one in stack_services(stack) if not one.pending_delete and not one.spec.task.one_off
     }
     wanted = [name_in_stack(stack, short) for short in names]
-    for name in wanted:
-        if name not in deployed:
-            raise CliError(f"There is no service {name!r}{did_you_mean(name, deployed) or f' in the stack {stack}.'}")
+    _require(wanted, deployed, stack)
     if not deployed:
         raise CliError(f"The services of the stack {stack} are being removed; 'swarm-cli up' deploys them again.")
     return [deployed[name] for name in wanted or deployed]
+
+
+def _require(names: Sequence[str], known: Collection[str], stack: str) -> None:
+    for name in names:
+        if name not in known:
+            raise CliError(f"There is no service {name!r}{did_you_mean(name, known) or f' in the stack {stack}.'}")
 
 
 @click.command()
@@ -319,10 +324,10 @@ def _each_task(
     states: Collection[int] = (TaskState.TASK_STATE_RUNNING,),
 ) -> None:
     """Call `act` with the id of each of the services' tasks in these states, except on nodes that are down."""
-    client = current().client
-    lost = {node.id for node in client.nodes.list() if node.status.state == NodeState.NODE_STATE_DOWN}
-    listed = client.tasks.list(service_ids=[one.id for one in services])
-    tasks = {container_name(task): task for task in listed if task.status.state in states and task.node_id not in lost}
+    listed = current().client.tasks.list(service_ids=[one.id for one in services])
+    chosen = [task for task in listed if task.status.state in states]
+    lost = set(filter(partial(name_if_down, current()), {task.node_id for task in chosen}))
+    tasks = {container_name(task): task for task in chosen if task.node_id not in lost}
     if not tasks:
         echo("No task runs.", err=True)
 
@@ -352,6 +357,7 @@ def port(
 
 
 @click.command()
+@some_services
 @project_options
 @click.option("--volumes", "-v", "with_volumes", is_flag=True, help="Also delete the project's volumes and their data.")
 @click.option(
@@ -363,6 +369,7 @@ def port(
 @_grace_option
 @partial(removal_options, timeout_flag="--wait-timeout")
 def down(
+    services: tuple[str, ...],
     project: ProjectChoice,
     with_volumes: bool,
     rmi: str | None,
@@ -373,35 +380,75 @@ def down(
 ) -> None:
     """Remove everything that 'up' created, except volumes and images.
 
-    With --project-name and without --file, all services of the stack are removed.
+    With SERVICE, remove only that service, those that depend on it, and what no other uses. With --project-name and
+    without --file, all services of the stack are removed.
     """
     if detach and (with_volumes or rmi):
         flag = "--volumes" if with_volumes else "--rmi"
         raise click.UsageError(f"{flag} waits until the containers have stopped; leave out --detach")
     has_file = bool(project.files or not project.name)
-    loaded = project.load() if has_file or rmi else None
+    loaded = project.load(services) if has_file or rmi else None
     stack = loaded.name if loaded else project.stack()
-    orphans = _orphans(loaded) if loaded and has_file and not remove_orphans else []
-    if orphans:
-        warn(f"Not in the compose file, so not removed: {', '.join(orphans)}; 'down --remove-orphans' removes them.")
+    members = current().client.services.list(make_filter(labels={STACK_LABEL: stack}))
+    deployed = {name_of(one): one.spec for one in members if not one.pending_delete}
+    orphans = _orphans(loaded, deployed) if loaded and has_file else set()
+    keep = (
+        set(deployed) - _with_dependents(_full_names(stack, services, loaded, deployed), deployed)
+        if services
+        else orphans
+    )
+    if remove_orphans:
+        keep -= orphans
+    elif left := sorted(orphans & keep):
+        warn(f"Not in the compose file, so not removed: {', '.join(left)}; 'down --remove-orphans' removes them.")
     pinned = pinned_images(current(), stack) if rmi else {}
     try:
         limit_s = timeout_s and timeout_s + (grace_s or 0)
-        remove(current(), stack, detach=detach, timeout_s=limit_s, grace_s=grace_s, keep=orphans)
+        remove(current(), stack, detach=detach, timeout_s=limit_s, grace_s=grace_s, keep=keep)
     except NotFoundError:  # scripts begin with 'down'; and volumes may be left from before
         echo(f"The project {stack} is not deployed.", err=True)
+    gone = {name_in_stack(stack, short) for short in services} | (set(deployed) - keep)
     if with_volumes:
         own = current().client.volumes.list(object_filter({"label": [f"{STACK_LABEL}={stack}"]}))
-        each([one.spec.annotations.name for one in own], "removal", _remove_volume)
+        staying = [deployed[name] for name in keep]
+        chosen = [one for one in own if not services or _is_only_of(one, gone, staying)]
+        each(list(map(name_of, chosen)), "removal", _remove_volume)
     if loaded and rmi:
-        remove_images(current(), loaded, pinned, only_unnamed=rmi == "local")
+        shorts = [short for short in loaded.services if not services or name_in_stack(stack, short) in gone]
+        remove_images(current(), selected(loaded, shorts, with_dependencies=False), pinned, only_unnamed=rmi == "local")
 
 
-def _orphans(project: Project) -> list[str]:
+def _orphans(project: Project, deployed: Mapping[str, ServiceSpec]) -> set[str]:
     """The names of the stack's services that the compose file does not have."""
     defined = {name_in_stack(project.name, short) for short in project.defined}
-    deployed = current().client.services.list(make_filter(labels={STACK_LABEL: project.name}))
-    return sorted({name_of(one) for one in deployed if not one.pending_delete and not one.spec.task.one_off} - defined)
+    return {name for name, spec in deployed.items() if not spec.task.one_off} - defined
+
+
+def _full_names(stack: str, shorts: Sequence[str], project: Project | None, deployed: Collection[str]) -> set[str]:
+    """The full names of services that the file or the cluster has; CliError for another."""
+    known = {*deployed, *(name_in_stack(stack, short) for short in (project.defined if project else ()))}
+    names = [name_in_stack(stack, short) for short in shorts]
+    _require(names, known, stack)
+    return set(names)
+
+
+def _with_dependents(names: Collection[str], deployed: Mapping[str, ServiceSpec]) -> set[str]:
+    """These services, and those that cannot start without one of them."""
+    found = set(names)
+    while more := {
+        name
+        for name, spec in deployed.items()
+        if name not in found and any(one.service in found and not one.optional for one in spec.depends_on)
+    }:
+        found |= more
+    return found
+
+
+def _is_only_of(volume: Volume, services: Collection[str], staying: Sequence[ServiceSpec]) -> bool:
+    """Whether these services have written the volume, and no other has, or mounts it."""
+    users = volume_users(volume)
+    is_mounted = any(mount.source == name_of(volume) for spec in staying for mount in spec.task.container.mounts)
+    return bool(users) and users.issubset(services) and not is_mounted
 
 
 def _remove_volume(name: str) -> None:

@@ -19,10 +19,15 @@ def volume_table(volumes: Iterable[Volume], nodes: Mapping[str, str]) -> Table:
     """One row for each volume; `nodes` are names by id."""
     table = Table(_COLUMNS)
     for one in volumes:
-        users = ", ".join(sorted({user.partition("/")[0] for data in one.data for user in data.users}))
+        users = ", ".join(sorted(volume_users(one)))
         driver = f"{one.spec.driver or 'local'} {one.spec.driver_opts.get('type', '')}".strip()
         table.add(name_of(one), _places(one, nodes), users, driver, ago(one.meta.created_at), of=one)
     return table
+
+
+def volume_users(volume: Volume) -> set[str]:
+    """The names of the services that write the volume, or did."""
+    return {user.partition("/")[0] for data in volume.data for user in data.users}
 
 
 def size_table(sizes: Sequence[VolumeSize], nodes: Mapping[str, str]) -> Table:

@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from swarm_api.kinds import NETWORK, SECRET, SERVICE
-from swarm_api.naming import task_name
+from swarm_api.kinds import NETWORK, SECRET, SERVICE, name_of
+from swarm_api.naming import name_in_stack, task_name
 from swarm_api.states import is_wanted
 from swarm_cli.actions.process import full_names
 from swarm_cli.session import Session
@@ -178,6 +178,42 @@ def test_down_removes_orphans_on_request(cluster: ServedCluster, swarm: Run) -> 
     assert sorted(slots(cluster)) == ["shop_agent.n1", "shop_agent.n2"]
     assert swarm("down", "--remove-orphans").code == 0
     assert not cluster.snapshot.services and not cluster.snapshot.stacks
+
+
+def test_down_removes_the_services_that_are_named_and_their_dependents(cluster: ServedCluster, swarm: Run) -> None:
+    assert "did you mean 'shop_web'" in swarm("down", "wbe").err
+    assert swarm("down", "side").code == swarm("down", "side").code == 0
+    assert sorted(map(name_of, cluster.snapshot.services.values())) == ["shop_agent", "shop_db", "shop_web"]
+    assert cluster.snapshot.secrets
+    assert swarm("down", "db").code == 0
+    assert sorted(slots(cluster)) == ["shop_agent.n1", "shop_agent.n2"]
+    assert not cluster.snapshot.secrets and cluster.snapshot.named(NETWORK, "shop_default")
+
+
+def test_names_that_are_too_long_with_the_stacks_are_shortened(cluster: ServedCluster, swarm: Run) -> None:
+    first, second = "w" * 61 + "-1", "w" * 61 + "-2"
+    edit(
+        "services:",
+        f"services:\n  {first}: {{image: a, volumes: ['{first}:/a']}}\n  {second}: {{image: a, depends_on: [{first}]}}",
+    )
+    assert swarm("up").code == swarm("scale", f"{second}=2").code == swarm("stack", "plan").code == 0
+    (one,), two = (cluster.running(name_in_stack("shop", short)) for short in (first, second))
+    assert (len(two), one.spec.networks[0].aliases) == (2, [first])
+    assert one.spec.container.mounts[0].source == f"shop_{first}"
+    assert "not removed" not in swarm("down").err
+
+
+def test_down_of_a_service_deletes_only_its_own_volumes(cluster: ServedCluster, swarm: Run) -> None:
+    edit(
+        "services:",
+        "services:\n  one: {image: a, volumes: ['own:/a', 'both:/b', 'read:/c', /anonymous]}\n"
+        "  two: {image: a, volumes: ['other:/a', 'both:/b', 'read:/c:ro']}",
+    )
+    assert swarm("up").code == 0
+    assert len(cluster.snapshot.volumes) == 5
+    done = swarm("down", "-v", "one")
+    assert done.code == 0, done.err
+    assert sorted(map(name_of, cluster.snapshot.volumes.values())) == ["shop_both", "shop_other", "shop_read"]
 
 
 @pytest.mark.parametrize("command", ["down", "stop"])
