@@ -4,13 +4,14 @@ from typing import Any
 
 import click
 from swarm_api.containers_pb2 import LogSelection
-from swarm_api.objects_pb2 import Service, UpdateStatus
+from swarm_api.objects_pb2 import UpdateStatus
 from swarm_api.spec.network_modes import is_network
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 from swarm_api.types_pb2 import Share
 
 from swarm_cli.actions.pin_images import Pins
 from swarm_cli.actions.rebalance import rebalance as even_out
+from swarm_cli.actions.scale import parse_targets, scale_one
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import show_tasks, task_options
 from swarm_cli.actions.wait import Wait, wait_for
@@ -172,27 +173,6 @@ def scale(targets: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float)
     session = current()
     ids = [scale_one(name, replicas).id for name, replicas in parse_targets(targets)]
     wait_for(session, ids, Wait(detach, quiet, timeout_s))
-
-
-def parse_targets(targets: tuple[str, ...]) -> list[tuple[str, int]]:
-    """`web=3` as ("web", 3); a usage error for anything else."""
-    parsed = []
-    for target in targets:
-        name, _, count = target.rpartition("=")
-        if not name or not count.isdecimal():
-            raise click.UsageError(f"{target!r} is not of the form SERVICE=REPLICAS, such as web=3")
-        parsed.append((name, int(count)))
-    return parsed
-
-
-def scale_one(name: str, replicas: int) -> Service:
-    """Set a service's replicas and say so."""
-    try:
-        scaled = current().client.services.scale(name, replicas)
-    except ValueError as error:
-        raise InputError(str(error)) from error
-    echo(f"{name} scaled to {replicas}")
-    return scaled
 
 
 @service.command("update")

@@ -1,0 +1,29 @@
+"""Scaling services, for `service scale`, `scale` and `up --scale`."""
+
+import click
+from swarm_api.objects_pb2 import Service
+
+from swarm_cli.errors import InputError
+from swarm_cli.render.output import echo
+from swarm_cli.session import current
+
+
+def parse_targets(targets: tuple[str, ...]) -> list[tuple[str, int]]:
+    """`web=3` as ("web", 3); a usage error for anything else."""
+    parsed = []
+    for target in targets:
+        name, _, count = target.rpartition("=")
+        if not name or not count.isdecimal():
+            raise click.UsageError(f"{target!r} is not of the form SERVICE=REPLICAS, such as web=3")
+        parsed.append((name, int(count)))
+    return parsed
+
+
+def scale_one(name: str, replicas: int) -> Service:
+    """Set a service's replicas and say so."""
+    try:
+        scaled = current().client.services.scale(name, replicas)
+    except ValueError as error:
+        raise InputError(str(error)) from error
+    echo(f"{name} scaled to {replicas}")
+    return scaled
