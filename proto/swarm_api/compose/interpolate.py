@@ -6,7 +6,7 @@ itself.  A `$` that begins none of these stands for itself.
 
 import re
 from collections.abc import Callable
-from functools import cache
+from itertools import product
 from typing import Any
 
 from swarm_api.compose import MAX_PROBLEMS, TooLargeError
@@ -156,7 +156,8 @@ _BOOLEAN_PATHS = (
     "services.*.(init|privileged|read_only|stdin_open|tty|oom_kill_disable|attach|use_api_socket)",
     "services.*.build.(no_cache|pull|privileged)",
     "services.*.(post_start|pre_stop).*.privileged",
-    "services.*.deploy.(x-rebalance|x-schedule.suspend)",
+    "services.*.deploy.x-rebalance",
+    "services.*.deploy.x-schedule.suspend",
     "services.*.ports.*.x-force-port",
     "services.*.healthcheck.disable",
     "services.*.volumes.*.read_only",
@@ -186,25 +187,23 @@ _NUMBER_PATHS = (
 )
 
 
-_PATHS = {"boolean": _BOOLEAN_PATHS, "integer": _INTEGER_PATHS, "number": _NUMBER_PATHS}
-_TYPED_KEYS = frozenset(
-    re.findall(
-        r"[\w-]+", " ".join(path.removesuffix(".*").rpartition("*.")[2] for paths in _PATHS.values() for path in paths)
-    )
-)
+_TYPES = {
+    words: kind
+    for kind, paths in (("boolean", _BOOLEAN_PATHS), ("integer", _INTEGER_PATHS), ("number", _NUMBER_PATHS))
+    for path in paths
+    for words in product(*(part.strip("()").split("|") for part in path.split(".")))
+}
+_BY_NAME = ("depends_on", "ulimits")  # mappings of a service whose keys the author chooses
 _SPELLINGS = {"true": True, "yes": True, "y": True, "on": True, "false": False, "no": False, "n": False, "off": False}
 
 
-@cache
-def _pattern(kind: str) -> re.Pattern[str]:
-    return re.compile("|".join(path.replace(".", "\0").replace("*", "[^\0]*") for path in _PATHS[kind]))
-
-
 def _type_at(position: Position) -> str | None:
-    if _TYPED_KEYS.isdisjoint(position[-2:]):  # most text
-        return None
-    path = "\0".join(str(part)[:40] for part in position[:8])  # no pattern has a longer word, or as many
-    return next((kind for kind in _PATHS if _pattern(kind).fullmatch(path)), None)
+    words = ["*" if isinstance(part, int) else part for part in position]
+    if len(words) > 1:
+        words[1] = "*"
+    if len(words) > 3 and words[2] in _BY_NAME:
+        words[3] = "*"
+    return _TYPES.get(tuple(words))
 
 
 def _boolean(text: str) -> bool:

@@ -24,17 +24,24 @@ _BOOLEANS = {
 _INTEGER = re.compile(r"[-+]?(?:0b[01_]+|0o[0-7_]+|0x[0-9a-fA-F_]+|[0-9][0-9_]*)")
 _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _SPECIAL = {".inf": "inf", "+.inf": "inf", "-.inf": "-inf", ".nan": "nan"}
-_STRING_TAG = "tag:yaml.org,2002:str"
 _MERGE_TAG = "tag:yaml.org,2002:merge"
-_PLAIN_TAGS = frozenset(f"tag:yaml.org,2002:{name}" for name in ("null", "bool", "int", "float", "timestamp", "str"))
-_RESOLVER = yaml.resolver.Resolver()
-_Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_NO_TAG = "?"
+_PLAIN_TAGS = frozenset(
+    {_NO_TAG, *(f"tag:yaml.org,2002:{name}" for name in ("null", "bool", "int", "float", "timestamp"))}
+)
 MAX_SIZE_BYTES = 1024 * 1024  # the managers store half of it
 #: Aliases of aliases of aliases make a large document of a small file; so both are bounded before any is unfolded.
 MAX_PARTS = 20_000
 MAX_CHARACTERS = 4 * 1024 * 1024
 _MAX_KEY_CHARACTERS = 1024  # as YAML has it for keys without `?`
 _MAX_READS = 500
+
+
+class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # libyaml may be missing
+    """Makes nodes, and leaves their types to `resolve_scalar`."""
+
+    def resolve(self, _kind: object, value: str | None, implicit: Any) -> str:
+        return _MERGE_TAG if value == "<<" and implicit[0] else _NO_TAG
 
 
 class Reset:
@@ -159,7 +166,7 @@ def _syntax_sentence(name: str, error: yaml.MarkedYAMLError) -> str:
 
 def _refuse_many_parts(text: str, name: str) -> None:
     """Count the parts as they are read, when there may be too many: making their nodes would take seconds."""
-    if len(text) <= MAX_PARTS:  # each takes a character
+    if sum(map(text.count, ",:-?[{")) <= MAX_PARTS // 2:  # each of these begins at most two
         return
     for count, _ in enumerate(yaml.parse(text, Loader=_Loader)):
         if count > 2 * MAX_PARTS:  # lists and mappings have a begin and an end
@@ -262,7 +269,7 @@ class Octal(int):
 def resolve_scalar(node: yaml.ScalarNode) -> str | int | float | bool | None:
     """The value of a scalar, by go-yaml v3's rules."""
     text = str(node.value)
-    if node.style or node.tag not in _PLAIN_TAGS or _is_tagged_string(node):
+    if node.style or node.tag not in _PLAIN_TAGS:  # such as `!!str 5`
         return text
     return resolve_plain(text)
 
@@ -289,11 +296,3 @@ def _integer(text: str) -> int | str:
         return Octal(digits, 0) if digits.lstrip("+-").startswith("0o") else int(digits, 0)
     except ValueError:  # more digits than Python reads, or an underscore where none may be
         return text
-
-
-def _is_tagged_string(node: yaml.ScalarNode) -> bool:
-    """`!!str 5`: only an explicit tag makes a string of what would be a number."""
-    if node.tag != _STRING_TAG:
-        return False
-    implied = _RESOLVER.resolve(yaml.ScalarNode, node.value, (True, False))  # type: ignore[no-untyped-call]  # PyYAML's
-    return bool(implied != _STRING_TAG)
