@@ -30,14 +30,14 @@ def places(value: Any, position: Position = ()) -> Iterator[Position]:
 
 
 def alone(data: Any, position: Position, value: Any) -> Any:
-    """The way to a position, with the scalars beside it (some are required), and this value at its end."""
+    """The way to a position, with the scalars next to it (some are required), and this value at its end."""
     if not position:
         return value
     inner = alone(data[position[0]], position[1:], value)
     if isinstance(data, list):
         return [inner]
-    beside = {key: one for key, one in data.items() if isinstance(one, str | int) and len(data) < 12}
-    return beside | {position[0]: inner}
+    others = {key: one for key, one in data.items() if isinstance(one, str | int) and len(data) < 12}
+    return others | {position[0]: inner}
 
 
 def test_the_schema_needs_only_what_we_implement() -> None:
