@@ -185,17 +185,24 @@ async def test_a_manager_that_cannot_leave_raft_says_why_and_stays(tmp_path: Pat
         assert await this.status() == StatusResponse()
 
 
+@pytest.mark.parametrize("code", [grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED])
+@pytest.mark.parametrize("role_comes", ["before", "after"])
 async def test_a_manager_leaves_though_its_demotion_stops_it_before_it_answers(
-    tmp_path: Path, cluster: Cluster
+    tmp_path: Path, cluster: Cluster, code: grpc.StatusCode, role_comes: str
 ) -> None:
+    def send_role() -> None:
+        cluster.leader.messages.put_nowait(SessionMessage(sequence=2, node=NodeSpec(role=NodeRole.NODE_ROLE_WORKER)))
+
     class Demoted(RaftMembershipServicer):
         async def Leave(self, request: object, context: grpc.aio.ServicerContext) -> None:  # noqa: N802
-            cluster.ca.wanted_role = ROLE_MANAGER  # its new certificate comes only after the call has failed
-            demoted = NodeSpec(role=NodeRole.NODE_ROLE_WORKER)
-            cluster.leader.messages.put_nowait(SessionMessage(sequence=2, node=demoted))
-            await until(lambda: cluster.ca.renewals)
+            if role_comes == "before":
+                cluster.ca.wanted_role = ROLE_MANAGER  # its new certificate comes only after the call has failed
+                send_role()
+                await until(lambda: cluster.ca.renewals)
+            else:
+                asyncio.get_running_loop().call_later(0.2, send_role)
             cluster.ca.wanted_role = ROLE_WORKER
-            await context.abort(grpc.StatusCode.UNAVAILABLE, "Cancelling all calls")
+            await context.abort(code, "Cancelling all calls")
 
     store = NodeStore(tmp_path / "state")
     cluster.ca.credentials("node7", ROLE_MANAGER).save(store.node_dir)

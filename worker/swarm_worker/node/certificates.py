@@ -50,11 +50,11 @@ class Certificates:
         if self._wanted_role != self._identity.node.role:
             self._wake.set()
 
-    async def await_wanted_role(self, timeout_s: float) -> None:
-        """Return when the node has a certificate for the role that the leader last sent, or after this time."""
+    async def await_demotion(self, timeout_s: float) -> None:
+        """Return when the node has a worker's certificate, or after this time."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
-                while self._wanted_role != self._identity.node.role:
+                while self._identity.node.is_manager:
                     self._has_renewed.clear()
                     await self._has_renewed.wait()
 

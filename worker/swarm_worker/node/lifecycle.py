@@ -232,7 +232,7 @@ class NodeLifecycle:
                 await self._forget(force=force)
                 return
             try:
-                await services.leave_raft()
+                await services.leave_raft(may_wait=not force)
             except ManagerError as error:
                 if not force:
                     raise ManagerError(f"{error} Use --force to leave all the same.") from error

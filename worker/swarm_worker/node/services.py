@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from swarm_worker.images.service import ImageService
 
 LEAVE_RAFT_S = 10.0
-NEW_ROLE_S = 2.0  # for the leader to send a node its role after it has left Raft
+NEW_ROLE_S = 5.0  # for a node whose manager has left Raft to become a worker
 UNLOCK_S = 20.0
 LAST_REPORTS_S = 2.0
 _DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
@@ -229,8 +229,12 @@ class NodeServices:
             await self.session.report_leaving(LAST_REPORTS_S, comes_back=True)
             self._session_task.cancel()  # another session would say that the daemon is back
 
-    async def leave_raft(self) -> None:
-        """Remove this node's manager from Raft. ManagerError says why that is impossible."""
+    async def leave_raft(self, *, may_wait: bool) -> None:
+        """Remove this node's manager from Raft. ManagerError says why that is impossible.
+
+        The removal stops our manager, perhaps before the answer has passed through it. With `may_wait`, the node's
+        demotion takes the place of the answer.
+        """
         if not self.identity.node.is_manager:
             return
         async with grpc.aio.insecure_channel(f"unix:{self._config.manager_socket}") as channel:
@@ -238,10 +242,8 @@ class NodeServices:
             try:
                 await RaftMembershipStub(channel).Leave(request, timeout=LEAVE_RAFT_S)
             except grpc.aio.AioRpcError as error:
-                # The removal stops our manager, perhaps before the answer has passed through it.
-                if error.code() == grpc.StatusCode.UNAVAILABLE and self.session.connected:
-                    await asyncio.sleep(NEW_ROLE_S)
-                await self._certificates.await_wanted_role(LEAVE_RAFT_S)
+                if may_wait and error.code() != grpc.StatusCode.FAILED_PRECONDITION:
+                    await self._certificates.await_demotion(NEW_ROLE_S)
                 if self.identity.node.is_manager:
                     raise ManagerError(error.details() or error.code().name) from error
 
