@@ -117,7 +117,11 @@ def test_a_narrow_path_and_a_port_that_is_closed_on_the_way(testbed: Testbed, sw
     ping = f"docker exec $(docker ps -q) ping -c 1 -W 1 -s 1422 {address}"
     swarm.wait(lambda: bool(sh(n1, ping)), "an answer to a large ping", 60)
     sh(n1, "ip link set eth0 mtu 1400; for one in $(ls /sys/class/net | grep swx); do ip link set $one mtu 1350; done")
-    assert "raise it by 100" in failures(doctor(n1, "--node n1"))["n1 mtu"]["finding"]
+    lowered = failures(doctor(n1, "--node n1"))["n1 mtu"]
+    assert "raise it by 100" in lowered["finding"]
+    sh(n1, lowered["remedy"])
+    swarm.wait(lambda: bool(sh(n1, ping)), "an answer to a large ping", 60)
+    assert not failures(doctor(n1, "--node n1"))
 
 
 def test_a_broken_node_is_checked_on_its_machine(swarm: Swarm) -> None:

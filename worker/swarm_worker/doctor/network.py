@@ -6,6 +6,7 @@ import json
 import re
 import socket
 from base64 import b64encode
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address, ip_network
 from pathlib import Path
@@ -184,10 +185,10 @@ def _show_suspects() -> str:
 
 def mtu(machine: Machine) -> Findings:
     """Whether the largest packets that this machine sends reach other nodes."""
-    yield from _oversized_containers()
     others = {prober.data_path_address: prober.name for prober in machine.probers}
     if not others:  # on such a path a TLS handshake hangs, too, so this must work without any answer of a manager
         others = {str(socket.getaddrinfo(*at)[0][4][0]): at[0] for at in map(split_address, machine.managers)}
+    yield from _oversized_containers(others)
     if not others:
         return
     with ThreadPoolExecutor(len(others)) as threads:
@@ -213,12 +214,21 @@ def _route_to(address: str) -> str:
     return " ".join([destination, *(f"{word} {route[key]}" for key, word in words.items() if key in route)])
 
 
-def _oversized_containers() -> Findings:
+def _oversized_containers(others: Iterable[str]) -> Findings:
     """The engine keeps a network's MTU, and a bridge silently drops what is too large for its VXLAN device."""
-    links = [link for link in json.loads(run(["ip", "-json", "link", "show"])) if "master" in link]
-    fits = {link["master"]: link["mtu"] for link in links if link["ifname"].startswith(VXLAN_PREFIX)}
-    if (excess := max((link["mtu"] - fits.get(link["master"], link["mtu"]) for link in links), default=0)) > 0:
+    links = json.loads(run(["ip", "-json", "link", "show"]))
+    ports = [link for link in links if "master" in link]
+    devices = [port for port in ports if port["ifname"].startswith(VXLAN_PREFIX)]
+    fits = {device["master"]: device["mtu"] for device in devices}
+    if (excess := max((port["mtu"] - fits.get(port["master"], port["mtu"]) for port in ports), default=0)) > 0:
+        commands = []
+        for route in dict.fromkeys(map(_route_to, others)):
+            name = route.partition(" dev ")[2].partition(" ")[0]
+            now = next(link["mtu"] for link in links if link["ifname"] == name)
+            commands += [f"ip route replace {route} mtu {now}", f"ip link set {name} mtu {now + excess}"]
+        commands += [f"ip link set {device['ifname']} mtu {device['mtu'] + excess}" for device in devices]
         yield failure(
             f"The node's interface has a smaller MTU than its networks were made for, so they lose large packets: "
-            f"raise it by {excess} and limit its routes instead, or have the node leave and join again."
+            f"raise it by {excess} and limit its routes instead, or have the node leave and join again.",
+            " && ".join(dict.fromkeys(commands)),
         )
