@@ -10,8 +10,10 @@ from pathlib import Path
 
 from swarm_api.atomic_file import write_private
 from swarm_api.client.access import Context, context, contexts_folder
-from swarm_api.client.errors import AccessError
+from swarm_api.client.client import Client
+from swarm_api.client.errors import AccessError, ClientError
 from swarm_api.ids import new_id
+from swarm_api.objects_pb2 import REACHABILITY_REACHABLE
 from swarm_api.security.identity import identify
 from swarm_api.security.join_token import IdentityError
 
@@ -21,6 +23,7 @@ from swarm_cli.remote.manager import RemoteManager
 from swarm_cli.remote.ssh import parse_destination
 
 _FILE = "machines.json"
+_CONTEXT_BUDGET_S = 2.0
 
 
 def _cluster_of(made_by_hand: Context) -> str:
@@ -135,17 +138,39 @@ class Inventory:
     def find_manager(
         self, connections: Machines, others: Sequence[Machine] = (), *, but: Collection[str] = ()
     ) -> RemoteManager:
-        """The first running manager, of these machines or `others`, that is not one of the nodes `but`.
+        """The first manager that has a quorum, of these machines or `others`, that is not one of the nodes `but`.
 
-        Raises MachinesError when there is none.
+        A machine's word is not enough: if the context answers, which checks certificates, it says who the managers
+        are. Raises MachinesError when there is none.
         """
         errors: dict[str, MachineError] = {}
-        for name in (*self.machines, *(one.name for one in others)):
+        managers = self._managers_by_context()
+        names = list(dict.fromkeys((*self.machines, *(one.name for one in others))))
+        if managers:  # ssh waits long for a machine that is down
+            names.sort(key=lambda name: not managers.get(self.machines.get(name, "")))
+        for name in names:
             reached, failed = connections.reach([name])
             errors |= failed
             self.recognize(reached)
-            for machine in filter(self.has, reached):
-                if machine.facts.manager_runs and machine.facts.node_id not in but:
-                    return RemoteManager(machine, connections.cleanup)
+            for machine, node_id in self.node_ids([one for one in reached if self.has(one)]).items():
+                is_named = node_id in managers if managers else True
+                if machine.facts.manager_runs and is_named and machine.facts.node_id not in but:
+                    manager = RemoteManager(machine, connections.cleanup)
+                    try:
+                        manager.ask(lambda client: client.info())
+                    except MachineError as error:  # it is cut off, or was removed while it was away
+                        errors[name] = error
+                    else:
+                        return manager
         advice = "promote another node first, or use 'swarm-cli cluster down'" if but else "start, unlock or name one"
         raise MachinesError(errors, f"No {'other ' if but else ''}manager of {self.name!r} can be reached; {advice}.")
+
+    def _managers_by_context(self) -> dict[str, bool]:
+        """Whether each manager is reachable, by its node's id; empty when the context gets no answer."""
+        try:
+            with Client.connect(context=self.name, budget_s=_CONTEXT_BUDGET_S) as client:
+                info = client.info()
+        except ClientError:
+            return {}
+        managers = info.managers if info.cluster_id == self.cluster_id else ()
+        return {one.node_id: one.reachability == REACHABILITY_REACHABLE for one in managers}

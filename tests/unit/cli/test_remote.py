@@ -1,5 +1,6 @@
 """What `cluster up` decides, and what it makes of hostile names and machines; tests/e2e/test_over_ssh.py runs it."""
 
+import contextlib
 import fcntl
 import os
 import subprocess
@@ -22,6 +23,7 @@ from swarm_cli.remote.plan import Plan, Step
 from swarm_cli.remote.ssh import parse_destination
 
 from tests.unit.cli.conftest import Run
+from tests.unit.cli.test_login import reachable
 from tests.unit.served_cluster import ServedCluster
 
 Make = Callable[..., Machine]
@@ -161,6 +163,51 @@ def test_a_machine_cannot_pass_for_another_node(machine: Make) -> None:
 def test_managers_are_asked_before_workers() -> None:
     Inventory("default", "c", {"a": "1", "b": "2", "c": "3"}).put_first(["3"])
     assert list(Inventory.load("default").machines) == ["c", "a", "b"]
+
+
+@pytest.fixture
+def listed(cluster: ServedCluster, machine: Make, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, Machine]]:
+    """The machines that ssh reaches. `n1` has the cluster's manager; so has `liar`, for all that one can tell."""
+    nodes = {"n1": cluster.node("n1").id, "liar": "worker", "removed": "removed", "foreign": "foreign"}
+    up = {
+        name: machine(name, node_id=node_id, cluster_id="other" if name == "foreign" else "cluster", manager_runs=True)
+        for name, node_id in nodes.items()
+    }
+
+    def reach(_: Machines, names: list[str]) -> tuple[list[Machine], dict[str, MachineError]]:
+        return [up[one] for one in names if one in up], {one: MachineError("Down.") for one in names if one not in up}
+
+    def connect(manager: RemoteManager) -> Client:
+        name = "nothing" if manager.machine.name == "removed" else "manager"
+        endpoint = Endpoint(f"unix:{os.environ['RAFTSWARM_RUN_DIR']}/{name}.sock")
+        return clients.enter_context(Client(Access((endpoint,)), budget_s=0.2 if name == "nothing" else 30))
+
+    monkeypatch.setattr(Machines, "reach", reach)
+    monkeypatch.setattr(RemoteManager, "_connect", connect)
+    with contextlib.ExitStack() as clients:
+        yield up
+
+
+def test_machines_that_are_down_removed_or_of_another_cluster_are_passed_over(listed: dict[str, Machine]) -> None:
+    inventory = Inventory("default", "cluster", {"down": "down", "foreign": "was", "removed": "removed", "n1": ""})
+    assert inventory.find_manager(Machines()).machine is listed["n1"]
+    del listed["n1"]
+    with pytest.raises(MachinesError, match=r"down: Down.*removed: .* has no quorum.*No manager of 'default'"):
+        inventory.find_manager(Machines())
+
+
+def test_the_context_says_who_the_managers_are(
+    listed: dict[str, Machine], cluster: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    inventory = Inventory("default", "cluster", {"liar": "worker", "n1": listed["n1"].facts.node_id})
+    assert swarm("context", "create", "default").code == 0
+    with reachable(cluster) as address:
+        monkeypatch.setenv("SWARM_MANAGERS", address)
+        assert inventory.find_manager(Machines()).machine is listed["n1"]
+        listed["liar"].facts = listed["n1"].facts
+        del listed["n1"]
+        with pytest.raises(MachinesError, match="No manager of 'default'"):
+            inventory.find_manager(Machines())
 
 
 @pytest.mark.parametrize("manager_runs", [True, False])
