@@ -270,9 +270,7 @@ def upgrade(
     if only_print:
         plan.print()
         return
-    if plan.stages:
-        inventory.save()
-        rolling.run(plan)
+    rolling.run(plan)
     _show_nodes(rolling.manager)
     echo(f"\n{'These' if names else 'All'} machines run Raftswarm {rolling.version}.")
     in_use = cluster_version(rolling.manager.ask(lambda client: client.cluster()))

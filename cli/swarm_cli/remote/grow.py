@@ -6,11 +6,11 @@ from dataclasses import dataclass
 
 from swarm_api.client.access import parse_addresses
 from swarm_api.client.client import Client
+from swarm_api.client.readiness import what_is_missing
 from swarm_api.enums import from_label
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.errors import CliError, InputError, MachineError, MachinesError
-from swarm_cli.remote.health import what_is_missing
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import CREATOR_FILE, Machine, Machines
 from swarm_cli.remote.manager import RemoteManager
@@ -181,7 +181,7 @@ class Growth:
 
     def _wait(self, machine: Machine) -> Step:
         def missing(client: Client) -> str:
-            return what_is_missing(client, client.nodes.get(machine.facts.node_id))
+            return what_is_missing(client.connection, machine.facts.node_id)
 
         return Step(
             "become ready", lambda say: self.manager.wait(missing, self._settings.timeout_s, say), is_change=False

@@ -7,7 +7,8 @@ import contextlib
 from collections.abc import Sequence
 
 from swarm_api.client.client import Client
-from swarm_api.client.errors import NotConvergedError, PreconditionError
+from swarm_api.client.errors import PreconditionError
+from swarm_api.client.readiness import what_is_missing
 from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Node
@@ -15,7 +16,6 @@ from swarm_api.releases import node_version
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.errors import CliError, MachineError, MachinesError
-from swarm_cli.remote.health import what_is_missing
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import Machine, Machines
 from swarm_cli.remote.manager import RemoteManager
@@ -50,6 +50,10 @@ class RollingUpgrade:
 
     def run(self, plan: Plan) -> None:
         """Run the plan; it stops at the first node that does not come back."""
+        if not plan.stages:  # an earlier command may have been killed after its last node
+            self.manager.ask(lambda client: client.upgrade.restore_settings())
+            return
+        self._inventory.save()
         if self.manager.ask(lambda client: client.cluster().spec.autolock):
             self._unlock_key = self.manager.ask(lambda client: client.unlock_key())
         with self.manager.ask(lambda client: client.upgrade).tolerating_restarts():
@@ -95,12 +99,9 @@ class RollingUpgrade:
                 with contextlib.suppress(PreconditionError):  # it is not locked
                     client.unlock(self._unlock_key)
             try:
-                client.upgrade.wait_for(node_id, self.version, timeout_s=0)
+                return what_is_missing(client.connection, node_id, self.version)
             except PreconditionError:  # for a moment after it took the key
-                return "its manager is locked"
-            except NotConvergedError:
-                return f"it is not back with {self.version}"
-            return what_is_missing(client, client.nodes.get(node_id))
+                return "Its manager is locked."
 
         def run(say: Say) -> None:
             manager.wait(missing, self._timeout_s, say)

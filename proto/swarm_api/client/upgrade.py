@@ -17,16 +17,17 @@ from google.protobuf.duration_pb2 import Duration
 
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import NoManagerError, NotConvergedError, PreconditionError
-from swarm_api.control_pb2 import FinalizeUpgradeRequest, GetRequest, ListRequest
+from swarm_api.client.readiness import is_unreachable_manager, what_is_missing
+from swarm_api.control_pb2 import FinalizeUpgradeRequest, GetClusterRequest, ListRequest
 from swarm_api.ids import new_id
 from swarm_api.naming import node_name
-from swarm_api.objects_pb2 import REACHABILITY_REACHABLE, Cluster, Node
+from swarm_api.objects_pb2 import Cluster, Node
 from swarm_api.releases import FIRST_VERSION, Release, cluster_version, node_refusal, node_version
 from swarm_api.specs_pb2 import ClusterSpec
 from swarm_api.states import has_left
-from swarm_api.types_pb2 import NODE_STATE_READY
 
 _UNANNOUNCED_RESTART = Duration(seconds=60)
+_DOWN_AFTER_LABEL = "swarm.upgrade.node-down-after"
 _POLL_INTERVAL_S = 0.25
 
 
@@ -49,8 +50,8 @@ class Upgrade:
             raise PreconditionError(refusal)
         nodes = self._connection.call(lambda stub: stub.ListNodes, ListRequest()).nodes
         due = [node for node in nodes if node_version(node) != version and not has_left(node)]
-        missing = [node_name(node) for node in nodes if _lacks_manager(node)]
-        if missing and any(_is_manager(node) and not _lacks_manager(node) for node in due):
+        missing = [node_name(node) for node in nodes if is_unreachable_manager(node)]
+        if missing and any(_is_manager(node) and not is_unreachable_manager(node) for node in due):
             raise PreconditionError(
                 f"The manager of {missing[0]} is unreachable, so restarting another could cost the quorum: bring it "
                 "back, or demote it."
@@ -59,24 +60,28 @@ class Upgrade:
 
     @contextlib.contextmanager
     def tolerating_restarts(self) -> Iterator[None]:
-        """In a cluster of 0.1, which knows no planned restarts, let silent nodes keep their tasks for a minute."""
+        """In a cluster of 0.1, which knows no planned restarts, let silent nodes keep their tasks for a minute.
+
+        A label of the cluster keeps the earlier setting: if this program is killed, the next upgrade restores it, or
+        `finalize`.
+        """
         if self._connection.cluster_version() > Release.of(FIRST_VERSION):
             yield
             return
-        before = Duration()
-
-        def extend(spec: ClusterSpec) -> None:
-            before.CopyFrom(spec.node_down_after)
-            spec.node_down_after.CopyFrom(max(before, _UNANNOUNCED_RESTART, key=Duration.ToNanoseconds))
-
-        self._edit_cluster(extend)
+        self._edit_cluster(_extend_down_after)
         try:
             yield
         finally:
-            self._edit_cluster(lambda spec: spec.node_down_after.CopyFrom(before))
+            self.restore_settings()
+
+    def restore_settings(self) -> None:
+        """Undo what `tolerating_restarts` has changed, if anything."""
+        cluster = self._connection.call(lambda stub: stub.GetCluster, GetClusterRequest()).cluster
+        if _DOWN_AFTER_LABEL in cluster.spec.annotations.labels:
+            self._edit_cluster(_restore_down_after)
 
     def wait_for(self, node_id: str, version: str, timeout_s: float) -> None:
-        """Return when the node is ready with this version, and its manager reachable; else NotConvergedError."""
+        """Return when the node is ready with this version (see readiness.py); else NotConvergedError."""
         deadline = time.monotonic() + timeout_s
         while reason := self._not_back(node_id, version):
             if time.monotonic() >= deadline:
@@ -86,26 +91,28 @@ class Upgrade:
     def finalize(self) -> Release:
         """Raise the cluster's version to the managers' release, for good; PreconditionError unless all nodes run it."""
         request = FinalizeUpgradeRequest(request_id=new_id())
-        return cluster_version(self._connection.call(lambda stub: stub.FinalizeUpgrade, request).cluster)
+        cluster = self._connection.call(lambda stub: stub.FinalizeUpgrade, request).cluster
+        self.restore_settings()
+        return cluster_version(cluster)
 
     def _not_back(self, node_id: str, version: str) -> str:
         try:
-            node = self._connection.call(lambda stub: stub.GetNode, GetRequest(id=node_id)).node
+            return what_is_missing(self._connection, node_id, version)
         except NoManagerError as error:  # the only manager restarts
             return str(error)
-        if node.status.state != NODE_STATE_READY or node_version(node) != version:
-            return f"Node {node_name(node)} has not reported with version {version}: see its daemon's log."
-        if _lacks_manager(node):
-            return (
-                f"The manager of {node_name(node)} is not back: see its log, or with autolock run 'swarm-cli unlock' "
-                "on that machine."
-            )
-        return ""
 
 
 def _is_manager(node: Node) -> bool:
     return node.HasField("manager_status")
 
 
-def _lacks_manager(node: Node) -> bool:
-    return _is_manager(node) and node.manager_status.reachability != REACHABILITY_REACHABLE
+def _extend_down_after(spec: ClusterSpec) -> None:
+    if spec.node_down_after.ToNanoseconds() < _UNANNOUNCED_RESTART.ToNanoseconds():
+        spec.annotations.labels[_DOWN_AFTER_LABEL] = spec.node_down_after.ToJsonString()
+        spec.node_down_after.CopyFrom(_UNANNOUNCED_RESTART)
+
+
+def _restore_down_after(spec: ClusterSpec) -> None:
+    before = spec.annotations.labels.pop(_DOWN_AFTER_LABEL, "")
+    if before and spec.node_down_after == _UNANNOUNCED_RESTART:  # else a user has set it since
+        spec.node_down_after.FromJsonString(before)

@@ -1,6 +1,7 @@
 """A cluster at the previous release's version: what waits for `cluster finalize`, and who is refused."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import grpc
@@ -141,10 +142,44 @@ def test_a_node_is_back_with_its_version_and_its_manager(cluster: ServedCluster,
     with pytest.raises(NotConvergedError, match="has not reported"):
         client.upgrade.wait_for("n2", VERSION, 0)
     report(cluster, "n2", is_running=True)
-    with pytest.raises(NotConvergedError, match="manager of n2 is not back"):
+    with pytest.raises(NotConvergedError, match="manager of n2 is not reachable"):
         client.upgrade.wait_for("n2", VERSION, 0)
     add_manager(cluster, "n2", reachable=True)
     client.upgrade.wait_for("n2", VERSION, 0)
+
+
+@pytest.mark.parametrize("sentence", ["is not connected", "cannot run tasks", "is full", "does not vote"])
+def test_a_node_that_cannot_do_its_part_is_not_back(cluster: ServedCluster, client: Client, sentence: str) -> None:
+    node = cluster.node("n1")
+    if sentence == "is not connected":
+        node.status.expected_by.seconds = 2**32
+    node.description.engine_error = "no engine" if sentence == "cannot run tasks" else ""
+    node.description.disk.is_full = sentence == "is full"
+    cluster.members[node.id] = replace(cluster.members[node.id], voter=sentence != "does not vote")
+    cluster.put(node)
+    with pytest.raises(NotConvergedError, match=sentence):
+        client.upgrade.wait_for("n1", VERSION, 0)
+
+
+@pytest.mark.parametrize(("then", "after_s"), [("again", 3), ("finalize", 3), ("set by hand", 90)])
+def test_what_a_killed_upgrade_has_set_is_restored(
+    cluster: ServedCluster, client: Client, then: str, after_s: int
+) -> None:
+    with client.upgrade.tolerating_restarts():
+        left_behind = copy_of(cluster.cluster.spec)
+    if then == "set by hand":
+        left_behind.node_down_after.seconds = 90
+    client.edit_cluster(lambda spec: spec.CopyFrom(left_behind))
+    if then == "finalize":
+        report(cluster, "n2", is_running=True)
+        client.upgrade.finalize()
+    else:
+        with client.upgrade.tolerating_restarts():
+            assert cluster.cluster.spec.node_down_after.seconds >= 60
+    assert (cluster.cluster.spec.node_down_after.seconds, dict(cluster.cluster.spec.annotations.labels)) == (
+        after_s,
+        {},
+    )
 
 
 def test_silence_is_tolerated_only_meanwhile(cluster: ServedCluster, client: Client) -> None:

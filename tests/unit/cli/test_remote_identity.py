@@ -8,7 +8,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from swarm_api.objects_pb2 import Cluster, Node
+from swarm_api.control_pb2 import GetInfoResponse, GetNodeResponse
+from swarm_api.objects_pb2 import Cluster, Node, NodeDescription
 from swarm_api.specs_pb2 import ClusterSpec
 from swarm_api.types_pb2 import NodeRole, NodeState
 from swarm_cli.errors import MachinesError
@@ -30,6 +31,7 @@ class Reached(Machines):
         self.nodes = {"1": Node(id="1"), "2": Node(id="2")}
         self.nodes["1"].spec.role = NodeRole.NODE_ROLE_MANAGER
         self.nodes["2"].status.state = NodeState.NODE_STATE_READY
+        self.nodes["2"].description.MergeFrom(NodeDescription(raftswarm_version="9.9.9", version_is_running=True))
         for name, node_id in self.inventory.machines.items():
             machine = self._known[name] = Machine(name)
             self.cleanup.callback(machine.connection.close)
@@ -45,12 +47,10 @@ class Reached(Machines):
                 cluster=lambda: Cluster(spec=ClusterSpec(autolock=True)),
                 unlock_key=lambda: "the key",
                 unlock=lambda _: self.unlocked.append(manager.machine.name),
-                nodes=SimpleNamespace(list=self.nodes.values, get=self.nodes.get),
-                upgrade=SimpleNamespace(
-                    plan=lambda _: [self.nodes["2"]],
-                    wait_for=lambda *_, **__: None,
-                    tolerating_restarts=contextlib.nullcontext,
-                ),
+                info=GetInfoResponse,
+                connection=SimpleNamespace(call=lambda _, asked: GetNodeResponse(node=self.nodes[asked.id])),
+                nodes=SimpleNamespace(list=self.nodes.values),
+                upgrade=SimpleNamespace(plan=lambda _: [self.nodes["2"]], tolerating_restarts=contextlib.nullcontext),
             )
         )
 
