@@ -1,22 +1,38 @@
 """Raftswarm on fresh machines, by the commands that docs/install.md prints."""
 
+import json
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 from testbed import artifacts
 from testbed.cluster import in_parallel
-from testbed.images import catalogue
+from testbed.images import archive, catalogue, recipe
 from testbed.layout import CHECKOUT
 from testbed.machine import Machine
 from testbed.swarm import Swarm
 
 
-def documented(heading: str) -> str:
+def documented(heading: str, page: str = "docs/install.md") -> str:
     """The first block of commands below a heading."""
-    found = re.search(rf"(?ms)^#+ {heading}\n.*?^```\n(.*?)^```", (CHECKOUT / "docs/install.md").read_text())
+    found = re.search(rf"(?ms)^#+ {heading}\n.*?^```\n(.*?)^```", (CHECKOUT / page).read_text())
     assert found, heading
     return found[1]
+
+
+def load_example_base(machines: Sequence[Machine], folder: Path) -> None:
+    """In place of a pull and of apt's servers: the example's base image, with its packages and an idle `apt-get`."""
+    examples = catalogue.build(catalogue.EXAMPLE_IMAGES)
+    of_packages = (digest for image in examples for digest in image.layers[:2])
+    layers = {digest: catalogue.cache_folder() / "layers" / f"{digest}.tar" for digest in of_packages}
+    with archive.LayerWriter(folder / "apt.tar") as apt:
+        apt.add_file("usr/bin/apt-get", b"#!/bin/sh\n", 0o755)
+    layers[apt.digest] = apt.file
+    architecture = json.loads(examples[0].config)["architecture"]
+    base = archive.image(recipe.DEBIAN, {"Env": [f"PATH={recipe.PATH_VALUE}"]}, list(layers), architecture)
+    archive.write_archive(folder / "base.tar", [base], layers)
+    in_parallel(lambda machine: machine.engine.load(folder / "base.tar"), machines)
 
 
 @dataclass(frozen=True)
