@@ -36,7 +36,8 @@ _ENGINE = (
     "docker.io $(offered docker-cli ca-certificates "
     "$(grep -qs Y /sys/module/apparmor/parameters/enabled && echo apparmor))"
 )
-_START_ENGINE = "systemctl enable --now docker"
+# `enable` has systemd read all units three times, even if there is nothing to do.
+_START_ENGINE = "systemctl is-enabled --quiet docker || systemctl enable docker\nsystemctl start docker"
 
 
 @dataclass(frozen=True)

@@ -24,15 +24,15 @@ def what_is_missing(connection: ManagerConnection, node_id: str, version: str = 
         return f"Node {name} cannot run tasks: {node.description.engine_error}"
     if node.description.disk.is_full:
         return f"The disk of {name} is full: 'swarm-cli system df' shows what takes it."
+    if node.spec.role == NODE_ROLE_MANAGER:
+        members = connection.call(lambda stub: stub.GetInfo, GetInfoRequest()).managers
+        if not any(one.node_id == node.id and one.voter for one in members):
+            return f"The manager of {name} does not vote yet."
     if is_unreachable_manager(node):
         return (
             f"The manager of {name} is not reachable: see its log, or with autolock run 'swarm-cli unlock' on that "
             "machine."
         )
-    if node.spec.role == NODE_ROLE_MANAGER:
-        members = connection.call(lambda stub: stub.GetInfo, GetInfoRequest()).managers
-        if not any(one.node_id == node.id and one.voter for one in members):
-            return f"The manager of {name} does not vote yet."
     return ""
 
 
