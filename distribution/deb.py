@@ -15,6 +15,7 @@ from testbed.process import run
 PYTHONS = ("3.11", "3.12", "3.13")  # of Debian 12, Ubuntu 24.04 and Debian 13
 DEPENDS = ("libstdc++6", "nftables", "iptables", "iproute2", "conntrack", "kmod", "mount")
 _FILES = Path(__file__).with_name("debian")
+_NOT_COMPILED = "/pygments/lexers/"  # a fifth of all code, and hardly used
 _COMPLETIONS = {
     "bash": "bash-completion/completions/swarm-cli",
     "zsh": "zsh/vendor-completions/_swarm-cli",
@@ -26,6 +27,7 @@ def build(wheel: Wheel, architecture: str, work: Path) -> Path:
     """Build the package in the new folder `work`, and return its file."""
     root = work / "root"
     environment.install(wheel, architecture, PYTHONS, root)
+    _add_bytecode(root)
     write(root / PACKAGED_FILE.relative_to("/"), unit_text())
     write(root / "usr/lib/tmpfiles.d/raftswarm.conf", (_FILES / "tmpfiles").read_text())
     _add_help(wheel, root / "usr/share")
@@ -33,6 +35,13 @@ def build(wheel: Wheel, architecture: str, work: Path) -> Path:
     file = work / f"raftswarm_{wheel.version}_{architecture}.deb"
     run(["dpkg-deb", "--root-owner-group", "-Zzstd", "-z9", "--build", root, file], timeout_s=600)
     return file
+
+
+def _add_bytecode(root: Path) -> None:
+    """For the Python that builds the package, on any processor. With another one, the installation compiles."""
+    packages = environment.site_packages(root, PYTHONS[0])
+    options = ("-q", "-j0", "-x", _NOT_COMPILED, "-s", root, "-p", "/")
+    run([sys.executable, "-I", "-m", "compileall", *options, packages], timeout_s=600)
 
 
 def _add_help(wheel: Wheel, share: Path) -> None:
@@ -61,4 +70,5 @@ def _add_control(wheel: Wheel, architecture: str, root: Path) -> None:
     }
     write(root / "DEBIAN/control", (_FILES / "control").read_text().format_map(fields))
     for script in ("postinst", "prerm", "postrm"):
-        write(root / "DEBIAN" / script, (_FILES / script).read_text(), 0o755)
+        text = (_FILES / script).read_text().replace("@NOT_COMPILED@", _NOT_COMPILED)
+        write(root / "DEBIAN" / script, text.replace("@CACHE_TAG@", sys.implementation.cache_tag), 0o755)

@@ -5,6 +5,7 @@ Choose with `-k`, as in `scripts/soak install -k trixie-26-image`.
 
 import shutil
 import signal
+import sysconfig
 import time
 from pathlib import Path
 
@@ -16,6 +17,7 @@ from testbed.layout import CHECKOUT
 from testbed.load import Load
 from testbed.machine import Machine
 from testbed.process import run
+from testbed.roots import RELEASES
 from testbed.swarm import Swarm
 from tests.e2e import test_install as short
 from tests.e2e.installing import Node, documented
@@ -68,6 +70,13 @@ def test_what_a_new_user_tries(nodes: list[Node], swarm: Swarm, testbed: Testbed
         first.shell("apt-get install -y man-db")
         pages = first.shell("man -w swarm-worker; zcat /usr/share/man/man?/swarm-* | man --warnings --local-file -")
         assert (pages.stderr, "swarm-cli service create [OPTIONS]" in pages.stdout) == ("", True)
+
+
+def test_the_package_brings_the_bytecode_for_the_python_that_built_it(nodes: list[Node], swarm: Swarm) -> None:
+    for node in one_of_each(nodes, "package"):
+        compiled_here = node.machine.shell("find /usr/lib/raftswarm -name '*.pyc' -newer raftswarm_*.deb").stdout
+        is_same_python = RELEASES[node.release] == sysconfig.get_python_version()
+        assert ("swarm_cli" in compiled_here) != is_same_python
 
 
 def test_a_slow_restart_costs_no_task_and_no_request(nodes: list[Node], swarm: Swarm, testbed: Testbed) -> None:
