@@ -148,17 +148,26 @@ def test_a_node_is_back_with_its_version_and_its_manager(cluster: ServedCluster,
     client.upgrade.wait_for("n2", VERSION, 0)
 
 
-@pytest.mark.parametrize("sentence", ["is not connected", "cannot run tasks", "is full", "does not vote"])
+@pytest.mark.parametrize("sentence", ["cannot run tasks", "is full", "does not vote"])
 def test_a_node_that_cannot_do_its_part_is_not_back(cluster: ServedCluster, client: Client, sentence: str) -> None:
     node = cluster.node("n1")
-    if sentence == "is not connected":
-        node.status.expected_by.seconds = 2**32
     node.description.engine_error = "no engine" if sentence == "cannot run tasks" else ""
     node.description.disk.is_full = sentence == "is full"
     cluster.members[node.id] = replace(cluster.members[node.id], voter=sentence != "does not vote")
     cluster.put(node)
     with pytest.raises(NotConvergedError, match=sentence):
         client.upgrade.wait_for("n1", VERSION, 0)
+
+
+def test_an_announced_restart_counts_only_where_the_leader_ends_it(cluster: ServedCluster, client: Client) -> None:
+    report(cluster, "n2", is_running=True)
+    node = cluster.node("n2")
+    node.status.expected_by.seconds = 2**32  # a leader of 0.1 keeps this field, which it does not know
+    cluster.put(node)
+    client.upgrade.wait_for("n2", VERSION, 0)
+    client.upgrade.finalize()
+    with pytest.raises(NotConvergedError, match="is not connected"):
+        client.upgrade.wait_for("n2", VERSION, 0)
 
 
 @pytest.mark.parametrize(("then", "after_s"), [("again", 3), ("finalize", 3), ("set by hand", 90)])
