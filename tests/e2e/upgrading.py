@@ -105,7 +105,7 @@ class Upgrading:
             f"\n{took_s:.1f} s; failed: {len(errors)} of {rounds} rounds of create, read and remove; {len(failures)} "
             f"of {requests} requests through the mesh (slowest: {max(one.slowest_s for one in fared.values()):.2f} s)"
         )
-        assert (errors, failures) == ([], [])
+        assert (errors, failures) == ([], []), f"{errors}\n{failures}"
 
     @contextmanager
     def service_update(self, delay: str) -> Iterator[None]:
