@@ -7,7 +7,7 @@ from typing import Any
 
 from swarm_api.builds_pb2 import BuildOptions
 from swarm_api.compose.load import Project
-from swarm_api.compose.paths import absolute, build_context, is_remote
+from swarm_api.compose.paths import absolute, additional_context, build_context, is_remote
 from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.syntax.quantities import parse_size
 
@@ -37,7 +37,7 @@ def build_of(project: Project, section: Section, service: str, image: str, *, is
     written = project.services[str(section.position[-1])]
     context = build_context(project.folder, str(build.take("context", ".")))
     inline = str(build.take("dockerfile_inline", ""))
-    dockerfile = "Dockerfile" if inline else str(build.take("dockerfile", "Dockerfile"))
+    dockerfile = "Dockerfile" if inline else str(build.take("dockerfile") or "Dockerfile")
     made = Build(
         service,
         image,
@@ -79,7 +79,7 @@ def _options(project: Project, build: Section, platform: str) -> BuildOptions:
 
 def _local_flags(project: Project, build: Section) -> Iterator[str]:
     for name, context in texts_by_key(build.take("additional_contexts")).items():
-        yield f"--build-context={name}={context if ':' in context else absolute(project.folder, context)}"
+        yield f"--build-context={name}={additional_context(project.folder, context)}"
     yield from (f"--cache-to={text}" for text in texts(build.take("cache_to")))
     if (isolation := build.take("isolation")) is not None:
         yield f"--isolation={isolation}"

@@ -19,6 +19,7 @@ from swarm_api.compose.reader import Position
 from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies
 from swarm_api.compose.words import take_words
+from swarm_api.defaults import MAX_PUBLISHED_PORTS
 from swarm_api.naming import STACK_LABEL, name_error
 from swarm_api.spec.templates import quote_foreign
 from swarm_api.specs_pb2 import ContainerSpec, Device, Hook, ServiceDependency, ServiceSpec, Ulimit
@@ -38,7 +39,6 @@ from swarm_api.syntax.quantities import parse_duration, parse_size, parse_whole
 from swarm_api.types_pb2 import HealthConfig, PortConfig
 
 _Port = TypeVar("_Port")
-_MAX_PORTS = 4096  # of one service: a few words can name all there are
 _CONDITIONS = {
     "service_started": ServiceDependency.CONDITION_STARTED,
     "service_healthy": ServiceDependency.CONDITION_HEALTHY,
@@ -324,9 +324,11 @@ def long_ports(section: Section) -> list[tuple[dict[str, Any], Position]]:
 
 
 def _bounded(ports: Iterator[_Port], section: Section) -> list[_Port]:
-    found = list(islice(ports, _MAX_PORTS + 1))
-    if len(found) > _MAX_PORTS:
-        raise section.error(f"it publishes more than {_MAX_PORTS} ports; use 'network_mode: host'", kind=TooLargeError)
+    found = list(islice(ports, MAX_PUBLISHED_PORTS + 1))
+    if len(found) > MAX_PUBLISHED_PORTS:
+        raise section.error(
+            f"it publishes more than {MAX_PUBLISHED_PORTS} ports; use 'network_mode: host'", kind=TooLargeError
+        )
     return found
 
 

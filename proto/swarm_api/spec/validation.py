@@ -21,6 +21,7 @@ from swarm_api.defaults import (
     MAX_PLAIN_CONTAINERS,
     MAX_PROBLEM_LENGTH,
     MAX_PROBLEMS,
+    MAX_PUBLISHED_PORTS,
     MAX_REPLICAS,
     MAX_ROUTES,
     MAX_SECRET_SIZE_BYTES,
@@ -133,6 +134,8 @@ def _service_networks(spec: ServiceSpec) -> Iterator[str]:
 
 
 def _ports(spec: ServiceSpec) -> Iterator[str]:
+    if len(spec.endpoint.ports) > MAX_PUBLISHED_PORTS:
+        yield f"The service publishes more than {MAX_PUBLISHED_PORTS} ports; use the network host for so many."
     for port in spec.endpoint.ports:
         if not 1 <= port.target_port <= 65535:
             yield f"The service publishes the target port {port.target_port}; ports are from 1 to 65535."

@@ -78,6 +78,7 @@ def edit(text: str) -> Callable[[ServiceSpec], None]:
         ("s.global_job.SetInParent(); s.schedule.expression = '@daily'; s.schedule.concurrency = 1", "one task a node"),
         ("s.global_job.SetInParent(); s.schedule.expression = '@daily'; s.schedule.history_limit = 101", "at most 100"),
         ("s.replicated.replicas = 1_000_000", "at most 100000"),
+        ("[s.endpoint.ports.add(target_port=81) for _ in range(4096)]", "publishes more than 4096 ports"),
         ("s.endpoint.ports.add(target_port=0)", "the target port 0"),
         ("[s.task.networks.add(target=name) for name in ('host', 'back')]", "use host alone"),
         ("s.task.networks.add(target='host')", "the container has the node's own ports; remove the"),
