@@ -40,10 +40,12 @@ APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get install -qq --download-only -o Dir::Ca
 def main(argv: Sequence[str] | None = None) -> int:
     arguments = parser(__doc__, rounds=2)
     arguments.add_argument("--engine", help="version of Docker (default: this machine's)")
+    arguments.add_argument("--containerd", action="store_true", help="use containerd's image store")
     options, report = arguments.parse_args(argv), Report("build")
     debian = _debian()
     with hosts_up(options.testbed, 4, engine=options.engine) as arena, tempfile.TemporaryDirectory() as folder:
         first, swarm = arena.hosts[0], Swarm(arena.hosts, managers=1)
+        in_parallel(lambda host: host.engine.use_containerd_store(), arena.hosts if options.containerd else [])
         _provide_base(arena.hosts, debian)
         swarm.form()
         turns = [(_ours(swarm, Path(folder)), _floor(arena.hosts)) for _ in range(options.rounds)]

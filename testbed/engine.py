@@ -88,6 +88,15 @@ class Engine:
         """End dockerd as an init system does. With live-restore, containers live on."""
         self._end(signal.SIGTERM)
 
+    def use_containerd_store(self) -> None:
+        """Restart with containerd's image store, which has none of the earlier images. Needs Docker 26 or later."""
+        settings = {"features": {"containerd-snapshotter": True}}
+        self._host.run(["tee", "/etc/docker/daemon.json"], stdin=json.dumps(settings))
+        self.stop()
+        self.start()
+        if "io.containerd.snapshotter" not in str(self.request("GET", "/info")["DriverStatus"]):
+            raise HostUnavailable(f"the engine of {self._host.name} has no containerd store: choose --engine 26 or 28")
+
     def _end(self, number: int) -> None:
         pid = self.pid()
         if pid is None:

@@ -30,8 +30,8 @@ def swarm(request: pytest.FixtureRequest, testbed: Testbed) -> Swarm:
     version, _, store = request.param.partition("-")
     hosts = testbed.renew(3, ["busybox:local"], engine=fetched(version) if store else None)
     for host in hosts if store == "containerd" else ():
-        host.run(["tee", "/etc/docker/daemon.json"], stdin=json.dumps({"features": {"containerd-snapshotter": True}}))
-        restart_engine(host)
+        host.engine.use_containerd_store()
+        load([host], ["busybox:local"])
     cluster = Swarm(hosts)
     cluster.form()
     return cluster

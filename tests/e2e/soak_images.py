@@ -3,7 +3,6 @@
 With TESTBED_ENGINE=26 or 28, n3 and n4 have the containerd store.
 """
 
-import json
 import os
 import re
 from pathlib import Path
@@ -27,11 +26,8 @@ def hosts(testbed: Testbed) -> list[Host]:
     """Five for the cluster, and the user's machine."""
     hosts = testbed.renew(6, ["busybox:local"])
     for host in hosts[2:4] if os.environ.get("TESTBED_ENGINE") else ():
-        host.run(["tee", "/etc/docker/daemon.json"], stdin=json.dumps({"features": {"containerd-snapshotter": True}}))
-        host.engine.stop()
-        host.engine.start()
+        host.engine.use_containerd_store()
         load([host], ["busybox:local"])
-        assert "io.containerd.snapshotter" in str(host.engine.request("GET", "/info")["DriverStatus"])
     return hosts[:5]
 
 
