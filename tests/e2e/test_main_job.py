@@ -30,11 +30,11 @@ def answer(host: Host, address: str) -> dict[str, object]:
 
 
 def names_in_dns(swarm: Swarm, name: str) -> set[str]:
-    """The addresses that a name has in a container of the stack."""
+    """The addresses that a name has in a container of the stack; none if that container stops meanwhile."""
     host, container = some_container(swarm, "rnn_worker")
     script = f"require('dns').resolve4('{name}', (e, a) => console.log(JSON.stringify(a || [])))"
-    said = host.run(["docker", "exec", container, "node", "-e", script], check=False).stdout
-    return set(json.loads(said or "[]"))
+    done = host.run(["docker", "exec", container, "node", "-e", script], check=False)
+    return set(json.loads(done.stdout or "[]")) if done.returncode == 0 else set()  # Docker prints its error on stdout
 
 
 def some_container(swarm: Swarm, service: str) -> tuple[Host, str]:
