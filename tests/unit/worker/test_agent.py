@@ -152,6 +152,23 @@ async def test_a_pull_has_a_login_also_if_the_task_that_began_the_search_is_gone
         assert worker.state("t2") == TaskState.TASK_STATE_RUNNING
 
 
+async def test_a_pull_without_a_login_does_not_fail_a_service_that_has_one(tmp_path: Path) -> None:
+    both_search = asyncio.Barrier(2)
+
+    async def provide(_image: str, pull: Callable[[], Awaitable[None]], _progress: Callable[[str], None]) -> None:
+        await both_search.wait()
+        await pull()
+
+    async with at_work(tmp_path, provide=provide) as worker:
+        tasks, login = [make_task("t1"), make_task("t2")], Assignment(key="registry/t2")
+        for task in tasks:
+            task.service_id, task.spec.container.image = task.id, "private/web:1"
+        login.registry.sources.add(host="docker.io", username="me", password="secret")
+        worker.assign(*tasks, login)
+        await until(lambda: min(map(worker.state, ("t1", "t2"))) >= TaskState.TASK_STATE_RUNNING)
+        assert (worker.state("t1"), worker.state("t2")) == (TaskState.TASK_STATE_REJECTED, TaskState.TASK_STATE_RUNNING)
+
+
 async def test_an_image_that_a_task_mounts_is_fetched_too(tmp_path: Path) -> None:
     async with at_work(tmp_path) as worker:
         task = make_task()

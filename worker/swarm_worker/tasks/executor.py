@@ -1,7 +1,7 @@
 """Runs the blocking steps of tasks on threads: each ends with the event that the core waits for.
 
 Starts and stops have separate pools, so that stopping a hundred containers does not delay the start of one.  Pulls have
-a third pool, and tasks that need the same image share one pull.
+a third pool, and tasks that need the same image with the same login share one pull.
 """
 
 import asyncio
@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Protocol, TypeVar
 
 import structlog
+from swarm_api.background_tasks import SharedTasks
 from swarm_api.image_names import local_name, needed_images, parse_image
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
@@ -107,7 +108,7 @@ class TaskExecutor:
         self._starts = ThreadPoolExecutor(MAX_PARALLEL_STARTS, "start")
         self._stops = ThreadPoolExecutor(MAX_PARALLEL_STOPS, "stop")
         self._pulls = ThreadPoolExecutor(MAX_PARALLEL_PULLS, "pull")
-        self._pulling: dict[str, asyncio.Future[None]] = {}  # by image
+        self._pulling: SharedTasks[None] = SharedTasks()  # by image and logins
         self._provide_image = provide_image
         self._providing: dict[tuple[str, str], tuple[asyncio.Future[None], list[str]]] = {}  # with the tasks that wait
 
@@ -168,7 +169,7 @@ class TaskExecutor:
         await self._run_in(self._starts, provide_sources, task, node.hostname)
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS and local_name(spec) == spec.image:  # not pinned
-            await self._pull(task.id, spec.image)
+            await self._pull([task.id], spec.image)
         try:
             return await self._run_in(self._starts, self._create, task, values)
         except ImageMissingError:
@@ -186,8 +187,7 @@ class TaskExecutor:
             if spec.pull_policy == ContainerSpec.PULL_POLICY_NEVER:
                 shown = spec.image if image == local_name(spec) else image
                 raise RefusedError(f"image {shown} is not on this node, and its pull policy is never")
-            in_order = sorted(waiting, key=lambda one: not self._sources(one))  # a task that is gone has no login
-            await asyncio.gather(*(self._pull(task_id, image) for task_id in in_order))
+            await self._pull(list(waiting), image)
 
         def progress(text: str) -> None:
             for task_id in waiting:
@@ -240,25 +240,27 @@ class TaskExecutor:
         resolvers = self._addressing.container_dns(task)
         return resolv_conf(resolvers, task.spec.container.dns_config) if resolvers else ""
 
-    async def _pull(self, task_id: str, image: str) -> None:
-        self._post(PullAdvanced(task_id, is_complete=False))
-        pull = self._pulling.get(image)
-        if pull is None:
+    async def _pull(self, task_ids: Sequence[str], image: str) -> None:
+        """Pull for tasks of one service."""
+        for task_id in task_ids:
+            self._post(PullAdvanced(task_id, is_complete=False))
+        sources = next(filter(None, map(self._sources, task_ids)), ())  # a task that is gone has no login
+        if sources and sources[-1].host != parse_image(image).registry:  # a mounted image from elsewhere
+            sources = ()
+
+        async def pull() -> None:
             log.info("pulling image", image=image)
-            sources = self._sources(task_id)
-            if sources and sources[-1].host != parse_image(image).registry:  # a mounted image from elsewhere
-                sources = ()
-            pull = asyncio.ensure_future(self._run_in(self._pulls, self._runtime.pull, image, sources))
-            self._pulling[image] = pull
-            pull.add_done_callback(lambda _: self._pulling.pop(image, None))
+            await self._run_in(self._pulls, self._runtime.pull, image, sources)
+
         try:
-            await asyncio.shield(pull)
+            await self._pulling.result((image, *(source.SerializeToString() for source in sources)), pull)
         except UnavailableError:
             raise
         except EngineError as error:
             reason = f"image {image} is not on this node and could not be pulled: {error}"
             raise RefusedError(reason) from error
-        self._post(PullAdvanced(task_id, is_complete=True))
+        for task_id in task_ids:
+            self._post(PullAdvanced(task_id, is_complete=True))
 
     async def _run_in(self, pool: ThreadPoolExecutor, function: Callable[..., T], *args: object) -> T:
         return await asyncio.get_running_loop().run_in_executor(pool, functools.partial(function, *args))
