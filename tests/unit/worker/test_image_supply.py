@@ -7,6 +7,7 @@ import lzma
 import tarfile
 import threading
 from collections.abc import AsyncIterator, Iterable
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -76,6 +77,20 @@ async def supply_from(
 async def test_a_workers_layers_spare_the_registry(tmp_path: Path) -> None:
     engine = await supply_from(tmp_path, GOOD, "w1")
     assert (engine.loaded, engine.names) == ([GOOD.id], {NAME: GOOD.id})
+
+
+@pytest.mark.parametrize(("name", "is_pulled"), [(NAME, False), (f"{NAME}@{GOOD.id}", True)])
+async def test_without_a_leader_only_a_digest_is_pulled(tmp_path: Path, name: str, is_pulled: bool) -> None:
+    """The registry may have another image under the name of one that was pushed."""
+    engine = MemoryEngine()
+
+    async def pull() -> None:
+        engine.put(GOOD, name)
+
+    search = Supply(service_of(engine, tmp_path, GOOD), lambda: grpc.aio.insecure_channel("unix:/none"), name, print)
+    with nullcontext() if is_pulled else pytest.raises(UnavailableError, match="No manager says"):
+        await search.run(pull, trusts_workers=True)
+    assert bool(engine.layers) == is_pulled
 
 
 async def test_a_workers_image_goes_when_the_registry_has_another(tmp_path: Path) -> None:

@@ -106,14 +106,17 @@ class Supply:
 
     @asynccontextmanager
     async def _found(self, *, everywhere: bool) -> AsyncIterator[FindImageResponse]:
-        """The leader's answer, whose offers stand meanwhile. A pull does not depend on one."""
+        """The leader's answer, whose offers stand meanwhile.
+
+        Without one, only a digest is pulled: a registry may have another image under the name of one that was pushed.
+        """
         self._progress("looking for it on other nodes")
         async with self._leader() as channel:
             call = ImagesStub(channel).FindImage(FindImageRequest(name=self._name, everywhere=everywhere))
             try:
                 answer = await call.read()
             except grpc.aio.AioRpcError as error:
-                if everywhere and is_retried(error):
+                if is_retried(error) and (everywhere or "@" not in self._name):
                     raise UnavailableError(f"No manager says where the image is: {reason_of(error)}.") from error
                 answer = FindImageResponse(summary=f"other nodes could not be asked: {reason_of(error)}")
             found = answer if isinstance(answer, FindImageResponse) else FindImageResponse()
