@@ -27,7 +27,6 @@ from swarm_worker.images.download import Download, Layer, Pace, Progress, pace_o
 from swarm_worker.images.plain_layers import require_distinct_layers, require_plain_layer
 from swarm_worker.images.store import Export, ImageStore, in_thread
 from swarm_worker.tasks.runtime import RefusedError
-from swarm_worker.transfers.disk import require_room
 from swarm_worker.transfers.service import Transfers
 
 
@@ -68,7 +67,7 @@ class ImageService:
                 manifests[source.node] = await read_manifest(read, source, image_id, pace)
             size_bytes = sizes_of(manifests[source.node])[layer.digest]
             if size_bytes > layer.size_bytes:
-                await in_thread(require_room, layer.path.parent, 3 * size_bytes)  # as `ImageStore.prepare` does
+                await in_thread(self.store.require_room_for, size_bytes)
             return size_bytes
 
         for first, source in enumerate(sources):  # the first one may be lost, or claim more than there is room for

@@ -155,17 +155,20 @@ class ImageStore:
         shared = _in_common(base.layers, layers) if base else 0
         needed = list(dict.fromkeys(layers if storage.is_containerd else layers[shared:]))
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        size_bytes = sum(sizes[digest] for digest in needed)
-        require_room(folder, size_bytes)
-        if storage.folder:  # the engine copies the archive, then unpacks it
-            is_same_disk = storage.folder.stat().st_dev == folder.stat().st_dev
-            require_room(storage.folder, size_bytes * (3 if is_same_disk else 2))
+        self.require_room_for(sum(sizes[digest] for digest in needed))
         if storage.is_containerd and base and shared:  # this store loads only archives with all layers
             with contextlib.suppress(EngineError, OSError), self._saved(base) as saved:  # else they are fetched, too
                 for digest in layers[:shared]:
                     _write(folder / digest, saved.layer(digest))
                     needed = [other for other in needed if other != digest]
         return needed
+
+    def require_room_for(self, size_bytes: int) -> None:
+        """Raise CallError unless layers of this size can be received and loaded."""
+        require_room(self.incoming, size_bytes)
+        if folder := self.engine.storage().folder:  # the engine copies the archive, then unpacks it
+            is_same_disk = folder.stat().st_dev == self.incoming.stat().st_dev
+            require_room(folder, size_bytes * (3 if is_same_disk else 2))
 
     def load(self, config: bytes, folder: Path, missing: Sequence[str]) -> None:
         """Load an image from a folder that `prepare` made, and that now has the missing layers; then remove that."""
