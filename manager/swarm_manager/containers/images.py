@@ -35,13 +35,14 @@ from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
-from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError
+from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.interface import Store
 from swarm_manager.store.lookup import shown_name
 
 _REPORT_DELAY_S = 5.0  # until the state says that a node has pulled an image
+MAX_SEARCHES_OF_NODE = 8  # each keeps offers of other nodes open; more wait
 _POLL_INTERVAL_S = 5.0
 _NO_ANSWER = "The node did not answer in time."
 
@@ -54,6 +55,7 @@ class ImageRpcs:
         self._nodes = nodes
         self._audit = UseAudit(store, record)
         self._readers: WeakValueDictionary[str, sources.Readers] = WeakValueDictionary()  # by the image's name
+        self._searches: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()  # by the node's id
         self._surveys: SharedTasks[sources.Claims] = SharedTasks()
 
     async def ListImages(self, request: ListImagesRequest) -> AsyncIterator[NodeImages]:
@@ -144,8 +146,12 @@ class ImageRpcs:
         """Remove an image from a node, unless a service has it: it may be the last copy."""
         async with self._recorded_node(request.image, "remove image from") as node:
             name = request.image.name
-            listed = NodeImages.FromString(await answer_of(self._nodes, node.id, "ListImages", ListImagesRequest()))
-            view, lost = self._store.snapshot, _lost_with(name, listed.images)
+            try:
+                async with asyncio.timeout(sources.ANSWER_TIMEOUT_S):
+                    listed = await answer_of(self._nodes, node.id, "ListImages", ListImagesRequest())
+            except TimeoutError:
+                raise UnavailableError(f"Node {shown_name(node)} did not list its images in time; try again.") from None
+            view, lost = self._store.snapshot, _lost_with(name, NodeImages.FromString(listed).images)
             for service in view.services.values():
                 if not service.pending_delete and not lost.isdisjoint(_named_by([service.spec.task])):
                     raise RefusedError(f"The image {name} is in use by {described(view, service)}.")
@@ -156,7 +162,10 @@ class ImageRpcs:
         reader, name = caller().id, listed_name(request.name)
         if not _needs(await self._store.catch_up(), reader, name):
             raise DeniedError("None of this node's tasks names this image.")
-        async with nullcontext(sources.Readers()) if request.everywhere else self._turn(name, reader) as readers:
+        async with (
+            self._searches.setdefault(reader, asyncio.Semaphore(MAX_SEARCHES_OF_NODE)),
+            nullcontext(sources.Readers()) if request.everywhere else self._turn(name, reader) as readers,
+        ):
             view = self._store.snapshot
             others = _like(view, reader)
             asked = [node for node in others if sources.has_engine(node)]

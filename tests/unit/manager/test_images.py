@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, nullcontext
+from contextlib import AsyncExitStack, aclosing, nullcontext
 from typing import Any
 
 import pytest
@@ -27,7 +27,8 @@ from swarm_api.types_pb2 import (
     TASK_STATE_REJECTED,
     TASK_STATE_RUNNING,
 )
-from swarm_manager.containers.images import ImageRpcs
+from swarm_manager.containers import image_sources
+from swarm_manager.containers.images import MAX_SEARCHES_OF_NODE, ImageRpcs
 from swarm_manager.containers.transfers import TransferRpcs, located
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller, set_caller
@@ -35,7 +36,7 @@ from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller, set_caller
 from tests.unit.manager.stores import cluster, furnished, node
 
 GOOD, EVIL, SILENT = f"sha256:{'a' * 64}", f"sha256:{'e' * 64}", "silent"
-DIES = "dies"
+DIES, HANGS = "dies", "hangs"
 PINNED = f"web:sha256-{'a' * 64}"
 
 
@@ -63,6 +64,8 @@ class Nodes:
             self.store.put(down)
         if self.images.get(node_id) in (SILENT, DIES):
             raise UnavailableError("Lost it.")
+        if self.images.get(node_id) == HANGS:
+            await asyncio.Future()
         if method == "LookUpImage":
             self.look_ups += 1
             yield ImageOnNode(id=self.images.get(node_id)).SerializeToString()
@@ -194,6 +197,24 @@ async def test_nodes_that_search_at_once_share_the_answers_of_all_nodes() -> Non
     assert nodes.look_ups == len(nodes.store.snapshot.nodes)
     nodes.images.update(w1=EVIL, r0=GOOD)
     assert (await search("r0")).id == EVIL, "a later search asks again, and is not told of its own copy"
+
+
+async def test_a_node_cannot_keep_any_number_of_offers_open() -> None:
+    nodes = Nodes(task("w3", "web"), w1=GOOD)
+    async with AsyncExitStack() as searches:
+        for _ in range(MAX_SEARCHES_OF_NODE):
+            await anext(last := await searches.enter_async_context(nodes.finding("w3", "web")))
+        another = asyncio.ensure_future(anext(await searches.enter_async_context(nodes.finding("w3", "web"))))
+        assert not (await asyncio.wait([another], timeout=0.1))[0]
+        await last.aclose()
+        assert (await another).id == GOOD
+
+
+async def test_a_node_that_never_lists_its_images_does_not_hold_up_a_removal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(image_sources, "ANSWER_TIMEOUT_S", 0.01)
+    set_caller(LOCAL_ADMIN, "RemoveImage")
+    with pytest.raises(UnavailableError, match="host-w1 did not list"):
+        await Nodes(w1=HANGS).rpcs.RemoveImage(RemoveImageRequest(image=ImageOnNode(node_id="w1", name="web")))
 
 
 def test_a_sender_cannot_make_the_list_of_sources_too_large_for_its_reader() -> None:
