@@ -7,8 +7,6 @@ n3   as Docker 29: the containerd image store, and no API version before 1.44
 
 from __future__ import annotations
 
-import json
-
 import pytest
 
 from testbed.cluster import Testbed, in_parallel
@@ -39,7 +37,7 @@ def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
     first.engine.configure(["--userland-proxy=true"])
     second.engine.configure(["--iptables=false"])
     third.engine.configure(environment=["DOCKER_MIN_API_VERSION=1.44"])
-    third.run(["tee", "/etc/docker/daemon.json"], stdin=json.dumps({"features": {"containerd-snapshotter": True}}))
+    third.engine.use_containerd_store()
     in_parallel(Host.power_off, hosts)  # so that no rule of the first start remains
     in_parallel(testbed.power_on, hosts)
     load([third], ALL_IMAGES)
