@@ -27,7 +27,7 @@ from swarm_manager.control.permitted import find, may_be_privileged, may_change,
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.namespaces import namespace_of
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
-from swarm_manager.core.access.registries import login_of, source_of
+from swarm_manager.core.access.registries import is_labelled_builder, login_of, source_of
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
@@ -77,7 +77,7 @@ def admit(view: View, start: BuildStart) -> Node:
             "'update node'"
         )
     start.options.args["BUILDKIT_CACHE_MOUNT_NS"] = start.service  # its namespaces may have other users
-    is_trusted = node.role == NODE_ROLE_MANAGER or _is_labelled(node)
+    is_trusted = node.role == NODE_ROLE_MANAGER or is_labelled_builder(node)
     for registry in start.registries:
         registry.CopyFrom(source_of(view, start.service, registry.host))
         login = login_of(view, start.service, registry.host)
@@ -115,13 +115,9 @@ def _require_build(view: View, start: BuildStart) -> None:
     )
 
 
-def _is_labelled(node: Node) -> bool:
-    return node.spec.annotations.labels.get(BUILDER_LABEL) == "true"
-
-
 def _builder(view: View, start: BuildStart) -> Node:
     """Always the same node for a namespace, because it has the cache; a manager only if there is no other."""
-    marked = {node.id for node in view.nodes.values() if _is_labelled(node)}
+    marked = {node.id for node in view.nodes.values() if is_labelled_builder(node)}
     able = [
         node
         for node in working_nodes(view)

@@ -14,12 +14,13 @@ from swarm_api.control_pb2 import (
 from swarm_api.image_names import DOCKER_HUB, parse_image
 from swarm_api.kinds import NODE
 from swarm_api.objects_pb2 import Node
+from swarm_api.registry_logins import REGISTRY_LABEL
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.control.nodes import revoking
 from swarm_manager.control.references import users_of
 from swarm_manager.control.writes import write
-from swarm_manager.core.access.registries import login_of, sources_of
+from swarm_manager.core.access.registries import is_labelled_builder, login_of, sources_of
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import timestamp
@@ -81,6 +82,8 @@ def _exposed(view: View, node: Node, *, was_manager: bool) -> RemoveCompromisedN
         service = task.service_annotations.name
         sources = sources_of(view, service, task.spec.container.image).sources
         used.update(login.id for one in sources if (login := login_of(view, service, one.host)))
+    if is_labelled_builder(node):
+        used.update(one.id for one in view.secrets.values() if REGISTRY_LABEL in one.spec.annotations.labels)
     secrets = [secret for secret in view.secrets.values() if was_manager or secret.id in used]
     return RemoveCompromisedNodeResponse(
         id=node.id,

@@ -2,7 +2,9 @@
 
 import pytest
 from swarm_api.control_pb2 import RemoveCompromisedNodeRequest, RemoveCompromisedNodeResponse
+from swarm_api.naming import BUILDER_LABEL
 from swarm_api.objects_pb2 import Secret, Service, Task, User
+from swarm_api.registry_logins import REGISTRY_LABEL
 from swarm_api.security.identity import utc_now
 from swarm_api.security.trust_digest import trust_digest
 from swarm_api.types_pb2 import NodeRole
@@ -61,6 +63,15 @@ async def test_a_workers_exposure_is_what_its_tasks_could_read(store: MemoryStor
     assert (answer.was_manager, answer.unlock_key_changes) == (False, True)
     assert "w1" not in store.snapshot.nodes
     assert "w1" in store.snapshot.cluster.revoked_nodes
+
+
+async def test_a_builder_may_have_had_every_login_to_a_registry(store: MemoryStore) -> None:
+    builder = node("w2")
+    builder.spec.annotations.labels[BUILDER_LABEL] = "true"
+    store.put(
+        builder, Secret(id="l1", spec={"annotations": {"name": "login", "labels": {REGISTRY_LABEL: "r.example"}}})
+    )
+    assert [secret.name for secret in (await remove(store, "w2")).secrets] == ["login"]
 
 
 async def test_a_manager_knew_every_secret_and_could_have_any_certificate_issued(store: MemoryStore) -> None:

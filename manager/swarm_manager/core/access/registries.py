@@ -2,7 +2,8 @@
 
 from swarm_api.image_names import parse_image
 from swarm_api.kinds import SECRET
-from swarm_api.objects_pb2 import Secret
+from swarm_api.naming import BUILDER_LABEL
+from swarm_api.objects_pb2 import Node, Secret
 from swarm_api.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name
 from swarm_api.types_pb2 import RegistrySource, RegistrySources
 
@@ -34,6 +35,11 @@ def login_of(view: View, service: str, host: str) -> Secret | None:
         if secret is not None and secret.spec.annotations.labels.get(REGISTRY_LABEL) == host:  # hosts may share a name
             return secret
     return None
+
+
+def is_labelled_builder(node: Node) -> bool:
+    """Whether the operator has chosen the node for builds, and so trusts it with every login."""
+    return node.spec.annotations.labels.get(BUILDER_LABEL) == "true"
 
 
 def is_insecure(view: View, host: str) -> bool:
