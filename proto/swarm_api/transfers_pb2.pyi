@@ -92,21 +92,20 @@ Global___ReadTransferRequest: _TypeAlias = ReadTransferRequest  # noqa: Y015
 
 @_typing.final
 class TransferChunk(_message.Message):
+    """TLS guards each hop, and the reader checks layers and volumes by their digests."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     DATA_FIELD_NUMBER: _builtins.int
-    CRC32_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
-    crc32: _builtins.int
     def __init__(
         self,
         *,
         data: _builtins.bytes = ...,
-        crc32: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["crc32", b"crc32", "data", b"data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,7 +1,6 @@
 """Transfers between two nodes on loopback, over the mutual TLS of real ones."""
 
 import random
-import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Generator
 from typing import Any
 
@@ -24,7 +23,7 @@ def pieces(_part: str, offset: int) -> Generator[bytes, None, None]:
 
 
 class BadRelay(TransfersServicer):
-    """A manager that damages the third chunk of its first call, and breaks the second call there."""
+    """A manager that breaks each call at its third chunk."""
 
     def __init__(self) -> None:
         self.address = ""
@@ -33,9 +32,9 @@ class BadRelay(TransfersServicer):
     async def ReadTransfer(self, request: ReadTransferRequest, context: Any) -> AsyncIterator[TransferChunk]:  # noqa: N802
         self.offsets.append(request.offset)
         for number, data in enumerate(pieces("", request.offset)):
-            if number == 2 and request.offset:
+            if number == 2:
                 await context.abort(grpc.StatusCode.UNAVAILABLE, "Lost node a.")
-            yield TransferChunk(data=data[::-1] if number == 2 else data, crc32=zlib.crc32(data))
+            yield TransferChunk(data=data)
 
 
 @pytest.fixture
@@ -70,7 +69,7 @@ async def test_only_the_node_that_an_offer_is_for_reads_it_and_only_while_it_sta
             await read(node("b", relay), source)
 
 
-async def test_an_impostor_is_not_asked_and_a_relay_resumes_after_damage_and_breaks(relay: BadRelay) -> None:
+async def test_an_impostor_is_not_asked_and_a_relay_resumes_after_breaks(relay: BadRelay) -> None:
     async with node("impostor", relay).offer("b", pieces) as source:
         assert await read(node("b", relay), source) == DATA
     assert relay.offsets == [0, 2000, 4000]

@@ -3,7 +3,6 @@
 import asyncio
 import secrets
 import time
-import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, asynccontextmanager, suppress
@@ -64,11 +63,11 @@ class Sender:
         """The chunks of a part, for a reader whose identity was checked; CallError when it fails."""
         read = self._offered(request)
         own = self._streams_of.setdefault(request.reader_id, asyncio.Semaphore(MAX_STREAMS_OF_READER))
-        async with own, self._streams, aclosing(_chunks(read(request.part, request.offset))) as chunks:
-            async for size_bytes, chunk in chunks:
-                await self._pace(size_bytes)
+        async with own, self._streams, aclosing(_read_ahead(read(request.part, request.offset))) as pieces:
+            async for data in pieces:
+                await self._pace(len(data))
                 self._offered(request)
-                yield chunk
+                yield TransferChunk(data=data)
 
     def _offered(self, request: ReadTransferRequest) -> Read:
         read = self._offers.get((request.reader_id, request.ticket))
@@ -117,12 +116,14 @@ def _bind(server: grpc.aio.Server, own: Certified) -> int:
     return 0
 
 
-async def _chunks(pieces: Generator[bytes, None, None]) -> AsyncGenerator[tuple[int, TransferChunk], None]:
-    """Each piece's size and chunk. They are read on one thread, so that the generator is not closed while it runs."""
-    thread, loop = ThreadPoolExecutor(1, "send"), asyncio.get_running_loop()
+async def _read_ahead(pieces: Generator[bytes, None, None]) -> AsyncGenerator[bytes, None]:
+    """The pieces, each read while the one before is sent. One thread does it, so nothing closes a running generator."""
+    thread = ThreadPoolExecutor(1, "send")
     try:
-        while (data := await loop.run_in_executor(thread, next, pieces, None)) is not None:
-            yield len(data), TransferChunk(data=data, crc32=zlib.crc32(data))
+        reading = thread.submit(next, pieces, None)
+        while (data := await asyncio.wrap_future(reading)) is not None:
+            reading = thread.submit(next, pieces, None)
+            yield data
     except OSError as error:
         raise CallError(grpc.StatusCode.FAILED_PRECONDITION, f"The node cannot read it: {error}.") from error
     finally:

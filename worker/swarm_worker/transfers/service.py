@@ -3,7 +3,6 @@
 import asyncio
 import itertools
 import time
-import zlib
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import aclosing
 
@@ -55,7 +54,7 @@ class Transfers(Sender):
         give_up_at = None
         for channel in self._ways(source):
             try:
-                async with channel, aclosing(_checked(channel, request)) as pieces:
+                async with channel, aclosing(_data_of(channel, request)) as pieces:
                     async for data in pieces:
                         request.offset += len(data)
                         give_up_at = None if data else give_up_at
@@ -79,7 +78,7 @@ class Transfers(Sender):
             yield open_tunnel_channel(managers[attempt % len(managers)], self._own())
 
 
-async def _checked(channel: grpc.aio.Channel, request: ReadTransferRequest) -> AsyncGenerator[bytes, None]:
+async def _data_of(channel: grpc.aio.Channel, request: ReadTransferRequest) -> AsyncGenerator[bytes, None]:
     """The data of one call."""
     call = TransfersStub(channel).ReadTransfer(request)
     try:
@@ -88,9 +87,7 @@ async def _checked(channel: grpc.aio.Channel, request: ReadTransferRequest) -> A
                 chunk = await call.read()
             if not isinstance(chunk, TransferChunk):
                 return
-            if zlib.crc32(data := chunk.data) != chunk.crc32:
-                raise _InterruptedError("a chunk was damaged on its way")
-            yield data
+            yield chunk.data
     except TimeoutError:
         raise CallError(grpc.StatusCode.UNAVAILABLE, f"The node sent nothing for {SILENCE_TIMEOUT_S:.0f} s.") from None
     except grpc.aio.AioRpcError as error:
