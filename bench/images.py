@@ -4,14 +4,17 @@ Measured   seconds of `swarm-cli image push` on the node that has a new image of
            one of five, and after a change of 1 MB; how much the workers' memory grows at its peak; how often a registry
            sends an image that five nodes need at once
 Floor      `docker save | docker load` to the same engines at once, without a network
-Hosts      share this machine's processors and disk, so four receivers do four times the work of one
+Hosts      share this machine's processors and disk, so four receivers would take four times as long as one. For that
+           comparison each host is limited to a sixth of the processors, as if it were a slow machine of its own
 """
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
 from bench.arena import hosts_up, parser
@@ -22,28 +25,32 @@ from testbed.images.random_layers import make_image
 from testbed.registry import Registry
 from testbed.swarm import DAEMON, Swarm
 
+HOSTS = 6  # five nodes and a registry
 FLOOR = "save | load"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     options = parser(__doc__, rounds=3, size_mb=300).parse_args(argv)
     report, layers_mb = Report("images"), [options.size_mb // 3] * 3
-    with hosts_up(options.testbed, 6) as arena:
+    with hosts_up(options.testbed, HOSTS) as arena:
         *hosts, outside = arena.hosts
         swarm = Swarm(hosts[:2], managers=1)
         swarm.form()
         at_rest = [_memory_mb(host, "VmRSS") for host in hosts[:2]]
         one, one_floor, _ = zip(*(_round(swarm, layers_mb) for _ in range(options.rounds)), strict=True)
+        one_apart = [_push_on_own_processors(swarm, layers_mb) for _ in range(options.rounds)]
         swarm = Swarm(hosts, managers=1)
         swarm.form()
         at_rest += [_memory_mb(host, "VmRSS") for host in hosts[2:]]
         four, floor, changed = zip(*(_round(swarm, layers_mb) for _ in range(options.rounds)), strict=True)
+        four_apart = [_push_on_own_processors(swarm, layers_mb) for _ in range(options.rounds)]
         grown = max(_memory_mb(host, "VmHWM") - before for host, before in zip(hosts, at_rest, strict=True))
         sent = _sent_by_registry(swarm, outside, layers_mb)
     report.figures += [
         Figure("to one node", "s", one, one_floor, FLOOR),
         Figure("to four nodes", "s", four, floor, FLOOR, (Limit("ratio", 1 / 0.7),)),
-        Figure("four against one", "s", four, one, "to one node", (Limit("ratio", 1.6),)),
+        Figure("four against one, shared processors", "s", four, one, "to one node"),
+        Figure("four against one, own processors", "s", four_apart, one_apart, "to one node", (Limit("ratio", 1.6),)),
         Figure("a change of 1 MB to four nodes", "s", changed, limits=(Limit("median", 2),)),
         Figure("a registry sends it to five nodes", "times", [sent], limits=(Limit("median", 2),)),
         Figure("most growth of a worker", "MB", [grown], limits=(Limit("median", 40),)),
@@ -64,6 +71,16 @@ def _round(swarm: Swarm, layers_mb: Sequence[int]) -> tuple[float, float, float]
     whole_s, changed_s = _push(swarm, "big:1"), _push(swarm, "big:2")
     in_parallel(lambda host: host.run(["docker", "rmi", "big:2", "big:1"]), swarm.hosts)
     return whole_s, floor_s, changed_s
+
+
+def _push_on_own_processors(swarm: Swarm, layers_mb: Sequence[int]) -> float:
+    make_image(swarm.hosts[0], "big:1", *layers_mb)
+    with ExitStack() as limits:
+        for host in swarm.hosts:
+            limits.enter_context(host.cgroup.cpu_limit(len(os.sched_getaffinity(0)) / HOSTS))
+        taken_s = _push(swarm, "big:1")
+    in_parallel(lambda host: host.run(["docker", "rmi", "big:1"]), swarm.hosts)
+    return taken_s
 
 
 def _push(swarm: Swarm, name: str) -> float:

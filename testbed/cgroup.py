@@ -22,6 +22,7 @@ from testbed.process import wait_until
 
 ROOT = Path("/sys/fs/cgroup")
 PARENT = "raftswarm-testbed"
+_CPU_PERIOD_US = 100_000  # the kernel's default
 
 
 def is_v2() -> bool:
@@ -74,9 +75,31 @@ class HostCgroup:
     def delegate(self) -> None:
         """Create `delegated`, with the controllers that this machine hands down."""
         self.delegated.mkdir(parents=True, exist_ok=True)
-        for group in reversed(self.delegated.parents[: len(Path(self.path).parts)]):
+        self._enable_controllers(self.delegated)
+
+    def _enable_controllers(self, leaf: Path) -> None:
+        for group in reversed(leaf.parents[: len(Path(self.path).parts)]):
             for controller in (group / "cgroup.controllers").read_text().split():
                 (group / "cgroup.subtree_control").write_text(f"+{controller}")
+
+    @contextlib.contextmanager
+    def cpu_limit(self, cores: float) -> Iterator[None]:
+        """Meanwhile, the daemons that run on the host and their children get at most so many cores."""
+        quota_us = round(cores * _CPU_PERIOD_US)
+        if is_v2():
+            self._enable_controllers(self.procs_file.parent)
+            limit, none = self.procs_file.with_name("cpu.max"), "max"
+        else:
+            (group := ROOT / "cpu" / self.path / "host").mkdir(parents=True, exist_ok=True)
+            for pid in self.own_pids():
+                with contextlib.suppress(ProcessLookupError):
+                    (group / "cgroup.procs").write_text(str(pid))
+            limit, none = group / "cpu.cfs_quota_us", "-1"
+        limit.write_text(str(quota_us))
+        try:
+            yield
+        finally:
+            limit.write_text(none)
 
     def own_pids(self) -> list[int]:
         """The host's processes outside containers, as pids of this machine."""
