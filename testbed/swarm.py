@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -22,6 +23,7 @@ STATE_DIR = Path("/var/lib/raftswarm")
 DAEMON = ("swarm-worker",)
 READY = "ready"
 ASK_EVERY_S = 0.3  # each question keeps a core busy for as long, which what is waited for may need
+_LONGEST_PAUSE_S = 1.5
 
 Document = dict[str, Any]
 
@@ -111,7 +113,10 @@ class Swarm:
     def wait(self, probe: Callable[[], bool], what: str, timeout_s: float) -> float:
         """Wait for a state; while no manager can be asked (an election) the answer is `not yet`."""
 
+        began = time.monotonic()
+
         def answered() -> bool:
+            time.sleep(min((time.monotonic() - began) / 10, _LONGEST_PAUSE_S))  # a long wait asks more rarely
             try:
                 return probe()
             except (CommandFailed, HostUnavailable):
