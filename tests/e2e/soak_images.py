@@ -5,6 +5,7 @@ With TESTBED_ENGINE=26 or 28, n3 and n4 have the containerd store.
 
 import os
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -84,6 +85,45 @@ def test_a_registry_sends_an_image_once_and_beats_a_workers_copy(
     assert outcome(swarm, "forged") == "running"
     assert swarm.cli("exec", "forged", "cat", "/name").stdout == f"{forged} of n6"
     assert forged_id not in swarm.hosts[1].run(["docker", "images", "-aq", "--no-trunc"]).stdout
+
+
+def test_a_slow_registry_shows_its_progress_and_may_stall(testbed: Testbed, swarm: Swarm, tmp_path: Path) -> None:
+    own = testbed.host("n6")
+    registry = Registry(own, 5001, tmp_path)
+    registry.start(tls=True)
+    registry.be_trusted_by(testbed.hosts)
+    make_image(own, name := f"{registry.address}/slow:1", 20)
+    own.run(["docker", "push", name])
+    own.run(["tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "8mbit", "burst", "100k", "limit", "200k"])
+    try:
+        run_on(swarm, swarm.hosts[3], "slow", name)
+        progress = re.compile(r" [1-9]\d* of 20 MB from its registry")
+        swarm.wait(lambda: bool(progress.search(status_of(swarm, "slow").get("message", ""))), "progress", 60)
+        own.cgroup.freeze()
+        run_on(swarm, swarm.hosts[3], "meanwhile", "busybox:local")
+        assert outcome(swarm, "meanwhile") == "running"
+    finally:
+        own.cgroup.thaw()
+        own.run(["tc", "qdisc", "del", "dev", "eth0", "root"])
+    assert outcome(swarm, "slow") == "running"
+
+
+def test_a_push_that_loses_the_leader_is_completed_by_the_next(swarm: Swarm) -> None:
+    leader = swarm.leader()
+    first = next(host for host in swarm.managers if host.name != leader.name)
+    make_image(first, "pushed:1", 10)
+    configure(swarm, first, transfer_rate="4m")
+    argv = first.exec_argv(["swarm-cli", "image", "push", "pushed:1"])
+    with subprocess.Popen(argv, env=first.environment(), text=True, stderr=subprocess.PIPE) as pushing:
+        assert pushing.stderr is not None
+        assert any(" MB from " in line for line in pushing.stderr)
+        leader.kill("swarm-manager")
+        said = pushing.stderr.read()
+    assert "Traceback" not in said and "Unexpected" not in said
+    configure(swarm, first)
+    if pushing.returncode:
+        swarm.cli("image", "push", "pushed:1", host=first)
+    assert all("pushed:1" in host.engine.images() for host in swarm.hosts)
 
 
 def test_a_holder_that_is_down_confirms_or_contradicts_the_others(testbed: Testbed, swarm: Swarm) -> None:

@@ -21,7 +21,7 @@ from swarm_api.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_READY
 from swarm_manager.containers.transfers import located
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
-from swarm_manager.errors import ManagerError
+from swarm_manager.errors import ManagerError, UnavailableError
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.lookup import first_few
 
@@ -107,6 +107,16 @@ def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> Fin
     if all_agree and all_answered and not digest_in(name) and parse_image(name).registry == DOCKER_HUB:
         answer.trust = FindImageResponse.TRUST_WORKERS
     return answer
+
+
+def require_managers_word(view: View, name: str, claims: Claims, others: Iterable[Node]) -> None:
+    """Raise UnavailableError if a manager's machine has reported an image of this name, is up, and did not answer.
+
+    A registry may have another image under the name of one that was pushed.
+    """
+    for node in () if digest_in(name) else (view.nodes.get(one.id, Node()) for one in others):
+        if is_manager(node) and has_engine(node) and node.id not in claims and _reported_id(view, node.id, name):
+            raise UnavailableError(f"Node {view.name_of_node(node.id)} has the image, and does not answer.")
 
 
 def holders_of(claims: Claims, image_id: str) -> list[str]:

@@ -42,7 +42,7 @@ from swarm_manager.store.interface import Store
 from swarm_manager.store.lookup import shown_name
 
 _REPORT_DELAY_S = 5.0  # until the state says that a node has pulled an image
-MAX_SEARCHES_OF_NODE = 8  # each keeps offers of other nodes open; more wait
+MAX_OFFERS_TO_NODE = 32  # searches that keep offers of other nodes open; more wait
 _POLL_INTERVAL_S = 5.0
 _NO_ANSWER = "The node did not answer in time."
 
@@ -55,7 +55,7 @@ class ImageRpcs:
         self._nodes = nodes
         self._audit = UseAudit(store, record)
         self._readers: WeakValueDictionary[str, sources.Readers] = WeakValueDictionary()  # by the image's name
-        self._searches: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()  # by the node's id
+        self._offered: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()  # by the node's id
         self._surveys: SharedTasks[sources.Claims] = SharedTasks()
 
     async def ListImages(self, request: ListImagesRequest) -> AsyncIterator[NodeImages]:
@@ -162,10 +162,7 @@ class ImageRpcs:
         reader, name = caller().id, listed_name(request.name)
         if not _needs(await self._store.catch_up(), reader, name):
             raise DeniedError("None of this node's tasks names this image.")
-        async with (
-            self._searches.setdefault(reader, asyncio.Semaphore(MAX_SEARCHES_OF_NODE)),
-            nullcontext(sources.Readers()) if request.everywhere else self._turn(name, reader) as readers,
-        ):
+        async with nullcontext(sources.Readers()) if request.everywhere else self._turn(name, reader) as readers:
             view = self._store.snapshot
             others = _like(view, reader)
             asked = [node for node in others if sources.has_engine(node)]
@@ -175,10 +172,15 @@ class ImageRpcs:
                 claims = await sources.survey(self._nodes, _likely(view, asked, name, readers.holders), name)
             view = self._store.snapshot  # a node that did not answer may be down by now
             found = sources.judge(view, name, claims, [node.id for node in others])
+            if found.trust != FindImageResponse.TRUST_FULL:
+                sources.require_managers_word(view, name, claims, others)
             holders = sources.holders_of(claims, found.id)
             readers.add_holders(holders)
             offer = OfferImageRequest(id=found.id, reader_id=reader)
-            async with sources.offers(view, self._nodes, holders, offer) as offered:
+            async with (
+                self._offered.setdefault(reader, asyncio.Semaphore(MAX_OFFERS_TO_NODE)) if holders else nullcontext(),
+                sources.offers(view, self._nodes, holders, offer) as offered,
+            ):
                 found.sources.extend(offered)
                 yield found
                 while _needs(self._store.snapshot, reader, name):  # noqa: ASYNC110 - cheaper than a look at each commit

@@ -28,7 +28,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 from swarm_manager.containers import image_sources
-from swarm_manager.containers.images import MAX_SEARCHES_OF_NODE, ImageRpcs
+from swarm_manager.containers.images import MAX_OFFERS_TO_NODE, ImageRpcs
 from swarm_manager.containers.transfers import TransferRpcs, located
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller, set_caller
@@ -202,12 +202,28 @@ async def test_nodes_that_search_at_once_share_the_answers_of_all_nodes() -> Non
 async def test_a_node_cannot_keep_any_number_of_offers_open() -> None:
     nodes = Nodes(task("w3", "web"), w1=GOOD)
     async with AsyncExitStack() as searches:
-        for _ in range(MAX_SEARCHES_OF_NODE):
+        for _ in range(MAX_OFFERS_TO_NODE):
             await anext(last := await searches.enter_async_context(nodes.finding("w3", "web")))
         another = asyncio.ensure_future(anext(await searches.enter_async_context(nodes.finding("w3", "web"))))
         assert not (await asyncio.wait([another], timeout=0.1))[0]
         await last.aclose()
         assert (await another).id == GOOD
+
+
+async def test_pulls_without_offers_hold_up_no_other_image() -> None:
+    nodes = Nodes(task("w3", "web"))
+    async with AsyncExitStack() as searches:
+        for _ in range(MAX_OFFERS_TO_NODE + 1):
+            assert not (await anext(await searches.enter_async_context(nodes.finding("w3", "web")))).sources
+
+
+async def test_a_node_waits_for_a_manager_that_has_its_image_and_does_not_answer() -> None:
+    nodes, manager = Nodes(task("w3", "web"), m1=SILENT), node("m1", NODE_ROLE_MANAGER)
+    manager.description.images.add(names=["web:latest"], id=id_bytes(GOOD))
+    nodes.store.put(manager)
+    async with nodes.finding("w3", "web", everywhere=False) as answers:
+        with pytest.raises(UnavailableError, match="host-m1 has the image"):
+            await anext(answers)
 
 
 async def test_a_node_that_never_lists_its_images_does_not_hold_up_a_removal(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -75,8 +75,9 @@ class FakeEngine:
     def has_image(self, image: str) -> bool:
         return image in self.images
 
-    def pull(self, image: str, sources: Sequence[RegistrySource] = ()) -> None:
+    def pull(self, image: str, sources: Sequence[RegistrySource], progress: Callable[[str], object]) -> None:
         self._note(f"pull {image}")
+        progress("1 of 2 MB")
         if not image.startswith("remote/") and not any(source.password for source in sources):
             raise RefusedError("no registry has it")
         self.images.add(image)

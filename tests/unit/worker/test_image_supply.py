@@ -8,12 +8,13 @@ import tarfile
 import threading
 from collections.abc import AsyncIterator, Iterable
 from contextlib import nullcontext
+from itertools import chain, repeat
 from pathlib import Path
 from typing import Any
 
 import grpc
 import pytest
-from swarm_api.image_names import digest_of
+from swarm_api.image_names import digest_of, pinned_name
 from swarm_api.images_pb2 import FindImageResponse
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.images import download, supply
@@ -48,13 +49,16 @@ async def supply_from(
     trusts_workers: bool = True,
     engine: MemoryEngine | None = None,
     service: ImageService | None = None,
+    before: Iterable[FindImageResponse] = (),
 ) -> MemoryEngine:
-    """Get the image NAME, for which a leader names these senders."""
+    """Get the image NAME, for which a leader names these senders after the answers `before`."""
     engine = engine or MemoryEngine()
     found = FindImageResponse(id=offered.id, trust=trust, sources=[TransferSource(node=one) for one in senders])
 
+    answers = chain(before, repeat(found))
+
     async def find(*_: object) -> AsyncIterator[bytes]:
-        yield found.SerializeToString()
+        yield next(answers).SerializeToString()
 
     async def pull() -> None:
         if registry is None:
@@ -79,7 +83,9 @@ async def test_a_workers_layers_spare_the_registry(tmp_path: Path) -> None:
     assert (engine.loaded, engine.names) == ([GOOD.id], {NAME: GOOD.id})
 
 
-@pytest.mark.parametrize(("name", "is_pulled"), [(NAME, False), (f"{NAME}@{GOOD.id}", True)])
+@pytest.mark.parametrize(
+    ("name", "is_pulled"), [(NAME, False), (f"{NAME}@{GOOD.id}", True), (pinned_name(NAME, GOOD.id), True)]
+)
 async def test_without_a_leader_only_a_digest_is_pulled(tmp_path: Path, name: str, is_pulled: bool) -> None:
     """The registry may have another image under the name of one that was pushed."""
     engine = MemoryEngine()
@@ -91,6 +97,12 @@ async def test_without_a_leader_only_a_digest_is_pulled(tmp_path: Path, name: st
     with nullcontext() if is_pulled else pytest.raises(UnavailableError, match="No manager says"):
         await search.run(pull, trusts_workers=True)
     assert bool(engine.layers) == is_pulled
+
+
+async def test_offers_that_ended_do_not_lead_to_a_registrys_image(tmp_path: Path) -> None:
+    full = FindImageResponse.TRUST_FULL
+    ended = FindImageResponse(id=GOOD.id, trust=full)
+    assert (await supply_from(tmp_path, GOOD, "m1", trust=full, registry=EVIL, before=[ended])).names == {NAME: GOOD.id}
 
 
 async def test_a_workers_image_goes_when_the_registry_has_another(tmp_path: Path) -> None:

@@ -9,6 +9,7 @@ from typing import Any, cast
 import pytest
 from swarm_api.types_pb2 import RegistrySource
 from swarm_worker.engine import registry
+from swarm_worker.engine.registry import reported
 from swarm_worker.tasks.runtime import RefusedError
 
 
@@ -62,3 +63,30 @@ def test_a_relay_leads_only_to_its_registry_and_only_meanwhile() -> None:
             assert client.recv(1) == b""
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((host, int(port)))
+
+
+def test_the_progress_of_a_pull_is_the_sum_of_its_layers_at_most_once_a_second() -> None:
+    def downloading(layer: str, current_mb: int, total_mb: int) -> dict[str, Any]:
+        detail = {"current": current_mb * 10**6, "total": total_mb * 10**6}
+        return {"id": layer, "status": "Downloading", "progressDetail": detail}
+
+    lines_at = [
+        (0.0, {"id": "1", "status": "Pulling from web"}),
+        (0.1, {"id": "a", "status": "Pulling fs layer", "progressDetail": {}}),
+        (0.1, {"id": "b", "status": "Pulling fs layer"}),
+        (0.5, downloading("a", 4, 100)),
+        (1.0, downloading("b", 30, 200)),
+        (1.5, {"id": "a", "status": "Download complete"}),
+        (2.0, {"id": "a", "status": "Pull complete"}),
+    ]
+    now_s, texts = [0.0], list[str]()
+
+    def lines() -> Iterator[dict[str, Any]]:
+        for now_s[0], line in lines_at:
+            yield line
+
+    assert list(reported(lines(), texts.append, lambda: now_s[0])) == [line for _, line in lines_at]
+    assert texts == [
+        "34 of 300 MB from its registry, 0 of 2 layers done",
+        "130 of 300 MB from its registry, 1 of 2 layers done",
+    ]

@@ -1,6 +1,8 @@
 """Transfers between two nodes on loopback, over the mutual TLS of real ones."""
 
+import asyncio
 import random
+import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Generator
 from typing import Any
 
@@ -73,3 +75,26 @@ async def test_an_impostor_is_not_asked_and_a_relay_resumes_after_breaks(relay: 
     async with node("impostor", relay).offer("b", pieces) as source:
         assert await read(node("b", relay), source) == DATA
     assert relay.offsets == [0, 2000, 4000]
+
+
+async def test_a_reader_of_an_earlier_build_gets_checksums(relay: BadRelay) -> None:
+    sender = node("a", relay)
+    async with sender.offer("b", pieces) as source:
+        chunks = [one async for one in sender.ReadTransfer(ReadTransferRequest(ticket=source.ticket, reader_id="b"))]
+    assert [one.crc32 for one in chunks] == list(map(zlib.crc32, pieces("", 0)))
+
+
+async def test_all_streams_together_keep_the_rate(monkeypatch: pytest.MonkeyPatch) -> None:
+    waits_s: list[float] = []
+
+    async def wait(seconds: float) -> None:
+        waits_s.append(seconds)
+
+    credentials = CA.credentials("a", ROLE_WORKER)
+    sender = Transfers(lambda: credentials, list, bytes_per_s=1)
+    async with sender.offer("b", pieces) as source:
+        monkeypatch.setattr(asyncio, "sleep", wait)
+        request = ReadTransferRequest(ticket=source.ticket, reader_id="b")
+        for _ in range(2):
+            assert b"".join([one.data async for one in sender.ReadTransfer(request)]) == DATA
+    assert [round(seconds, -3) for seconds in waits_s] == list(range(0, 2 * len(DATA), 1000))

@@ -202,7 +202,7 @@ class PullAdvanced:
 
 @dataclass(frozen=True, slots=True)
 class FetchAdvanced:
-    """A task's image is looked for on other nodes, or on its way from them."""
+    """A task's image is looked for on other nodes, or on its way from them or from a registry."""
 
     task_id: str
     text: str

@@ -79,9 +79,9 @@ class DockerRuntime:
         """See `Runtime.has_image`."""
         return DockerImages(self._api).inspect(image) is not None
 
-    def pull(self, image: str, sources: Sequence[RegistrySource] = ()) -> None:
+    def pull(self, image: str, sources: Sequence[RegistrySource], progress: Callable[[str], object]) -> None:
         """See `Runtime.pull`."""
-        registry.pull(self._api, image, sources)
+        registry.pull(self._api, image, sources, progress)
 
     def start(self, container_id: str) -> Container:
         """See `Runtime.start`."""

@@ -11,6 +11,7 @@ import select
 import socket
 import socketserver
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
@@ -20,7 +21,7 @@ from swarm_api.image_names import parse_image
 from swarm_api.types_pb2 import RegistrySource
 
 from swarm_worker.engine.api import LONG_TIMEOUT_S, PULL_IDLE_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
-from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
+from swarm_worker.tasks.runtime import PROGRESS_INTERVAL_S, EngineError, NotFoundError, RefusedError, UnavailableError
 
 _PART_SIZE_BYTES = 256 * 1024
 _POLL_INTERVAL_S = 0.05
@@ -31,7 +32,9 @@ T = TypeVar("T")
 Auth = dict[str, str] | None  # None: the login of the node's own Docker configuration
 
 
-def pull(api: DockerApi, image: str, sources: Sequence[RegistrySource]) -> None:
+def pull(
+    api: DockerApi, image: str, sources: Sequence[RegistrySource], progress: Callable[[str], object] | None = None
+) -> None:
     """Get an image from the first source that has it; RefusedError says what each answered."""
     if "@" in image:  # only the registry itself can give an image such a name
         sources = [RegistrySource(host=one.host, username=one.username, password=one.password) for one in sources[-1:]]
@@ -39,7 +42,8 @@ def pull(api: DockerApi, image: str, sources: Sequence[RegistrySource]) -> None:
 
     def pull_as(remote: str, auth: Auth) -> None:
         with api.call(PULL_IDLE_TIMEOUT_S) as client:
-            _follow(client.pull(remote, stream=True, decode=True, auth_config=auth))
+            lines = client.pull(remote, stream=True, decode=True, auth_config=auth)
+            _follow(lines if progress is None else reported(lines, progress))
         if "@" not in image:
             _tag(api, remote, image)
         if remote != name.at(name.registry):
@@ -111,6 +115,33 @@ def auth_of(source: RegistrySource, host: str) -> Auth:
     return (
         {"username": source.username, "password": source.password, "serveraddress": host} if source.username else None
     )
+
+
+def reported(
+    lines: Iterable[dict[str, Any]], progress: Callable[[str], object], clock: Callable[[], float] = time.monotonic
+) -> Iterator[dict[str, Any]]:
+    """The engine's lines about a pull; `progress` gets their sum from time to time.
+
+    The engine tells a layer's size when it begins to download it, so the total may grow.
+    """
+    have: dict[str, int] = {}
+    sizes: dict[str, int] = {}
+    is_done: dict[str, bool] = {}
+    reported_at = clock()
+    for line in lines:
+        yield line
+        layer, status, detail = line.get("id", ""), line.get("status"), line.get("progressDetail") or {}
+        if status == "Downloading":
+            have[layer] = detail.get("current", 0)
+            sizes[layer] = max(detail.get("total", 0), have[layer])
+        elif status == "Download complete":
+            have[layer] = sizes.get(layer, 0)
+        elif status in ("Pulling fs layer", "Pull complete"):
+            is_done[layer] = status == "Pull complete"
+        if sizes and clock() - reported_at >= PROGRESS_INTERVAL_S:
+            reported_at = clock()
+            amount = f"{sum(have.values()) / 1e6:.0f} of {sum(sizes.values()) / 1e6:.0f} MB"
+            progress(f"{amount} from its registry, {sum(is_done.values())} of {len(is_done)} layers done")
 
 
 def _follow(lines: Iterable[dict[str, Any]]) -> None:

@@ -17,10 +17,8 @@ from swarm_api.transfers_pb2 import TransferSource
 
 from swarm_worker.errors import CallError
 from swarm_worker.images.store import MANIFEST, in_thread
-from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.tasks.runtime import PROGRESS_INTERVAL_S, RefusedError
 from swarm_worker.transfers.sender import MAX_STREAMS_OF_READER
-
-PROGRESS_INTERVAL_S = 1.0  # each report of a task is a commit
 
 #: `transfers.service.Transfers.read`
 Read = Callable[[TransferSource, str, int], AsyncGenerator[bytes, None]]

@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager, suppress
 import grpc
 import structlog
 from swarm_api.client.manager_channel import is_retried
-from swarm_api.image_names import listed_name
+from swarm_api.image_names import digest_in, listed_name
 from swarm_api.images_pb2 import FindImageRequest, FindImageResponse
 from swarm_api.images_pb2_grpc import ImagesStub
 
@@ -25,7 +25,7 @@ from swarm_worker.manager_link.channels import reason_of
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 
 UNCONFIRMED_TIMEOUT_S = 300.0
-_SEARCHES = 2  # of all nodes: offers end with the manager that arranged them, and a lost node is not down at once
+_SEARCHES = 2  # of each kind: offers end with the manager that arranged them, and a lost node is not down at once
 
 log = structlog.get_logger(__name__)
 
@@ -52,17 +52,20 @@ class Supply:
             await self._discard_unconfirmed()
 
     async def _search(self, pull: Callable[[], Awaitable[None]], *, trusts_workers: bool) -> None:
-        async with self._found(everywhere=False) as found:
-            if found.trust == FindImageResponse.TRUST_FULL:
-                if await self._take(found):
-                    return
-            elif found.id and trusts_workers:
-                await self._load_unconfirmed(found)
-            try:
-                await pull()
-            except RefusedError as error:
-                refusal = str(error).rstrip(".")
-            else:
+        for searches_left in reversed(range(_SEARCHES)):
+            async with self._found(everywhere=False) as found:
+                if found.trust == FindImageResponse.TRUST_FULL:
+                    if await self._take(found):
+                        return
+                    if searches_left:
+                        continue
+                elif found.id and trusts_workers:
+                    await self._load_unconfirmed(found)
+                try:
+                    await pull()
+                except RefusedError as error:
+                    refusal = str(error).rstrip(".")
+                    break
                 with suppress(NotFoundError):  # creating the container tells
                     await in_thread(self._images.store.manage, self._name)
                 return
@@ -116,7 +119,7 @@ class Supply:
             try:
                 answer = await call.read()
             except grpc.aio.AioRpcError as error:
-                if is_retried(error) and (everywhere or "@" not in self._name):
+                if is_retried(error) and (everywhere or not digest_in(self._name)):
                     raise UnavailableError(f"No manager says where the image is: {reason_of(error)}.") from error
                 answer = FindImageResponse(summary=f"other nodes could not be asked: {reason_of(error)}")
             found = answer if isinstance(answer, FindImageResponse) else FindImageResponse()

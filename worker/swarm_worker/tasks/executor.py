@@ -9,6 +9,7 @@ import functools
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Protocol, TypeVar
+from weakref import WeakValueDictionary
 
 import structlog
 from swarm_api.background_tasks import SharedTasks
@@ -109,6 +110,7 @@ class TaskExecutor:
         self._stops = ThreadPoolExecutor(MAX_PARALLEL_STOPS, "stop")
         self._pulls = ThreadPoolExecutor(MAX_PARALLEL_PULLS, "pull")
         self._pulling: SharedTasks[None] = SharedTasks()  # by image and logins
+        self._pull_turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by image
         self._provide_image = provide_image
         self._providing: dict[tuple[str, str], tuple[asyncio.Future[None], list[str]]] = {}  # with the tasks that wait
 
@@ -187,11 +189,10 @@ class TaskExecutor:
             if spec.pull_policy == ContainerSpec.PULL_POLICY_NEVER:
                 shown = spec.image if image == local_name(spec) else image
                 raise RefusedError(f"image {shown} is not on this node, and its pull policy is never")
-            await self._pull(list(waiting), image)
+            await self._pull(waiting, image)
 
         def progress(text: str) -> None:
-            for task_id in waiting:
-                self._post(FetchAdvanced(task_id, text))
+            self._report_fetch(waiting, text)
 
         if key not in self._providing:
             self._providing[key] = (asyncio.ensure_future(self._provide_image(image, pull, progress)), [])
@@ -199,6 +200,10 @@ class TaskExecutor:
         work, waiting = self._providing[key]
         waiting.append(task.id)
         await asyncio.shield(work)
+
+    def _report_fetch(self, task_ids: Sequence[str], text: str) -> None:
+        for task_id in task_ids:
+            self._post(FetchAdvanced(task_id, text))
 
     async def _run_hooks(self, container_id: str, hooks: Sequence[Hook]) -> str:
         """Why the first hook that failed did; empty when all succeeded."""
@@ -249,8 +254,10 @@ class TaskExecutor:
             sources = ()
 
         async def pull() -> None:
-            log.info("pulling image", image=image)
-            await self._run_in(self._pulls, self._runtime.pull, image, sources)
+            progress = functools.partial(asyncio.get_running_loop().call_soon_threadsafe, self._report_fetch, task_ids)
+            async with self._pull_turns.setdefault(image, asyncio.Lock()):  # they would remove each other's tags
+                log.info("pulling image", image=image)
+                await self._run_in(self._pulls, self._runtime.pull, image, sources, progress)
 
         try:
             await self._pulling.result((image, *(source.SerializeToString() for source in sources)), pull)

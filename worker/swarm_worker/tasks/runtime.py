@@ -32,6 +32,8 @@ from swarm_worker.core.events import (
     ProcessEnded,
 )
 
+PROGRESS_INTERVAL_S = 1.0  # of an image on its way; each report of a task is a commit
+
 RuntimeEvent = (
     ListingBegan | EngineUp | EngineDown | ProcessEnded | ContainerExited | ContainerGone | HealthChanged | PauseChanged
 )
@@ -102,8 +104,11 @@ class Runtime(Protocol):
     def has_image(self, image: str) -> bool:
         """Whether the engine has an image of this name or id."""
 
-    def pull(self, image: str, sources: Sequence[RegistrySource] = ()) -> None:
-        """Pull the image from the first source that has it; may take minutes. RefusedError says why it failed."""
+    def pull(self, image: str, sources: Sequence[RegistrySource], progress: Callable[[str], object]) -> None:
+        """Pull the image from the first source that has it; may take minutes. RefusedError says why it failed.
+
+        `progress` is called on the same thread, with a text for people, at most once a second.
+        """
 
     def start(self, container_id: str) -> Container:
         """Start it; returns the container as it is right afterwards."""
