@@ -288,3 +288,10 @@ async def test_a_node_opens_a_few_tunnels_at_a_time(monkeypatch: pytest.MonkeyPa
         link.store.put(down)
         found = await asyncio.gather(*calls, return_exceptions=True)
         assert all("does not answer. The node is down: silent for 3 s" in str(error) for error in found)
+
+
+async def test_a_grant_costs_the_same_whatever_its_size(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A loop over this one would stop the manager for a quarter of an hour."""
+    monkeypatch.setattr(node_side, "_WINDOW", 2**32 - 1)
+    async with linked() as link:
+        assert [one async for one in link.call("Echo", b"x")] == [b"x", b"all"]

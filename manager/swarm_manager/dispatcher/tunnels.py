@@ -57,7 +57,8 @@ class _Tunnel:
     requests: AsyncIterator[bytes]
     id: str = field(default_factory=lambda: secrets.token_hex(16))
     upward: "asyncio.Future[AsyncIterator[TunnelUpward]]" = field(default_factory=asyncio.Future)
-    granted: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(0))  # requests that may be sent
+    granted: int = 0  # requests that may be sent; the node chooses any number, so nothing may loop over it
+    has_granted: asyncio.Event = field(default_factory=asyncio.Event)
     over: asyncio.Event = field(default_factory=asyncio.Event)
     lost: str = ""  # why the node cannot answer any more
     waiting: asyncio.Timeout | None = None  # while the caller waits for the node
@@ -71,17 +72,23 @@ class _Tunnel:
 
     def grant(self, count: int) -> None:
         """Let so many more requests be sent."""
-        for _ in range(count):
-            self.granted.release()
+        self.granted += count
+        self.has_granted.set()
 
     async def granted_requests(self) -> AsyncIterator[bytes]:
         """The requests, each when it may be sent."""
-        await self.granted.acquire()
+        await self._take_grant()
         async for request in self.requests:
             if len(request) > MAX_REQUEST_BYTES:
                 raise BadRequestError(f"a message to a container has at most {MAX_REQUEST_BYTES // 1024} KiB")
             yield request
-            await self.granted.acquire()
+            await self._take_grant()
+
+    async def _take_grant(self) -> None:
+        while not self.granted:
+            self.has_granted.clear()
+            await self.has_granted.wait()
+        self.granted -= 1
 
 
 class NodeCalls(Protocol):
