@@ -460,6 +460,7 @@ class Node(_message.Message):
     ACCEPTED_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FINGERPRINTS_FIELD_NUMBER: _builtins.int
     REJOINED_WITH_FIELD_NUMBER: _builtins.int
+    WAS_MANAGER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _types_pb2.NodeRole.ValueType
     """the role in its current certificate"""
@@ -469,6 +470,8 @@ class Node(_message.Message):
     """Fingerprint of the certificate that a manager got back with the managers' join token. Until it has a link to the others, it may join
     them with this certificate, though it is a member: it may have lost its data.
     """
+    was_manager: _builtins.bool
+    """It had the role of a manager before its present certificate, so it has known every secret of that time."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -506,10 +509,11 @@ class Node(_message.Message):
         accepted: Global___NodeClaims | None = ...,
         certificate_fingerprints: _abc.Iterable[_builtins.str] | None = ...,
         rejoined_with: _builtins.str = ...,
+        was_manager: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "manager_status", b"manager_status", "meta", b"meta", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "id", b"id", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "rejoined_with", b"rejoined_with", "role", b"role", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "id", b"id", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "rejoined_with", b"rejoined_with", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,7 +1,6 @@
 """The Containers service: finds the task, decides whether the caller may do this, records it, and asks the node."""
 
 import contextlib
-import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from typing import TypeVar
@@ -50,7 +49,7 @@ from swarm_manager.control.volumes import refuse_used_volume
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
-from swarm_manager.rpc.auth import caller, method
+from swarm_manager.rpc.auth import method
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
@@ -61,7 +60,7 @@ M = TypeVar("M", bound=Message)
 Ask = Callable[[str, Message], Awaitable[bytes]]
 CREATE_SERVICE, REMOVE_SERVICE = "/swarm.v1.Control/CreateService", "/swarm.v1.Control/RemoveService"
 _AUDIT_VERBS = {"Attach": "attach to", "GetArchive": "copy from", "PutArchive": "copy to", "Forward": "forward to"}
-_RECORD_AGAIN_S = 600.0
+_READS_RECORDED = 100  # of one caller in a row, before those that repeat one are left out
 _LONGEST_END = 64  # bytes; longer messages have output
 
 
@@ -77,13 +76,12 @@ class ContainerRpcs:
         self._audit = UseAudit(store, record)
         self._ask = ask
         self._background = BackgroundTasks()
-        self._forwarded: dict[tuple[str, str, int], float] = {}  # who used which port of which task, and when recorded
 
     async def ListProcesses(self, request: ListProcessesRequest) -> bytes:
         """The processes in a task's container."""
         verb = "exec" if request.ps_options else "get"  # ps can also print the processes' variables, and so passwords
         task = await self._task(request.task_id, verb, "task")
-        async with self._audit.recorded(task, verb="list processes of"):
+        async with self._audit.recorded_sparingly(task, verb="list processes of", burst=_READS_RECORDED):
             return await self._answer_of(task.node_id, request)
 
     async def FindTask(self, request: FindTaskRequest) -> FindTaskResponse:
@@ -132,7 +130,8 @@ class ContainerRpcs:
         """What a path in a task's container is."""
         task = await self._task(request.task_id, "exec", "task")
         require_entry(self._store.snapshot, task)
-        return await self._answer_of(task.node_id, request)
+        async with self._audit.recorded_sparingly(task, verb="look into"):
+            return await self._answer_of(task.node_id, request)
 
     async def GetArchive(self, request: GetArchiveRequest) -> AsyncIterator[bytes]:
         """A path in a task's container as a tar archive."""
@@ -148,14 +147,7 @@ class ContainerRpcs:
     async def Forward(self, requests: AsyncIterator[ForwardRequest]) -> AsyncIterator[bytes]:
         """What a port of a task sends.  The audit log has one record for many connections within a while."""
         start = (first := await _first(requests)).start
-        port = f"port {start.port}"
-        use, now = (caller().id, start.task_id, start.port), time.monotonic()
-        is_known = now - self._forwarded.get(use, -_RECORD_AGAIN_S) < _RECORD_AGAIN_S
-        async for data in self._relay(start.task_id, first, requests, program=port, is_recorded=is_known):
-            if not is_known:  # a refused attempt has no record, and must not keep the next one out of the log
-                is_known = True
-                recent = {one: at for one, at in self._forwarded.items() if now - at < _RECORD_AGAIN_S}
-                self._forwarded = recent | {use: now}
+        async for data in self._relay(start.task_id, first, requests, program=f"port {start.port}", repeats=True):
             yield data
 
     async def TraceNetwork(self, request: TraceNetworkRequest) -> AsyncIterator[TraceStep]:
@@ -222,7 +214,7 @@ class ContainerRpcs:
         """The logs of a selection, for as long as the caller may read them."""
         open_stream().checks.append(lambda: selection.check(self._store.snapshot))
         async with (
-            self._audit.recorded(*selection.things, verb="read logs of"),
+            self._audit.recorded_sparingly(*selection.things, verb="read logs of", burst=_READS_RECORDED),
             aclosing(LogCall(self._store, self._nodes, selection).answers(requests)) as answers,
         ):
             async for answer in answers:
@@ -251,11 +243,11 @@ class ContainerRpcs:
         privileged: bool = False,
         program: str = "",
         rpc: str = "",
-        is_recorded: bool = False,
+        repeats: bool = False,
     ) -> AsyncGenerator[bytes, None]:
         """The node's answers to a stream of requests that enters a container, for as long as the caller may do so.
 
-        `rpc` is what the node is asked for, if it is not the RPC that runs; `is_recorded`: the audit log knows of it.
+        `rpc` is what the node is asked for, if it is not the RPC that runs; `repeats`: one record stands for many.
         """
         task = await self._task(task_id, "exec", "task")
 
@@ -267,8 +259,8 @@ class ContainerRpcs:
         stream.checks.append(check)
         relayed = self._nodes.call(task.node_id, rpc or method(), serialized(first, others), stream.over)
         verb = _AUDIT_VERBS.get(method(), "exec")
-        record = contextlib.nullcontext() if is_recorded else self._audit.recorded(task, verb=verb, program=program)
-        async with record, aclosing(relayed) as answers:
+        recorded = self._audit.recorded_sparingly if repeats else self._audit.recorded
+        async with recorded(task, verb=verb, program=program), aclosing(relayed) as answers:
             async for answer in answers:
                 yield answer
 

@@ -1,10 +1,12 @@
 """What the audit log says of people's use of containers and images: who began what, and how it ended."""
 
+import asyncio
 import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from functools import partial
+from weakref import WeakValueDictionary
 
 import structlog
 from swarm_api.background_tasks import BackgroundTasks
@@ -12,11 +14,14 @@ from swarm_api.kinds import Stored
 
 from swarm_manager.audit import records
 from swarm_manager.rpc.auth import Caller, caller, method
+from swarm_manager.rpc.budget import Buckets
 from swarm_manager.store.interface import Store
 
 #: Has the leader add records to the audit log, and returns when they are committed.
 Record = Callable[[list[bytes]], Awaitable[object]]
 
+_RECORD_AGAIN_S = 600.0
+_BURST_PER_S = 1 / 60
 _PROGRAM = re.compile(r"[\w.+-]+")
 _log = structlog.get_logger("containers")
 
@@ -28,6 +33,9 @@ class UseAudit:
         self._store = store
         self._record = record
         self._background = BackgroundTasks()
+        self._bursts = Buckets()
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by the caller's id
+        self._repeats_until: dict[tuple[str, str, str, str], float] = {}  # by caller, verb, program and object
 
     @asynccontextmanager
     async def recorded(
@@ -50,6 +58,26 @@ class UseAudit:
         finally:
             # The caller may be gone, and its task with it.
             self._background.start(self._record_end(text(f"{ended} after {time.monotonic() - began:.0f} s")))
+
+    @asynccontextmanager
+    async def recorded_sparingly(
+        self, *things: Stored, verb: str, program: str = "", burst: int = 0
+    ) -> AsyncIterator[None]:
+        """As `recorded`, for calls that come in numbers and must not push other records out of the log.
+
+        After `burst` of a caller's calls, one that repeats what was recorded within ten minutes gets no record.
+        """
+        who = caller().id
+        uses = [(who, verb, program, thing_id) for thing_id in [thing.id for thing in things] or [""]]
+        is_free = bool(burst) and self._bursts.try_take(who, burst, _BURST_PER_S)
+        async with AsyncExitStack() as stack:
+            async with nullcontext() if is_free else self._turns.setdefault(who, asyncio.Lock()):
+                now = time.monotonic()
+                if is_free or any(self._repeats_until.get(use, now) <= now for use in uses):
+                    await stack.enter_async_context(self.recorded(*things, verb=verb, program=program))
+                    recent = {use: until for use, until in self._repeats_until.items() if until > now}
+                    self._repeats_until = recent | dict.fromkeys(uses, now + _RECORD_AGAIN_S)
+            yield
 
     async def _record_end(self, text: bytes) -> None:
         try:

@@ -76,7 +76,7 @@ def _revoke_people(snapshot: Snapshot, changes: ChangeSetBuilder) -> Iterator[st
 def _exposed(view: View, node: Node, *, was_manager: bool) -> RemoveCompromisedNodeResponse:
     """What the node could read, as far as the state remembers its tasks."""
     tasks = view.tasks_on_node(node.id).values()
-    was_manager = was_manager or node.role == NodeRole.NODE_ROLE_MANAGER
+    was_manager = was_manager or node.was_manager or node.role == NodeRole.NODE_ROLE_MANAGER
     used = {reference.secret_id for task in tasks for reference in task.spec.container.secrets}
     for task in tasks:
         service = task.service_annotations.name

@@ -4,6 +4,7 @@ The private key of the CA is in the replicated state, so any leader can sign.
 """
 
 from collections.abc import Callable
+from functools import cached_property
 
 from swarm_api.ca_pb2 import (
     IssueNodeCertificateRequest,
@@ -33,12 +34,14 @@ from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import timestamp
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller
+from swarm_manager.rpc.budget import Buckets
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder, now_timestamp
 from swarm_manager.store.interface import RaftView
 from swarm_manager.store.managers import cluster_of, effective_role, peers
 
 _MAX_SILENT = 250  # nodes that joined and never reported: a machine reports within seconds
+_AUDITED_RENEWALS, _AUDITED_RENEWALS_PER_S = 10, 1 / 3600  # of one node, which must not push out other records
 _REMEMBERED = 3  # certificates of a node: the answer with the latest may have been lost
 
 
@@ -104,6 +107,7 @@ class NodeCertificateRpcs(ServicerBase):
                 )
             answer = _issued(cluster_of(snapshot), self._store.raft, request.csr_pem, node_id, role)
             changed = copy_of(node)
+            changed.was_manager |= node.role == NodeRole.NODE_ROLE_MANAGER != role
             changed.role = role
             _remember(changed, answer.certificate_pem)
             if role == NodeRole.NODE_ROLE_MANAGER and may_rejoin(node):
@@ -111,7 +115,12 @@ class NodeCertificateRpcs(ServicerBase):
             changes.update(changed)
             return answer
 
-        return await write(self._store, request, IssueNodeCertificateResponse, decide)
+        is_audited = self._audited_renewals.try_take(node_id, _AUDITED_RENEWALS, _AUDITED_RENEWALS_PER_S)
+        return await write(self._store, request, IssueNodeCertificateResponse, decide, is_audited=is_audited)
+
+    @cached_property
+    def _audited_renewals(self) -> Buckets:
+        return Buckets()
 
 
 def _proven_node(request: ReissueNodeCertificateRequest, view: View) -> str:

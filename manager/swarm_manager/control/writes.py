@@ -56,7 +56,9 @@ Decide = Callable[[Snapshot, ChangeSetBuilder], M]
 _turns: "WeakKeyDictionary[Store, Turns]" = WeakKeyDictionary()
 
 
-async def write(store: Store, request: Message, reply_type: type[M], decide: Decide[M]) -> M:
+async def write(
+    store: Store, request: Message, reply_type: type[M], decide: Decide[M], *, is_audited: bool = True
+) -> M:
     """The reply of a request that was decided and committed, now or by an earlier call with the same id."""
     request_id: str = getattr(request, "request_id", "")
     if len(request_id) > _MAX_ID_LENGTH:
@@ -69,7 +71,7 @@ async def write(store: Store, request: Message, reply_type: type[M], decide: Dec
         if known is not None:
             if (conflict := reused_id(known, fingerprint)) is not None:
                 raise RefusedError(conflict.reason)
-            return builder, _as_committed(reply_type.FromString(known.reply), snapshot)
+            return builder, _as_committed(reply_type.FromString(known.reply), snapshot, is_repeated=True)
         reply = decide(snapshot, builder)
         permitted.check(snapshot, builder)
         return builder, reply
@@ -91,7 +93,7 @@ async def write(store: Store, request: Message, reply_type: type[M], decide: Dec
             if not turns.convert(turn, mode):
                 continue
             builder.change_set.reply = _remembered(reply)
-            if (who := calling()) is not None:  # else it is the manager's own work
+            if is_audited and (who := calling()) is not None:  # else it is the manager's own work
                 builder.audit(records.of_write(who, method(), builder.change_set, store.snapshot, raft.node_id))
             outcome = await _to_its_end(store.propose(builder.change_set, raft.term))
         if isinstance(outcome, Committed):
@@ -134,13 +136,14 @@ def _remembered(reply: Message) -> bytes:
     return kept.SerializeToString()
 
 
-def _as_committed(reply: M, view: View) -> M:
+def _as_committed(reply: M, view: View, *, is_repeated: bool = False) -> M:
+    """The reply with its objects as they are now. Who repeats a request may have lost the right to see them."""
     for field, value in reply.ListFields():
         kind = KIND_OF_NOUN.get(field.name)
         if kind is None or not isinstance(value, kind.message):
             continue
         stored = view.get(kind.number, value.id)
-        if stored is not None:
+        if stored is not None and (not is_repeated or permitted.sees(view)(stored)):
             value.ParseFromString(redacted(stored).SerializeToString())
     return reply
 

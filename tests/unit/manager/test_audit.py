@@ -23,9 +23,9 @@ from swarm_api.objects_pb2 import Role, User
 from swarm_api.security.identity import new_key_and_csr
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_manager.errors import JournalFullError, OutcomeUnknownError
-from swarm_manager.rpc.auth import MANAGER, USER, Caller
+from swarm_manager.rpc.auth import MANAGER, USER, WORKER, Caller
 
-from tests.unit.manager.in_process_manager import InProcessManager
+from tests.unit.manager.in_process_manager import WORKER_NODE, InProcessManager
 from tests.unit.manager.valid_requests import CSR
 
 ANN = Caller(USER, "ann")
@@ -179,3 +179,10 @@ async def test_who_may_read_it_needs_the_permission(manager: InProcessManager) -
     read = ReadAuditRequest().SerializeToString()
     codes = [(await manager.call("/swarm.v1.Audit/ReadAudit", Caller(USER, who), read))[0] for who in ("u1", "u2")]
     assert codes == [grpc.StatusCode.OK, grpc.StatusCode.PERMISSION_DENIED]
+
+
+async def test_a_worker_cannot_push_out_records_by_renewing_its_certificate(manager: InProcessManager) -> None:
+    for _ in range(30):
+        renewal = RenewNodeCertificateRequest(csr_pem=CSR)
+        assert await send(manager, "RenewNodeCertificate", renewal, Caller(WORKER, WORKER_NODE)) is grpc.StatusCode.OK
+    assert len(log_of(manager)) == 10

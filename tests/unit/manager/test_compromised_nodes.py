@@ -1,6 +1,7 @@
 """One command for a machine that someone else controls."""
 
 import pytest
+from swarm_api.ca_pb2 import RenewNodeCertificateRequest
 from swarm_api.control_pb2 import RemoveCompromisedNodeRequest, RemoveCompromisedNodeResponse
 from swarm_api.naming import BUILDER_LABEL
 from swarm_api.objects_pb2 import Secret, Service, Task, User
@@ -12,14 +13,16 @@ from swarm_manager.ca import pki
 from swarm_manager.ca.rotation import trusted
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.control.all_rpcs import ControlRpcs
+from swarm_manager.control.node_certificates import NodeCertificateRpcs
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import RefusedError
 from swarm_manager.leader.ca_rotation import CaRotator
-from swarm_manager.rpc.auth import USER, Caller, set_caller
+from swarm_manager.rpc.auth import USER, WORKER, Caller, set_caller
 from swarm_manager.store.interface import MemberStatus
 
 from tests.unit.manager.in_process_manager import CA
 from tests.unit.manager.stores import MemoryStore, cluster, node
+from tests.unit.manager.valid_requests import CSR
 
 
 @pytest.fixture
@@ -80,6 +83,18 @@ async def test_a_manager_knew_every_secret_and_could_have_any_certificate_issued
     assert list(answer.users) == ["ann"]
     (ann,) = store.snapshot.users.values()
     assert [one.HasField("revoked_at") for one in ann.certificates] == [True, False], "the caller's own stays"
+
+
+async def test_a_demoted_manager_knew_as_much(store: MemoryStore) -> None:
+    demoted = node("m4", NodeRole.NODE_ROLE_MANAGER)
+    demoted.spec.role = NodeRole.NODE_ROLE_WORKER
+    store.put(demoted)
+    set_caller(Caller(WORKER, "m4"))
+    await NodeCertificateRpcs(store).RenewNodeCertificate(RenewNodeCertificateRequest(csr_pem=CSR))
+    assert store.snapshot.nodes["m4"].role == NodeRole.NODE_ROLE_WORKER
+    set_caller(Caller(USER, "ann", fingerprint="f2"))
+    answer = await remove(store, "m4")
+    assert (answer.was_manager, len(answer.secrets), list(answer.users)) == (True, 2, ["ann"])
 
 
 async def test_new_keys_are_made_when_the_manager_can_no_longer_read_them(store: MemoryStore) -> None:

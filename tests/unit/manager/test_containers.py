@@ -25,6 +25,7 @@ from swarm_api.containers_pb2 import (
     ReadLogsRequest,
     RunRequest,
     RunStart,
+    StatPathRequest,
 )
 from swarm_api.control_pb2 import CreateServiceRequest, CreateServiceResponse, RemoveRequest
 from swarm_api.objects_pb2 import Network, Service, Task, Volume
@@ -354,6 +355,7 @@ async def test_a_refused_connection_does_not_keep_the_next_one_out_of_the_audit_
         ("PutArchive", PutArchiveRequest(start={"task_id": "shop"}), "copy to"),
         ("Forward", ForwardRequest(start={"task_id": "shop"}), "forward to"),
         ("ListProcesses", ListProcessesRequest(task_id="shop", ps_options="eww"), "list processes of"),
+        ("StatPath", StatPathRequest(task_id="shop", path="/etc"), "look into"),
         ("ReadLogs", ReadLogsRequest(selection={"tasks": ["shop_web1w1"]}), "read logs of"),
     ],
 )
@@ -367,10 +369,28 @@ async def test_the_audit_log_has_each_use_of_a_container_and_its_end(rpc: str, f
     rpcs = ContainerRpcs(store, Asked(), record, None)  # type: ignore[arg-type]  # only Run asks
     path = f"/swarm.v1.Containers/{rpc}"
     door, request = door_to({path: getattr(rpcs, rpc)}), first.SerializeToString()
-    if rpc == "ListProcesses":
+    if rpc in ("ListProcesses", "StatPath"):
         await door.handle(LOCAL_ADMIN, path, request)
     else:
         [one async for one in door.stream(LOCAL_ADMIN, path, request if rpc == "GetArchive" else serialized(first))]
     await until(lambda: bool(recorded) and "ended" in recorded[-1])
     uses = [(one["method"], one["objects"][0]["verb"], one["objects"][0]["name"]) for one in recorded]
     assert uses == [(rpc, verb, "shop_web.1")] * 2
+
+
+async def test_a_viewer_cannot_push_out_records_and_cannot_hide_a_look_in_a_flood() -> None:
+    recorded: list[dict[str, Any]] = []
+
+    async def record(records: list[bytes]) -> None:
+        await asyncio.sleep(0)
+        recorded.extend(json.loads(b"{%s}" % one) for one in records)
+
+    store = furnished(cluster(), node("w1"), task("shop_web"), task("shop_db"), person("vera", "viewer"))
+    path = "/swarm.v1.Containers/ListProcesses"
+    door = door_to({path: ContainerRpcs(store, Asked(), record, None).ListProcesses})  # type: ignore[arg-type]
+    vera = Caller(USER, "vera", fingerprint="of vera", proof=b"x")
+    for task_id in ("shop_web", "shop_db"):
+        request = ListProcessesRequest(task_id=task_id).SerializeToString()
+        await asyncio.gather(*(door.handle(vera, path, request) for _ in range(300)))
+    looks = [one["objects"][0]["name"] for one in recorded if "ended" not in one]
+    assert 100 <= looks.count("shop_web.1") <= 101 and looks.count("shop_db.1") == 1
