@@ -30,11 +30,12 @@ from swarm_api.kinds import CONFIG, SECRET, Kind, kind_of
 from swarm_api.objects_pb2 import Config, Secret
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 
-from swarm_manager.control.permitted import find, sees
+from swarm_manager.control.permitted import find, require, sees
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, reply_with
 from swarm_manager.control.versions import plan_update, updated_spec, versions_of
 from swarm_manager.control.writes import check_spec, write
+from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
@@ -90,6 +91,7 @@ class DataObjectRpcs(ResourceServicer):
     ) -> M:
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> M:
             existing = find(snapshot, kind, request.id)
+            require(snapshot, ["update"], kind.noun, permission_name(existing))  # else "unchanged" confirms a guess
             spec = updated_spec(existing, request.spec)
             if spec == existing.spec:
                 return reply_with(reply_type, existing)

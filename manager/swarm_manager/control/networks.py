@@ -19,14 +19,15 @@ from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import Network, NetworkEndpoint, Node, Task
 from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
 from swarm_api.spec.validation_network import ipv4_network
-from swarm_api.specs_pb2 import NetworkSpec
+from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, NetworkSpec
 from swarm_api.tunnel_addresses import tunnel_subnet
 
-from swarm_manager.control.permitted import described, find, sees
+from swarm_manager.control.permitted import described, find, may_be_privileged, sees
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.writes import check_spec
-from swarm_manager.core.allocate.subnets import routed_ipv6_subnets, routed_subnets
+from swarm_manager.core.access.policies import policy_of
+from swarm_manager.core.allocate.subnets import address_pools, routed_ipv6_subnets, routed_subnets
 from swarm_manager.core.dispatch.assignments import is_serving
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -81,6 +82,7 @@ def new_network(view: View, spec: NetworkSpec) -> Network:
     refuse_taken_name(view, NETWORK, name)
     if spec.ingress:
         raise BadRequestError("The cluster makes its ingress network by itself; there is only one.")
+    _refuse_foreign_subnet(view, spec)
     if ipv4_config(spec).subnet:
         _refuse_overlap(view, spec)
     if is_macvlan(spec):
@@ -88,6 +90,20 @@ def new_network(view: View, spec: NetworkSpec) -> Network:
     if ipv6_config(spec).subnet:
         _refuse_ipv6_overlap(view, spec)
     return Network(id=new_id(), spec=spec)
+
+
+def _refuse_foreign_subnet(view: View, spec: NetworkSpec) -> None:
+    """Nodes send their own traffic for a subnet into its network, so a restricted user gets only the cluster's."""
+    name = spec.annotations.name
+    if policy_of(view.cluster, name)[0] != PRIVILEGE_POLICY_RESTRICTED or may_be_privileged(view, name):
+        return
+    pools, ipv4 = address_pools(view), ipv4_config(spec).subnet
+    is_in_pool = not ipv4 or any(ipaddress.IPv4Network(ipv4).subnet_of(pool) for pool in pools)
+    if foreign := ipv6_config(spec).subnet if is_in_pool else ipv4:
+        raise RefusedError(
+            f"Network {name} asks for the subnet {foreign}, and the policy restricted allows only "
+            f"{', '.join(map(str, pools))}; choose one there, or name none and let the cluster choose."
+        )
 
 
 def _refuse_addresses_of_nodes(view: View, ip_range: ipaddress.IPv4Network) -> None:

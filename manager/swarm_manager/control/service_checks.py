@@ -137,7 +137,8 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
     policy, bind_roots = policy_of(view.cluster, name)
     macvlans = macvlans_of(view, spec.task)
     before = TaskSpec() if existing is None else existing.spec.task
-    keeps = before.container == spec.task.container or grants(view).may("update", "policy", "")
+    is_same = (before.container, before.log_driver) == (spec.task.container, spec.task.log_driver)
+    keeps = is_same or grants(view).may("update", "policy", "")
 
     def asked(policy: PrivilegePolicy.ValueType, roots: Sequence[str] = bind_roots) -> list[str]:
         had = privileges(before, policy, roots, macvlans) if keeps else []

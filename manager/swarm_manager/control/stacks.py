@@ -254,6 +254,7 @@ class Deployment:
         if existing is None:
             self._create(new_data_object(self._txn, spec))
             return
+        permitted.require(self._txn, ["update"], kind.noun, spec.annotations.name)  # else "unchanged" confirms a guess
         if existing.spec == spec:
             self._note(existing, StackChange.ACTION_UNCHANGED)
             return

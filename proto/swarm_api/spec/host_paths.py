@@ -23,7 +23,7 @@ _OUT_OF_BOUNDS = (
 _ENGINE_SOCKET = "docker.sock"  # of an engine without root, wherever it is
 _PROCESS = re.compile(r"/proc/(?:\d+|self|thread-self)(?:/|$)")  # has links to every file of the node
 #: File systems that a volume may mount; others are disks of the node, or are put together from its folders.
-_VOLUME_TYPES = frozenset({"", "nfs", "nfs4", "cifs", "smb3", "tmpfs"})
+_VOLUME_TYPES = frozenset({"", "none", "bind", "nfs", "nfs4", "cifs", "smb3", "tmpfs"})
 
 
 def folder_of(mount: Mount) -> str:
@@ -41,10 +41,14 @@ def trespass(mount: Mount, roots: Iterable[str] | None = None, real: Callable[[s
 
     `roots`: the only folders that may be given; None: all but the cluster's and the engine's. `real` resolves links.
     """
-    folder = folder_of(mount)
-    if not folder:
-        kind = _local_options(mount).get("type", "").lower()
-        return "" if kind in _VOLUME_TYPES else f"{mount.source} with the volume option type={kind}"
+    options = _local_options(mount)
+    kind, flags = options.get("type", "").lower(), options.get("o", "")
+    # The kernel ignores the type of a bind. The engine takes only these exact words for one.
+    is_surely_bind = "{{" not in flags and not {"bind", "rbind"}.isdisjoint(flags.split(","))
+    if kind not in _VOLUME_TYPES and not is_surely_bind:
+        return f"{mount.source} with the volume option type={kind}"
+    if not (folder := folder_of(mount)):
+        return ""
     allowed = None if roots is None else [canonical(real(canonical(root))) for root in roots]
     # The engine removes `..` from the path of a bind by itself, and leaves it to the kernel in a volume's.
     for path in {canonical(real(canonical(folder))), canonical(real("/" + folder))}:
@@ -56,8 +60,8 @@ def trespass(mount: Mount, roots: Iterable[str] | None = None, real: Callable[[s
 def detour(written: Mount, expanded: Mount, roots: Iterable[str], real: Callable[[str], str]) -> str:
     """The forbidden place that only the mount's templates or symbolic links lead to; empty: there is none."""
     for allowed in (None, list(roots) or None):
-        if not trespass(written, allowed) and trespass(expanded, allowed, real):
-            return real(folder_of(expanded)) if folder_of(expanded) else trespass(expanded)
+        if not trespass(written, allowed) and (place := trespass(expanded, allowed, real)):
+            return real(place) if place == folder_of(expanded) else place
     return ""
 
 

@@ -19,6 +19,8 @@ _BASELINE_CAPABILITIES = frozenset(
     }
 )
 _RESTRICTED_CAPABILITIES = frozenset({"NET_BIND_SERVICE"})
+_RESTRICTED_RUNTIMES = frozenset({"", "runc", "runsc"})  # others may give devices
+_RESTRICTED_LOG_DRIVERS = frozenset({"", "none", "local", "json-file", "journald"})  # others connect to any socket
 #: The engine's own profiles, by the names that Docker, its AppArmor profile and Kubernetes have for them.
 _ENGINE_PROFILES = frozenset({"runtime/default", "builtin", "docker-default"})
 _SELINUX_TYPES = frozenset({"container_t", "container_init_t", "container_kvm_t"})
@@ -49,7 +51,26 @@ def privileges(
         key: f"networks {name} (macvlan)" for key, name in (macvlans or {}).items()
     }
     networks = [exposed[attachment.target] for attachment in task.networks if attachment.target in exposed]
-    return networks + list(_privileges(task.container, list(bind_roots) if is_restricted else None))
+    asked = networks + list(_privileges(task.container, list(bind_roots) if is_restricted else None))
+    return [*asked, *_settings_of_node(task)] if is_restricted else asked
+
+
+def _settings_of_node(task: TaskSpec) -> Iterator[str]:
+    """What the engine and its runtime carry out as root on the node, outside the container."""
+    spec = task.container
+    if spec.device_requests:
+        yield "gpus"
+    if spec.runtime not in _RESTRICTED_RUNTIMES:
+        yield f"runtime {spec.runtime}"
+    if spec.cgroup_parent:
+        yield f"cgroup_parent {spec.cgroup_parent}"
+    yield from (f"annotations {name}" for name in sorted(spec.annotations))
+    if spec.oom_score_adj < 0:
+        yield f"oom_score_adj {spec.oom_score_adj}"
+    if spec.oom_kill_disable:
+        yield "oom_kill_disable"
+    if task.log_driver.name not in _RESTRICTED_LOG_DRIVERS:
+        yield f"logging {task.log_driver.name}"
 
 
 def _privileges(spec: ContainerSpec, roots: list[str] | None) -> Iterator[str]:

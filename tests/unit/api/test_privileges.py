@@ -2,6 +2,7 @@
 
 import os
 from pathlib import Path
+from typing import Any
 
 import pytest
 from swarm_api.spec.host_paths import detour
@@ -144,3 +145,27 @@ def test_links_and_templates_lead_nowhere_else(tmp_path: Path) -> None:
     assert leads(f"{tmp_path}/data/1", roots=(f"{tmp_path}/data",)) == ""
     assert leads("/run/docker.sock") == ""  # allowed, as it is written
     assert leads("/srv/older", roots=(own,)) == ""  # allowed before there were roots
+
+
+@pytest.mark.parametrize("flags", ["lowerdir=/var/lib/raftswarm:/srv/a/x\\, bind", "lowerdir=/:/srv/a/{{.Task.Slot}}"])
+def test_what_only_looks_like_a_bind_mounts_no_other_file_system(flags: str) -> None:
+    """The engine does not trim the words of `o`, and hands those that it does not know to the kernel."""
+    mount = volume(type="overlay", device="/srv/a", o=flags)
+    assert refused(mount) and refused(mount, "/srv/a")
+
+
+@pytest.mark.parametrize(
+    ("task", "named"),
+    [
+        ({"container": {"device_requests": [{"driver": "cdi"}]}}, "gpus"),
+        ({"container": {"runtime": "nvidia"}}, "runtime nvidia"),
+        ({"container": {"cgroup_parent": "system.slice"}}, "cgroup_parent system.slice"),
+        ({"container": {"annotations": {"org.systemd.property.X": "1"}}}, "annotations org.systemd.property.X"),
+        ({"container": {"oom_score_adj": -1000}}, "oom_score_adj -1000"),
+        ({"container": {"oom_kill_disable": True}}, "oom_kill_disable"),
+        ({"log_driver": {"name": "syslog", "options": {"syslog-address": "unix:///run/x"}}}, "logging syslog"),
+    ],
+)
+def test_restricted_leaves_no_say_in_how_the_node_runs_a_container(task: dict[str, Any], named: str) -> None:
+    assert privileges(TaskSpec(**task), RESTRICTED) == [named]
+    assert privileges(TaskSpec(**task), BASELINE) == []

@@ -387,6 +387,46 @@ async def test_to_update_a_secret_needs_no_permission_to_create_one(ask: Ask, st
     refused(await ask("bob", "RemoveSecret", api.RemoveRequest(id="shop_secret")))
 
 
+@pytest.mark.parametrize("guess", [b"right", b"wrong"])
+async def test_who_may_not_update_a_secret_cannot_test_a_guess(ask: Ask, store: MemoryStore, guess: bytes) -> None:
+    secret = copy_of(store.snapshot.secrets["secret-blog"])
+    secret.spec.data = b"right"
+    store.put(secret, role("adder", "create secret", "create stack", "update stack"))
+    store.put(person("eve", "viewer", "adder", "deployer@shop"))
+    spec = copy_of(secret.spec)
+    spec.data = guess
+    refused(await ask("eve", "UpdateSecret", api.UpdateSecretRequest(id="blog_secret", spec=spec)))
+    refused(await ask("eve", "DeployStack", api.DeployStackRequest(name="blog", secrets=[spec], dry_run=True)))
+
+
+async def test_a_repeated_request_shows_nothing_that_its_caller_may_no_longer_see(ask: Ask, store: MemoryStore) -> None:
+    store.put(person("eve", "deployer@shop", "deployer@blog"))
+    spec = {"annotations": {"name": "blog_x"}, "data": b"text"}
+    request = api.CreateConfigRequest(spec=spec, request_id="r1")
+    created = (await ask("eve", "CreateConfig", request)).config
+    assert (await ask("eve", "CreateConfig", request)).config == created
+    store.put(person("eve", "deployer@shop"))
+    assert (await ask("eve", "CreateConfig", request)).config == Config(id=created.id)
+
+
+@pytest.mark.parametrize(
+    ("subnet", "is_refused"),
+    [("8.8.8.0/24", True), ("10.0.0.0/8", True), ("fd00:1::/64", True), ("10.130.0.0/24", False)],
+)
+async def test_a_restricted_user_leads_no_traffic_of_nodes_into_a_network(
+    ask: Ask, store: MemoryStore, subnet: str, is_refused: bool
+) -> None:
+    strict = copy_of(store.snapshot.cluster)
+    strict.spec.policy = PrivilegePolicy.PRIVILEGE_POLICY_RESTRICTED
+    store.put(strict)
+    spec = {"annotations": {"name": "shop_x"}, "ipam": [{"subnet": subnet}], "ipv6": ":" in subnet}
+    answer = await ask("bob", "CreateNetwork", api.CreateNetworkRequest(spec=spec))
+    if is_refused:
+        assert "policy restricted" in refused(answer, grpc.StatusCode.FAILED_PRECONDITION)
+        answer = await ask("alice", "CreateNetwork", api.CreateNetworkRequest(spec=spec))
+    assert answer.network.id
+
+
 async def test_no_one_adds_to_the_stack_of_others(ask: Ask, store: MemoryStore) -> None:
     """Who removes a stack or prunes it would need a permission for the alien object, and be refused."""
     store.put(person("bea", "deployer@blog"))

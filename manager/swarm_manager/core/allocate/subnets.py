@@ -88,10 +88,15 @@ def _ready_nodes(view: View) -> Iterator[Node]:
     return (node for node in view.nodes.values() if node.status.state == NodeState.NODE_STATE_READY)
 
 
+def address_pools(view: View) -> list[ipaddress.IPv4Network]:
+    """The ranges from which the cluster chooses subnets."""
+    chosen = view.cluster.spec.address_pools if view.cluster is not None else ()
+    return [ipaddress.IPv4Network(text, strict=False) for text in chosen or ADDRESS_POOLS]
+
+
 def _from_pools(view: View, network: Network, taken: list[tuple[int, int]]) -> str | None:
     settings = view.cluster.spec if view.cluster is not None else ClusterSpec()
-    for text in settings.address_pools or ADDRESS_POOLS:
-        pool = ipaddress.IPv4Network(text, strict=False)
+    for pool in address_pools(view):
         prefix_length = max(settings.subnet_prefix_length or SUBNET_PREFIX_LENGTH, pool.prefixlen)
         if extra := _INGRESS_EXTRA_BITS * network.spec.ingress + _ATTACHABLE_EXTRA_BITS * network.spec.attachable:
             shortest = max(prefix_length - extra, pool.prefixlen + _LARGE_POOL_BITS)
