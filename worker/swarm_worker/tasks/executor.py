@@ -253,8 +253,12 @@ class TaskExecutor:
         if sources and sources[-1].host != parse_image(image).registry:  # a mounted image from elsewhere
             sources = ()
 
+        loop = asyncio.get_running_loop()
+
+        def progress(text: str) -> None:
+            loop.call_soon_threadsafe(self._report_fetch, task_ids, text)
+
         async def pull() -> None:
-            progress = functools.partial(asyncio.get_running_loop().call_soon_threadsafe, self._report_fetch, task_ids)
             async with self._pull_turns.setdefault(image, asyncio.Lock()):  # they would remove each other's tags
                 log.info("pulling image", image=image)
                 await self._run_in(self._pulls, self._runtime.pull, image, sources, progress)
