@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import click
 from swarm_api.enums import from_label
 from swarm_api.specs_pb2 import ContainerSpec
-from swarm_api.syntax.container_options import parse_device, parse_gpus, parse_ulimit
+from swarm_api.syntax.container_options import parse_device, parse_gpus, parse_security_option, parse_ulimit
 from swarm_api.syntax.csv_fields import split_pair
 from swarm_api.syntax.quantities import parse_size
 
@@ -62,7 +62,7 @@ _LISTS = (
     _List("ulimit", "ulimits", "NAME=SOFT[:HARD]", "a ulimit", parse_ulimit, lambda u: str(u.name)),
     _List("device", "devices", "PATH[:TARGET[:rwm]]", "a host device", parse_device, lambda d: d.container_path),
     _List("device-cgroup-rule", "device_cgroup_rules", "RULE", "a device cgroup rule"),
-    _List("security-opt", "security_opt", "OPTION", "a security option"),
+    _List("security-opt", "security_opt", "OPTION", "a security option", parse_security_option),
 )
 _MAPS = (
     _List("sysctl", "sysctls", "KEY=VALUE", "a sysctl option", _pair),

@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 from typing import Any, TypeVar
 
 import click
-from swarm_api.compose.load import Project, find_files, load
+from swarm_api.compose.load import Project, load, load_found
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -26,8 +26,8 @@ class ProjectChoice:
 
         With `is_for_convert`, some of the problems are left for `convert` to report.
         """
-        return load(
-            list(self.files) or find_files(Path()),
+        read = partial(load, self.files) if self.files else partial(load_found, Path())
+        return read(
             name=self.name,
             profiles=self.profiles,
             env_files=self.env_files,

@@ -9,16 +9,16 @@ from functools import partial
 from typing import Any
 
 from swarm_api.compose.convert_build import ssh_agents
-from swarm_api.compose.convert_files import SECRETS_FOLDER
 from swarm_api.compose.convert_mounts import FOLDER_KEY, driver_options, folder_of
 from swarm_api.compose.convert_networks import used_networks
 from swarm_api.compose.convert_service import environment, labels_of, long_ports
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, names_of
-from swarm_api.compose.paths import absolute, additional_context, build_context
+from swarm_api.compose.paths import SECRETS_FOLDER, absolute, additional_context, build_context
 from swarm_api.compose.reader import Octal
 from swarm_api.compose.section import Section, Warnings, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies, named_volumes
+from swarm_api.compose.variables import filled
 from swarm_api.compose.volumes import Volume, long_volumes
 from swarm_api.compose.words import words
 from swarm_api.syntax.container_options import parse_device
@@ -122,8 +122,7 @@ def _build(project: Project, written: Any) -> dict[str, Any]:
     if "dockerfile_inline" not in build:
         build.setdefault("dockerfile", "Dockerfile")
     if "args" in build:
-        args = {key: project.lookup(key) if value is None else value for key, value in pairs(build["args"]).items()}
-        build["args"] = _with_forms(args)
+        build["args"] = _with_forms(filled(pairs(build["args"]), project.lookup))
     if "labels" in build:
         build["labels"] = texts_by_key(build["labels"])
     if "additional_contexts" in build:

@@ -10,12 +10,15 @@ the deployment, as configs.  A change of a file then updates the services that m
 
 import hashlib
 import os
+import posixpath
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarm_api.compose.names import Names
 from swarm_api.naming import STACK_LABEL
+from swarm_api.spec.host_paths import is_below
 from swarm_api.specs_pb2 import ConfigSpec
 from swarm_api.types_pb2 import ConfigReference, FileTarget
 
@@ -32,17 +35,23 @@ class CarriedFiles:
     names: Names
     configs: dict[Path, ConfigSpec] = field(default_factory=dict)
 
-    def carry(self, source: Path, target: str, project: Path) -> list[ConfigReference]:
-        """The references by which a container sees a file or a folder at `target`; none when it cannot be carried.
+    def carry(self, source: Path, target: str, project: Path, mounted: Iterable[str]) -> list[ConfigReference] | None:
+        """The references by which a container sees a file or a folder at `target`; None when it cannot be carried.
 
-        `project` is the folder of the compose file, which the names do not depend on.
+        `project` is the folder of the compose file, which the names do not depend on.  `mounted` has the targets of all
+        mounts: those inside the folder hide its files.
         """
         files = [source] if source.is_file() else _small_folder(source)
+        if not files:
+            return None
+        inner = [one for one in map(posixpath.normpath, mounted) if not is_below(posixpath.normpath(target), one)]
+        places = {path: _place(path, source, target) for path in files}
+        shown = {path: place for path, place in places.items() if not any(is_below(place, one) for one in inner)}
         size_bytes = sum(len(spec.data) for spec in self.configs.values())
-        size_bytes += sum(path.stat().st_size for path in files if path not in self.configs)
+        size_bytes += sum(path.stat().st_size for path in shown if path not in self.configs)
         if size_bytes > MAX_SIZE_BYTES:
-            return []
-        return [self._reference(path, _place(path, source, target), project) for path in files]
+            return None
+        return [self._reference(path, place, project) for path, place in shown.items()]
 
     def _reference(self, path: Path, target: str, project: Path) -> ConfigReference:
         if path not in self.configs:
@@ -73,8 +82,9 @@ def is_for_data(source: Path) -> bool:
 def _small_folder(folder: Path) -> list[Path]:
     """The files below the folder; none when there are too many, or others than plain files."""
     found: list[Path] = []
-    for inner, _, names in os.walk(folder):
+    for inner, folders, names in os.walk(folder):
         found += [Path(inner, name) for name in names]
+        found += [Path(inner, name) for name in folders if Path(inner, name).is_symlink()]  # not walked
         if len(found) > MAX_FILES or not all(path.is_file() for path in found):
             return []
     return sorted(found)

@@ -9,6 +9,7 @@ from swarm_api.builds_pb2 import BuildOptions
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import absolute, additional_context, build_context, is_remote
 from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
+from swarm_api.compose.variables import filled
 from swarm_api.syntax.quantities import parse_size
 
 
@@ -56,7 +57,7 @@ def build_of(project: Project, section: Section, service: str, image: str, *, is
 
 
 def _options(project: Project, build: Section, platform: str) -> BuildOptions:
-    args = {key: project.lookup(key) if value is None else value for key, value in pairs(build.take("args")).items()}
+    args = filled(pairs(build.take("args")), project.lookup)
     platforms = texts(build.take("platforms"))
     try:
         shm_size_bytes = parse_size(build.take("shm_size", 0))
@@ -97,7 +98,7 @@ def _secrets(project: Project, build: Section) -> Iterator[tuple[str, Path | str
         definition = project.section("secrets").get(name, {})
         identity = str(wanted.take("target") or name)
         if "environment" in definition:
-            yield identity, project.lookup(definition["environment"])
+            yield identity, project.lookup_at(("secrets", name))(definition["environment"])
         elif "file" in definition:
             yield identity, Path(absolute(project.folder, definition["file"]))
         else:

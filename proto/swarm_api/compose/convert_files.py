@@ -7,14 +7,13 @@ from swarm_api import defaults
 from swarm_api.bounded_file import read_bounded
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
-from swarm_api.compose.paths import with_home
+from swarm_api.compose.paths import SECRETS_FOLDER, with_home
 from swarm_api.compose.section import Section, texts_by_key
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 from swarm_api.syntax.quantities import parse_mode
 from swarm_api.types_pb2 import ConfigReference, FileTarget, SecretReference
 
 _DEFAULT_MODE = 0o444
-SECRETS_FOLDER = "/run/secrets/"
 
 
 def secret_spec(project: Project, name: str, section: Section) -> SecretSpec:
@@ -59,7 +58,7 @@ def _data(project: Project, section: Section, what: str) -> bytes:
             reason = f"the file {path} cannot be read ({error.strerror})"
             raise section.error(reason, (*section.position, source)) from error
     elif source == "environment":
-        found = project.lookup(value)
+        found = project.lookup_at(section.position)(value)
         if found is None:
             raise section.error(f"the variable {value} is not set", (*section.position, source))
         data = found.encode()

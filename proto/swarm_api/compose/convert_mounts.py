@@ -31,7 +31,10 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
     container, is_pinned = spec.task.container, _is_pinned(spec)
     for key in ("volumes", "volumes_from"):
         section.take(key)
-    for volume in volumes_of(project, short, section.warnings):
+    volumes = list(volumes_of(project, short, section.warnings))
+    scratch = [_tmpfs(str(item), Section({}, position, section.warnings)) for item, position in section.items("tmpfs")]
+    mounted = [*(str(volume.keys.get("target")) for volume in volumes), *(mount.target for mount in scratch)]
+    for volume in volumes:
         place = Section(volume.keys, volume.position, section.warnings)
         folder = folder_of(project, place)
         mount = _mount(project, carried.names, place)
@@ -40,13 +43,12 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
             mount.volume_labels[STACK_LABEL] = carried.names.stack
         elif mount.type == Mount.TYPE_BIND and folder is not None:
             stays = is_pinned and volume.keys.get("read_only") is False
-            container.configs.extend(_carry(mount, carried, folder, place, stays=stays))
+            container.configs.extend(_carry(mount, carried, folder, place, mounted, stays=stays))
         if mount.bind_create_source and not is_pinned:
             mount.bind_create_source, mount.bind_create_on_only_node = False, True
         if mount.target:
             container.mounts.append(mount)
-    for item, position in section.items("tmpfs"):
-        container.mounts.append(_tmpfs(str(item), Section({}, position, section.warnings)))
+    container.mounts.extend(scratch)
 
 
 def _is_pinned(spec: ServiceSpec) -> bool:
@@ -63,7 +65,9 @@ def folder_of(project: Project, volume: Section) -> Path | None:
     return None if str(volume.get("source", "")).startswith(("/", "~")) else project.folder
 
 
-def _carry(mount: Mount, carried: CarriedFiles, folder: Path, place: Section, *, stays: bool) -> list[ConfigReference]:
+def _carry(
+    mount: Mount, carried: CarriedFiles, folder: Path, place: Section, mounted: list[str], *, stays: bool
+) -> list[ConfigReference]:
     """Carry what a relative path names to the nodes (`carried_files`); then the mount itself is emptied.
 
     What `stays` is written to by a task on a certain node, and is a path of that node.
@@ -81,8 +85,8 @@ def _carry(mount: Mount, carried: CarriedFiles, folder: Path, place: Section, *,
     mount.bind_create_source = False  # an empty folder cannot stand for the user's files
     if stays:
         return []
-    references = carried.carry(source, mount.target, folder)
-    if not references:
+    references = carried.carry(source, mount.target, folder, mounted)
+    if references is None:
         place.warnings.add(
             place.position,
             f"is too large to be sent to the nodes, or no plain file: {source} must exist on the node of each task.",
@@ -91,7 +95,7 @@ def _carry(mount: Mount, carried: CarriedFiles, folder: Path, place: Section, *,
         if not mount.read_only:
             place.warnings.add(place.position, "is sent to the nodes; containers see it read-only.")
         mount.Clear()
-    return references
+    return references or []
 
 
 def _name_volume(project: Project, names: Names, mount: Mount, short: str) -> None:

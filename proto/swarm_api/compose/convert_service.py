@@ -2,10 +2,13 @@
 
 import ipaddress
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import islice
+from pathlib import Path
 from typing import Any, TypeVar
 
+from swarm_api.addresses import LOOPBACK
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.carried_files import CarriedFiles
 from swarm_api.compose.convert_deploy import apply_deploy
@@ -18,12 +21,13 @@ from swarm_api.compose.paths import absolute
 from swarm_api.compose.reader import Position
 from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies
+from swarm_api.compose.variables import Lookup, Variables, filled
 from swarm_api.compose.words import take_words
 from swarm_api.defaults import MAX_PUBLISHED_PORTS
 from swarm_api.naming import STACK_LABEL, name_error
 from swarm_api.spec.templates import quote_foreign
 from swarm_api.specs_pb2 import ContainerSpec, Device, Hook, ServiceDependency, ServiceSpec, Ulimit
-from swarm_api.syntax.container_options import parse_device
+from swarm_api.syntax.container_options import parse_device, parse_security_option
 from swarm_api.syntax.placement import take_placement
 from swarm_api.syntax.ports import (
     is_any_address,
@@ -81,6 +85,10 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
         lambda: _classic_placement(spec, names, project, section),
         lambda: _health(container.healthcheck, section),
         lambda: _isolation(container, section),
+        lambda: container.security_opt.extend(
+            section.parsed(str(item), partial(parse_security_option, folder=project.folder), position)
+            for item, position in section.items("security_opt")
+        ),
         lambda: add_mounts(spec, project, carried, short, section),
         lambda: container.secrets.extend(secret_references(names, section)),
         lambda: container.configs.extend(config_references(names, section)),
@@ -168,24 +176,29 @@ def labels_of(project: Project, section: Section) -> dict[str, str]:
     """`label_file`, overridden by `labels`."""
     found: dict[str, str | None] = {}
     for path, position in section.items("label_file"):
-        found.update(_read(project, section, position, path))
+        found.update(_read(project, section, position, path, project.lookup_at(position), found))
     return {key: value or "" for key, value in (found | pairs(section.take("labels"))).items()}
 
 
 def environment(project: Project, section: Section) -> dict[str, str | None]:
     """`env_file`, overridden by `environment`; a NAME without a value is taken from the shell, if it is set there."""
+    outer = project.lookup_at(section.position)
+    written = filled(pairs(section.take("environment")), outer)
+    if "" in written:
+        raise section.error("a variable has no name", (*section.position, "environment"))
+
+    def lookup(name: str) -> str | None:
+        value = outer(name)
+        return written.get(name) if value is None else value
+
     found: dict[str, str | None] = {}
     for item, position in section.items("env_file"):
         entry = Section({"path": item} if isinstance(item, str) else item, position, section.warnings)
         path, is_required, form = entry.take("path", ""), entry.take("required", True), entry.take("format", "")
         entry.finish()
         if is_required is not False or os.path.exists(absolute(project.folder, path)):  # noqa: PTH110 - never raises
-            found.update(_read(project, section, position, path, is_raw=form == "raw"))
-    for key, value in pairs(section.take("environment")).items():
-        if not key:
-            raise section.error("a variable has no name", (*section.position, "environment"))
-        found[key] = project.lookup(key) if value is None else value
-    return found
+            found.update(_read(project, section, position, path, lookup, found, is_raw=form == "raw"))
+    return found | written
 
 
 def _entries(variables: dict[str, str | None]) -> list[str]:
@@ -193,13 +206,20 @@ def _entries(variables: dict[str, str | None]) -> list[str]:
 
 
 def _read(
-    project: Project, section: Section, position: Position, path: object, *, is_raw: bool = False
-) -> Mapping[str, str | None]:
+    project: Project,
+    section: Section,
+    position: Position,
+    path: object,
+    lookup: Lookup,
+    earlier: Variables,
+    *,
+    is_raw: bool = False,
+) -> Variables:
     """The variables of an env file; ComposeError also says where the compose file names it."""
     try:
-        return project.env_file(path, is_raw=is_raw)
+        return project.env_files.read(Path(absolute(project.folder, path)), lookup, earlier, is_raw=is_raw)
     except ComposeError as error:
-        raise section.error(str(error), position) from error
+        raise section.error(str(error), position, kind=type(error)) from error
 
 
 def _health(check: HealthConfig, section: Section) -> None:
@@ -225,7 +245,7 @@ def _health(check: HealthConfig, section: Section) -> None:
 def _isolation(container: ContainerSpec, section: Section) -> None:
     """Privileges, namespaces, DNS, devices and limits."""
     container.privileged = bool(section.take("privileged", False))
-    for key in ("cap_add", "cap_drop", "security_opt"):
+    for key in ("cap_add", "cap_drop"):
         getattr(container, key).extend(texts(section.take(key)))
     container.sysctls.update(texts_by_key(section.take("sysctls")))
     container.hosts.extend(_hosts(section))
@@ -359,7 +379,10 @@ def _long_port(section: Section) -> list[PortConfig]:
     if host_ip:
         place = (*section.position, "host_ip")
         section.parsed(host_ip, ipaddress.ip_address, place)
-        if common.publish_mode == PortConfig.PUBLISH_MODE_INGRESS:
+        if common.publish_mode == PortConfig.PUBLISH_MODE_INGRESS and host_ip == "::1":
+            section.warnings.add(section.position, f"is published on {LOOPBACK} in place of ::1.")
+            common.host_ip = LOOPBACK
+        elif common.publish_mode == PortConfig.PUBLISH_MODE_INGRESS:
             common.host_ip = section.parsed(host_ip, parse_ingress_address, section.position)
         elif not is_any_address(host_ip):
             common.host_ip = host_ip

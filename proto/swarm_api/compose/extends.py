@@ -11,8 +11,9 @@ from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.merge import merge
-from swarm_api.compose.paths import build_context
+from swarm_api.compose.paths import additional_context, build_context
 from swarm_api.compose.reader import MAX_PARTS, Document, Override, untagged, without_tags
+from swarm_api.compose.section import texts_by_key
 
 #: Reads another file: its document, with all variables substituted.
 ReadOther = Callable[[Path], Document]
@@ -115,7 +116,7 @@ def rebased(service: dict[str, Any], inner: Path, outer: Path) -> dict[str, Any]
         return service
 
     def moved(path: str) -> str:
-        return f"./{os.path.relpath(inner / path, outer)}" if path.startswith(".") else path  # still the project's
+        return f"./{os.path.relpath(inner / path, outer)}"  # still the project's
 
     moved_service = dict(service)
     volumes = service.get("volumes")
@@ -125,6 +126,9 @@ def rebased(service: dict[str, Any], inner: Path, outer: Path) -> dict[str, Any]
         parts = {"context": build} if isinstance(build, str) else build
         context = str(parts.get("context", "."))
         moved_service["build"] = parts | {"context": build_context(inner, context)}
+        if isinstance(others := parts.get("additional_contexts"), (dict, list)):
+            contexts = {name: additional_context(inner, one) for name, one in texts_by_key(others).items()}
+            moved_service["build"]["additional_contexts"] = contexts
     for key in ("env_file", "label_file"):
         if files := service.get(key):
             listed = files if isinstance(files, list) else [files]
@@ -135,9 +139,10 @@ def rebased(service: dict[str, Any], inner: Path, outer: Path) -> dict[str, Any]
 def _moved_volume(volume: Any, moved: Callable[[str], str]) -> Any:
     if isinstance(volume, str):
         source, colon, rest = volume.partition(":")
-        return f"{moved(source)}{colon}{rest}" if colon else volume
+        return f"{moved(source)}{colon}{rest}" if colon and source.startswith(".") else volume
     if isinstance(volume, dict) and volume.get("type") == "bind":
-        return volume | {"source": moved(str(volume.get("source", "")))}
+        source = str(volume.get("source", ""))
+        return volume if source[:1] in ("", "/", "~") else volume | {"source": moved(source)}
     return volume.value if isinstance(volume, Override) else volume
 
 

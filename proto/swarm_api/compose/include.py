@@ -1,8 +1,8 @@
 """`include`: whole compose files of other folders, as parts of this one.
 
 Each included project has its own folder, to which its relative paths belong, and its own `.env`, over which the
-variables of the including project win.  What both define must be the same; an included file can be changed only by
-others in the same `path`.
+variables of the including project win.  The including file overrides what it includes; what two included projects
+define must be the same.
 """
 
 import os
@@ -13,7 +13,8 @@ from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.extends import rebased
-from swarm_api.compose.reader import Document, Override, untagged, without_tags
+from swarm_api.compose.merge import merge
+from swarm_api.compose.reader import Document, Override, Reset, untagged, without_tags
 
 _KINDS = ("services", "networks", "volumes", "secrets", "configs")
 _MAX_DEPTH = 10
@@ -35,6 +36,7 @@ ReadProject = Callable[[Inclusion], Document]
 def add_included(document: Document, folder: Path, read: ReadProject, depth: int) -> list[str]:
     """Put what the document includes in the place of its `include`; returns a sentence for each problem."""
     problems: list[str] = []
+    brought: dict[tuple[str, str], Any] = {}
     for number, entry in enumerate(without_tags(untagged(document.data.pop("include", None))) or ()):
         where = document.where(("include", number))
         if depth > _MAX_DEPTH:
@@ -48,9 +50,13 @@ def add_included(document: Document, folder: Path, read: ReadProject, depth: int
             problems += [f"{where}: {problem}" for problem in error.problems]
             continue
         for kind, name, value in _parts(other.data, inclusion.folder, folder):
-            if _section(document.data, kind).setdefault(name, value) != value:
-                problems.append(f"{where}: {kind}.{name} of the included file is defined here, too; rename one.")
-            document.included[kind, name] = other
+            section = _section(document.data, kind)
+            if (kind, name) not in brought:
+                brought[kind, name], document.included[kind, name] = value, other
+                if not isinstance(section.get(name), (Override, Reset)):
+                    section[name] = merge(value, section.get(name))
+            elif brought[kind, name] != value:
+                problems.append(f"{where}: {kind}.{name} is defined by another included file, too; rename one.")
     return problems
 
 

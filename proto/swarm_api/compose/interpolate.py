@@ -13,7 +13,7 @@ from swarm_api.compose import MAX_PROBLEMS, TooLargeError
 from swarm_api.compose.reader import MAX_CHARACTERS, Document, Override, Position
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_BRACE = re.compile(r"\$\{|\}")
+_BRACE = re.compile(r"[{}]")
 _OPERATORS = (":-", ":?", ":+", "-", "?", "+")
 _MAX_DEPTH = 20  # of variables in the defaults of others
 _MAX_VARIABLES = 100_000
@@ -57,17 +57,20 @@ class Template:
         return _plain(name.group(), lookup, on_unset), name.end()
 
     def _closing_brace(self, at: int) -> int:
-        depth = 0
-        for brace in _BRACE.finditer(self._text, at - 1):
-            if brace[0] == "${":
+        """Where the variable that opens at `at` ends: at the matching brace, or else at the last one."""
+        depth, last = 0, None
+        for brace in _BRACE.finditer(self._text, at):
+            if brace[0] == "{":
                 depth += 1
                 if depth > _MAX_DEPTH:
                     raise ValueError(f"variables are nested more than {_MAX_DEPTH} deep")
             else:
-                depth -= 1
+                depth, last = depth - 1, brace.start()
                 if depth == 0:
-                    return brace.start()
-        raise ValueError(f"'{self._text[at - 1 :][:40]}' has no closing brace (write $$ for a plain $)")
+                    break
+        if last is None:
+            raise ValueError(f"'{self._text[at - 1 :][:40]}' has no closing brace (write $$ for a plain $)")
+        return last
 
     @staticmethod
     def _braced(inner: str, lookup: Lookup, on_unset: Callable[[str], None]) -> str:

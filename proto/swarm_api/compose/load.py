@@ -13,19 +13,19 @@ from swarm_api.compose.extends import resolve_extends
 from swarm_api.compose.include import Inclusion, add_included
 from swarm_api.compose.interpolate import Template, interpolate
 from swarm_api.compose.merge import in_mergeable_form, merge
-from swarm_api.compose.paths import absolute
-from swarm_api.compose.reader import Document, OtherFiles, parse, read_file, without_tags
+from swarm_api.compose.reader import Document, OtherFiles, Position, parse, read_file, without_tags
 from swarm_api.compose.validate import (
     Problem,
     aliased_links,
     declare_volumes,
+    dependencies,
     file_sources,
     reference_problems,
     remove_malformed,
     remove_wrong,
     sentences,
 )
-from swarm_api.compose.variables import Lookup, layered, project_lookup, read_env_file
+from swarm_api.compose.variables import EnvFiles, Lookup, layered
 
 _OVERRIDES = (
     "compose.override.yaml",
@@ -49,7 +49,7 @@ class Project:
     warnings: list[str] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)  #: left for `convert` to report
     defined: dict[str, dict[str, Any]] = field(default_factory=dict)  #: all services, whatever their profiles
-    _env_files: dict[tuple[str, bool], dict[str, str | None]] = field(default_factory=dict, repr=False)
+    env_files: EnvFiles = field(default_factory=EnvFiles, repr=False)
 
     @property
     def services(self) -> dict[str, dict[str, Any]]:
@@ -81,12 +81,12 @@ class Project:
         """The service that each alias in `links` names."""
         return {alias: target for one in self.defined.values() for target, alias in aliased_links(one)}
 
-    def env_file(self, path: object, *, is_raw: bool = False) -> Mapping[str, str | None]:
-        """The variables of an env file, which is read once; ComposeError when it cannot be."""
-        key = absolute(self.folder, path), is_raw
-        if key not in self._env_files:
-            self._env_files[key] = read_env_file(Path(key[0]), self.lookup, is_raw=is_raw)
-        return self._env_files[key]
+    def lookup_at(self, position: Position) -> Lookup:
+        """The variables of a part of the file: an included project has its own."""
+        document = self.document
+        while position[:2] in document.included:
+            document = document.included[position[:2]]
+        return document.lookup or self.lookup
 
     def definition(self, kind: str, name: str) -> dict[str, Any]:
         """One entry of a `section`; empty when there is none."""
@@ -103,12 +103,26 @@ class Project:
         return {key: value for key, value in self.section(name).items() if key in sources}
 
 
-def find_files(folder: Path, environ: Mapping[str, str] = os.environ) -> list[str]:
+def load_found(
+    folder: Path, *, env_files: Sequence[str] = (), environ: Mapping[str, str] = os.environ, **options: Any
+) -> Project:
+    """As `load`, for the files that `find_files` finds from a working folder.
+
+    That folder's `.env` goes before the one next to the files.
+    """
+    variables = layered(environ.get, folder, _env_files(env_files, environ))
+    return load(find_files(folder, variables), env_files=env_files, environ=environ, outer=variables, **options)
+
+
+def _env_files(named: Sequence[str], environ: Mapping[str, str]) -> Sequence[str]:
+    return named or [path for path in environ.get("COMPOSE_ENV_FILES", "").split(",") if path]
+
+
+def find_files(folder: Path, lookup: Lookup) -> list[str]:
     """The files that COMPOSE_FILE names, or the compose file of the folder or of one around it, with its override file.
 
     ComposeError when there is none.
     """
-    lookup = project_lookup(folder, (), environ)
     if chosen := lookup("COMPOSE_FILE"):
         separator = lookup("COMPOSE_PATH_SEPARATOR") or os.pathsep
         return [path if path == "-" else str(folder / path) for path in chosen.split(separator) if path]
@@ -130,16 +144,18 @@ def load(
     env_files: Sequence[str] = (),
     enabled: Sequence[str] = (),
     environ: Mapping[str, str] = os.environ,
+    outer: Lookup | None = None,
     is_for_convert: bool = False,
 ) -> Project:
     """The project that these files describe, later ones overriding earlier ones; ComposeError when they are invalid.
 
     `name` overrides COMPOSE_PROJECT_NAME, which overrides the files' `name:`, which overrides the folder's name.
     `enabled`: services that count whatever their profiles are.
+    `outer`: variables that go before those of the env files; by default `environ`.
     `is_for_convert`: leave what is wrong with services to `convert`, which reports it along with all other problems.
     """
     folder = Path.cwd() if paths[0] == "-" else Path(paths[0]).absolute().parent
-    variables = project_lookup(folder, tuple(env_files), environ)
+    variables = layered(outer or environ.get, folder, _env_files(env_files, environ))
     reading = _Reading()
     unset, malformed = reading.unset, reading.malformed
     read = [read_file(path) for path in paths]
@@ -189,17 +205,17 @@ def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading
         parts = [document for path in wanted.paths for document in reading.others.read(path)]
         own = layered(lookup, wanted.folder, wanted.env_files)
         included = _merged(parts, wanted.folder, own, reading, depth + 1)
-        included.data = without_tags(included.data)
+        included.data, included.lookup = without_tags(included.data), own
         return included
 
     for document in documents:
         malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault)))
         document.data = in_mergeable_form(document.data)
         malformed.extend(remove_malformed(document, without_tags(document.data)))
-        malformed.extend(map(Problem, resolve_extends(document, _reader_of_others(lookup, reading))))
         if failed := add_included(document, folder, read_project, depth):
             malformed.extend(map(Problem, failed))
             reading.is_whole = False
+        malformed.extend(map(Problem, resolve_extends(document, _reader_of_others(lookup, reading))))
     merged, *others = documents
     for document in others:
         merged.data = merge(merged.data, document.data)
@@ -224,13 +240,18 @@ def _reader_of_others(lookup: Lookup, reading: _Reading) -> Callable[[Path], Doc
 
 
 def _apply_profiles(data: dict[str, Any], profiles: Sequence[str], enabled: Sequence[str]) -> None:
-    """Remove the services whose profiles are not active."""
+    """Remove the services whose profiles are not active; those of `enabled` ones count for what they depend on."""
     services = data.get("services") or {}
-    wanted = set(profiles)
+    wanted, needed, left = set(profiles), set(), [name for name in enabled if name in services]
+    implied = {profile for name in left for profile in services[name].get("profiles") or ()}
+    while left:
+        needed.add(name := left.pop())
+        others = (dependencies(services[name]).keys() & services.keys()) - needed
+        left += [one for one in others if not (its := services[one].get("profiles")) or implied.intersection(its)]
     kept = {
         name: service
         for name, service in services.items()
-        if not service.get("profiles") or wanted & {*service["profiles"], "*"} or name in enabled
+        if not service.get("profiles") or wanted & {*service["profiles"], "*"} or name in needed
     }
     if "services" in data:
         data["services"] = kept

@@ -5,13 +5,17 @@ Mappings merge key by key, lists are concatenated, other values are replaced.  L
 commands are replaced as a whole.
 """
 
+import posixpath
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
+from swarm_api.compose.paths import SECRETS_FOLDER
 from swarm_api.compose.reader import Override, Reset
 from swarm_api.compose.section import host_entries
 
-_REPLACED = frozenset({"command", "entrypoint", "test"})
+_COMMANDS = frozenset({"command", "entrypoint"})
+_REPLACED = _COMMANDS | {"test"}
 _PAIRS = frozenset({"environment", "labels", "sysctls", "annotations", "driver_opts", "args"})
 _NAMES = frozenset({"networks", "depends_on"})
 _ONE_OR_MANY = frozenset({"env_file", "label_file", "dns", "dns_search", "tmpfs"})
@@ -46,11 +50,17 @@ def merge(base: Any, over: Any, key: str = "") -> Any:
         return None if isinstance(over, Reset) else over.value
     if over is None:
         return base
+    if key == "depends_on" and isinstance(base, dict) and isinstance(over, list):
+        over = {str(name): {"condition": "service_started", "required": True} for name in over}
     if key in _PAIRS or (key in _NAMES and (isinstance(base, dict) or isinstance(over, dict))):
         base, over = as_mapping(base), as_mapping(over)
     if isinstance(base, dict) and isinstance(over, dict):
+        if key == "logging" and len({str(one["driver"]) for one in (base, over) if "driver" in one}) > 1:
+            return over  # the options of one driver mean nothing to another
         merged = {name: merge(value, over[name], name) if name in over else value for name, value in base.items()}
         merged.update((name, value) for name, value in over.items() if name not in base)
+        # A variable without a value is the shell's, and a command without one is the image's.
+        merged.update((name, None) for name in over if over[name] is None and (key in _PAIRS or name in _COMMANDS))
         return {name: value for name, value in merged.items() if not isinstance(over.get(name), Reset)}
     if isinstance(base, list) and isinstance(over, list) and key not in _REPLACED:
         return _merge_lists(base, over, key)
@@ -77,8 +87,9 @@ def _target(item: Any) -> str:
     return (parts[1] if len(parts) > 1 else parts[0]).rstrip("/")
 
 
-def _source(item: Any) -> str:
-    return str(item.get("target") or item.get("source")) if isinstance(item, dict) else str(item)
+def _file(folder: str, item: Any) -> str:
+    """The path of a secret or a config in the container."""
+    return posixpath.join(folder, str(item.get("target") or item.get("source") if isinstance(item, dict) else item))
 
 
 def _port(item: Any) -> str:
@@ -94,7 +105,8 @@ _IDENTITIES: dict[str, Callable[[Any], str]] = {
     **dict.fromkeys(_PAIRS, lambda item: str(item).partition("=")[0]),
     "volumes": _target,
     "devices": _target,
-    "secrets": _source,
-    "configs": _source,
+    "secrets": partial(_file, SECRETS_FOLDER),
+    "configs": partial(_file, "/"),
+    "config": lambda item: str(item.get("subnet", item) if isinstance(item, dict) else item),  # of `ipam`
     "ports": _port,
 }

@@ -7,6 +7,7 @@ comes twice is an error, as it is there; so is an alias that contains itself.
 
 import os
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -81,10 +82,11 @@ class Document:
     data: Any
     lines: dict[Position, int] = field(default_factory=dict)
     included: dict[Position, "Document"] = field(default_factory=dict)  # objects that come from other files
+    lookup: Callable[[str], str | None] | None = None  # of an included project: its variables
 
     def where(self, position: Position) -> str:
         """`compose.yaml:12`, or the file alone where no line is known."""
-        if (other := self.included.get(position[:2])) is not None:
+        if (other := self.included.get(position[:2])) is not None and position[:3] not in self.lines:
             return other.where(position)
         line = self.line(position)
         return f"{self.path}:{line}" if line else self.path

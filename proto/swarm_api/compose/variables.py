@@ -5,21 +5,50 @@ double quotes (escapes and variables), values over several lines inside quotes.
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from swarm_api.bounded_file import ENV_FILE_BYTES, read_bounded
-from swarm_api.compose import ComposeError
+from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.interpolate import Template
+from swarm_api.compose.reader import MAX_CHARACTERS
 
 Lookup = Callable[[str], str | None]
+Variables = Mapping[str, str | None]  # None: a NAME without a value
 
+_NONE: Variables = {}
 _NAME = re.compile(r"(?:export[ \t]+)?([\w.\-\[\]]+)[ \t]*")
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$$", "'": "'"}
 
 
-def read_env_file(path: Path, lookup: Lookup, *, is_raw: bool = False) -> dict[str, str | None]:
-    """The variables of an env file; None for a NAME without a value.  ComposeError when it cannot be read."""
+class EnvFiles:
+    """Reads the env files of services: each once, and again where a variable that it uses has another value."""
+
+    def __init__(self) -> None:
+        self._read: dict[tuple[Path, bool], tuple[dict[str, object], Variables]] = {}  # with the variables it used
+        self._repeated_bytes = 0
+
+    def read(self, path: Path, lookup: Lookup, earlier: Variables, *, is_raw: bool = False) -> Variables:
+        """As `read_env_file`."""
+        if (path, is_raw) in self._read:
+            used, found = self._read[path, is_raw]
+            if all(values == (lookup(name), earlier.get(name)) for name, values in used.items()):
+                return found
+            self._repeated_bytes += path.stat().st_size
+            if self._repeated_bytes > MAX_CHARACTERS:
+                raise TooLargeError(f"The env file {path} is read with other variables too often; make it smaller.")
+        used = {}
+
+        def noted(name: str) -> str | None:
+            used[name] = (lookup(name), earlier.get(name))
+            return lookup(name)
+
+        self._read[path, is_raw] = used, read_env_file(path, noted, earlier, is_raw=is_raw)
+        return self._read[path, is_raw][1]
+
+
+def read_env_file(path: Path, lookup: Lookup, earlier: Variables = _NONE, *, is_raw: bool = False) -> Variables:
+    """The variables of an env file, as `parse_env` gives them.  ComposeError when it cannot be read."""
     try:
         text = read_bounded(path, ENV_FILE_BYTES).decode("utf-8-sig")
     except FileNotFoundError:
@@ -28,7 +57,7 @@ def read_env_file(path: Path, lookup: Lookup, *, is_raw: bool = False) -> dict[s
         raise ComposeError(f"The env file {path} cannot be read: {error.strerror}.") from error
     except UnicodeDecodeError as error:
         raise ComposeError(f"The env file {path} is not UTF-8 text (byte {error.start}).") from error
-    return _raw(text) if is_raw else parse_env(text, str(path), lookup)
+    return _raw(text) if is_raw else parse_env(text, str(path), lookup, earlier)
 
 
 def _raw(text: str) -> dict[str, str | None]:
@@ -36,15 +65,16 @@ def _raw(text: str) -> dict[str, str | None]:
     return {line.partition("=")[0].strip(): line.partition("=")[2] if "=" in line else None for line in lines}
 
 
-def parse_env(text: str, name: str, lookup: Lookup) -> dict[str, str | None]:
-    """The variables in `text`; a value may use those before it, and what `lookup` knows."""
-    parser = _EnvParser(text, name, lookup)
+def parse_env(text: str, name: str, lookup: Lookup, earlier: Variables = _NONE) -> Variables:
+    """The variables in `text`. A value may use what `lookup` knows, else the lines before it, else `earlier` files."""
+    parser = _EnvParser(text, name, lookup, earlier)
     parser.run()
     return parser.found
 
 
 class _EnvParser:
-    def __init__(self, text: str, name: str, lookup: Lookup) -> None:
+    def __init__(self, text: str, name: str, lookup: Lookup, earlier: Variables) -> None:
+        self._earlier = earlier
         self._text = text.replace("\r\n", "\n")
         self._name = name
         self._lookup = lookup
@@ -88,7 +118,7 @@ class _EnvParser:
         if quote in ("'", '"') and quote:
             return self._quoted(quote)
         end = self._line_end()
-        value = re.split(r"(?:^|\s)#", self._text[self._at : end], maxsplit=1)[0].strip()
+        value = self._text[self._at : end].partition(" #")[0].strip()
         self._at = end
         return self._substitute(value)
 
@@ -98,10 +128,6 @@ class _EnvParser:
         if match is None:
             raise self._error(f"the quote {quote} is never closed")
         self._at = match.end()
-        rest = self._text[self._at : self._line_end()].strip()
-        if rest and not rest.startswith("#"):
-            raise self._error("there is text after the closing quote")
-        self._at = self._line_end()
         if quote == "'":
             return match.group(1).replace("\\'", "'")
         escaped = re.sub(r"\\(.)", lambda m: _ESCAPES.get(m.group(1), m.group(0)), match.group(1), flags=re.DOTALL)
@@ -110,7 +136,7 @@ class _EnvParser:
     def _substitute(self, value: str) -> str:
         def known(name: str) -> str | None:
             outer = self._lookup(name)
-            return outer if outer is not None else self.found.get(name)
+            return outer if outer is not None else self.found.get(name, self._earlier.get(name))
 
         try:
             return Template(value).substitute(known, lambda _: None)
@@ -126,25 +152,23 @@ class _EnvParser:
         return ComposeError(f"{self._name}:{line}: {problem}.")
 
 
-def project_lookup(folder: Path, env_files: tuple[str, ...], environ: Mapping[str, str]) -> Lookup:
-    """How the project's files find a variable: in the shell, then in the given env files, or in `.env`."""
+def filled(variables: Variables, lookup: Lookup) -> dict[str, str | None]:
+    """The variables; a NAME without a value has the one that `lookup` knows, if any."""
+    return {name: lookup(name) if value is None else value for name, value in variables.items()}
+
+
+def layered(outer: Lookup, folder: Path, env_files: Sequence[str]) -> Lookup:
+    """How a project finds a variable: by `outer`, then in the given env files, or else in the folder's `.env`.
+
+    `outer` is the shell, or the project that includes this one.
+    """
     found: dict[str, str | None] = {}
     for path in [Path(name) for name in env_files] or [folder / ".env"]:
         if env_files or path.is_file():
-            found.update(read_env_file(path, lambda name: environ.get(name) or found.get(name)))
+            found.update(read_env_file(path, outer, found))
 
     def lookup(name: str) -> str | None:
-        return environ[name] if name in environ else found.get(name)
-
-    return lookup
-
-
-def layered(outer: Lookup, folder: Path, env_files: tuple[str, ...]) -> Lookup:
-    """How an included project's files find a variable: as the including project does, then in their own env files."""
-    inner = project_lookup(folder, env_files, {})
-
-    def lookup(name: str) -> str | None:
-        found = outer(name)
-        return inner(name) if found is None else found
+        value = outer(name)
+        return found.get(name) if value is None else value
 
     return lookup

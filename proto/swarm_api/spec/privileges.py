@@ -22,7 +22,7 @@ _RESTRICTED_CAPABILITIES = frozenset({"NET_BIND_SERVICE"})
 _RESTRICTED_RUNTIMES = frozenset({"", "runc", "runsc"})  # others may give devices
 _RESTRICTED_LOG_DRIVERS = frozenset({"", "none", "local", "json-file", "journald"})  # others connect to any socket
 #: The engine's own profiles, by the names that Docker, its AppArmor profile and Kubernetes have for them.
-_ENGINE_PROFILES = frozenset({"runtime/default", "builtin", "docker-default"})
+ENGINE_PROFILES = frozenset({"runtime/default", "builtin", "docker-default"})
 _SELINUX_TYPES = frozenset({"container_t", "container_init_t", "container_kvm_t"})
 _NAMESPACES = {
     "pid": "pid_mode",
@@ -101,8 +101,8 @@ def _is_harmless(option: str) -> bool:
     name, value = split_option(option)
     checks: dict[str, Callable[[str], bool]] = {
         "no-new-privileges": lambda _: True,
-        "seccomp": _ENGINE_PROFILES.__contains__,
-        "apparmor": _ENGINE_PROFILES.__contains__,
+        "seccomp": ENGINE_PROFILES.__contains__,
+        "apparmor": ENGINE_PROFILES.__contains__,
         "label": lambda label: label.startswith("level:") or label.removeprefix("type:") in _SELINUX_TYPES,
     }
     return name in checks and checks[name](value)

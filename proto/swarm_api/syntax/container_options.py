@@ -1,10 +1,16 @@
-"""Devices, GPUs and ulimits of a container, in the form of Docker's flags."""
+"""Devices, GPUs, ulimits and security options of a container, in the form of Docker's flags."""
 
 import csv
+import json
+from pathlib import Path
 
+from swarm_api.bounded_file import read_bounded
+from swarm_api.spec.privileges import ENGINE_PROFILES, split_option
 from swarm_api.specs_pb2 import Device, DeviceRequest, Ulimit
 from swarm_api.syntax.csv_fields import parse_fields, split_pair
 from swarm_api.syntax.quantities import parse_whole
+
+_MAX_PROFILE_BYTES = 256 * 1024  # Docker's own has 20 KiB
 
 
 def parse_device(text: str) -> Device:
@@ -18,6 +24,20 @@ def parse_device(text: str) -> Device:
     if set(permissions) - set("rwm"):
         raise ValueError(f"{permissions!r} are not device permissions: use some of r, w and m.")
     return Device(host_path=host, container_path=target or host, permissions=permissions or "rwm")
+
+
+def parse_security_option(text: str, folder: Path = Path()) -> str:
+    """The option as the engine takes it: `seccomp=FILE` with the file's JSON. A relative path begins in `folder`."""
+    name, value = split_option(text)
+    if name != "seccomp" or value in ("unconfined", *ENGINE_PROFILES) or value.startswith("{"):
+        return text
+    try:
+        profile = json.loads(read_bounded(folder / value, _MAX_PROFILE_BYTES))
+    except OSError as error:
+        raise ValueError(f"The seccomp profile {folder / value} cannot be read: {error.strerror}.") from error
+    except (ValueError, RecursionError) as error:
+        raise ValueError(f"The seccomp profile {folder / value} is not JSON.") from error
+    return f"seccomp={json.dumps(profile, separators=(',', ':'))}"
 
 
 def parse_ulimit(text: str) -> Ulimit:

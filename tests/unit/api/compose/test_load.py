@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from swarm_api.compose import ComposeError
 from swarm_api.compose.load import Project, find_files, load, sanitized
+from swarm_api.compose.variables import layered
 
 Load = Callable[..., Project]
 
@@ -134,12 +135,15 @@ def test_a_folder_without_a_usable_name() -> None:
 
 def test_the_files_of_a_folder(tmp_path: Path) -> None:
     with pytest.raises(ComposeError, match="no compose file in"):
-        find_files(tmp_path, {})
+        find_files(tmp_path, layered({}.get, tmp_path, ()))
     (tmp_path / "docker-compose.yml").touch()
-    assert find_files(tmp_path, {}) == [str(tmp_path / "docker-compose.yml")]
+    assert find_files(tmp_path, layered({}.get, tmp_path, ())) == [str(tmp_path / "docker-compose.yml")]
     (tmp_path / "compose.yaml").touch()
     (tmp_path / "compose.override.yaml").touch()
-    assert find_files(tmp_path, {}) == [str(tmp_path / "compose.yaml"), str(tmp_path / "compose.override.yaml")]
+    assert find_files(tmp_path, layered({}.get, tmp_path, ())) == [
+        str(tmp_path / "compose.yaml"),
+        str(tmp_path / "compose.override.yaml"),
+    ]
 
 
 def test_the_names_order(loaded: Load, tmp_path: Path) -> None:
@@ -153,9 +157,9 @@ def test_the_names_order(loaded: Load, tmp_path: Path) -> None:
 def test_what_env_sets_for_the_project(tmp_path: Path) -> None:
     for name, service in (("a.yaml", "one"), ("b.yaml", "two"), ("compose.yaml", "other")):
         (tmp_path / name).write_text(f"services: {{{service}: {{image: x}}, debug: {{image: y, profiles: [dev]}}}}")
-    assert find_files(tmp_path, {}) == [str(tmp_path / "compose.yaml")]
+    assert find_files(tmp_path, layered({}.get, tmp_path, ())) == [str(tmp_path / "compose.yaml")]
     (tmp_path / ".env").write_text("COMPOSE_FILE=a.yaml;b.yaml\nCOMPOSE_PATH_SEPARATOR=;\nCOMPOSE_PROFILES=dev\n")
-    files = find_files(tmp_path, {})
+    files = find_files(tmp_path, layered({}.get, tmp_path, ()))
     assert files == [str(tmp_path / "a.yaml"), str(tmp_path / "b.yaml")]
     assert set(load(files, environ={}).services) == {"one", "two", "debug"}
     assert set(load(files, environ={"COMPOSE_PROFILES": ""}).services) == {"one", "two"}
@@ -164,7 +168,7 @@ def test_what_env_sets_for_the_project(tmp_path: Path) -> None:
 def test_the_file_of_a_folder_around_this_one(tmp_path: Path) -> None:
     (tmp_path / "compose.yaml").touch()
     (tmp_path / "src" / "deep").mkdir(parents=True)
-    assert find_files(tmp_path / "src" / "deep", {}) == [str(tmp_path / "compose.yaml")]
+    assert find_files(tmp_path / "src" / "deep", {}.get) == [str(tmp_path / "compose.yaml")]
 
 
 def test_several_documents_in_one_file_are_merged(loaded: Load) -> None:
@@ -197,8 +201,8 @@ def test_an_included_file_may_be_overridden_where_it_is_included(loaded: Load, t
     (tmp_path / "over.yaml").write_text("services: {db: {image: b}}")
     text = "include: [{path: [db.yaml, over.yaml]}]\nservices: {web: {image: x}}"
     assert loaded(text).services["db"] == {"image": "b"}
-    with pytest.raises(ComposeError, match=r"compose.yaml:1: services.db of the included file is defined here, too"):
-        loaded("include: [db.yaml]\nservices: {db: {image: x}}")
+    with pytest.raises(ComposeError, match=r"compose.yaml:1: services.db is defined by another included file, too"):
+        loaded("include: [db.yaml, over.yaml]")
     (tmp_path / "db.yaml").write_text("include: [db.yaml]\nservices: {db: {image: a}}")
     with pytest.raises(ComposeError, match="is there a circle"):
         loaded("include: [db.yaml]")

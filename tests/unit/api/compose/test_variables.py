@@ -94,7 +94,7 @@ def test_env_files(text: str, found: dict[str, str | None]) -> None:
     [
         ("A=1\n=2", "f:2: a line must be NAME=value"),
         ("A='x", "f:1: the quote ' is never closed"),
-        ("A='x' y", "text after the closing quote"),
+        ("A='x' y z", "a line must be NAME=value"),
         ("A B", "a line must be"),
         ("A=${", "no closing brace"),
     ],
