@@ -137,7 +137,7 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
     policy, bind_roots = policy_of(view.cluster, name)
     macvlans = macvlans_of(view, spec.task)
     before = TaskSpec() if existing is None else existing.spec.task
-    is_same = (before.container, before.log_driver) == (spec.task.container, spec.task.log_driver)
+    is_same = existing is not None and _what_runs_where(existing.spec) == _what_runs_where(spec)
     keeps = is_same or grants(view).may("update", "policy", "")
 
     def asked(policy: PrivilegePolicy.ValueType, roots: Sequence[str] = bind_roots) -> list[str]:
@@ -156,6 +156,12 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
             f"'swarm-cli cluster update --policy {enough} --namespace {deciding_namespace(view.cluster, name)}' allows "
             "it."
         )
+
+
+def _what_runs_where(spec: ServiceSpec) -> tuple[object, ...]:
+    task = spec.task
+    uses_labels = b".Service.Labels" in task.container.SerializeToString()
+    return task.container, task.log_driver, task.placement, dict(spec.annotations.labels) if uses_labels else {}
 
 
 def _other_folders(spec: ServiceSpec, roots: Sequence[str]) -> list[str]:

@@ -3,6 +3,8 @@
 from swarm_api.control_pb2 import DeployStackResponse, StackChange
 from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, name_of
+from swarm_api.objects_pb2 import Service
+from swarm_api.spec.modes import is_on_every_node
 from swarm_api.store_pb2 import ChangeSet
 
 from swarm_manager.control.permitted import sees
@@ -13,6 +15,8 @@ from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import RefusedError
 from swarm_manager.time_zones import zone_of
 
+MAX_NEW_TASKS = 5000  # the leader does nothing else meanwhile
+
 
 def add_details(response: DeployStackResponse, before: Snapshot, change_set: ChangeSet) -> None:
     """Complete the answer to a deploy with these changes; RefusedError when the state would not accept them."""
@@ -20,6 +24,10 @@ def add_details(response: DeployStackResponse, before: Snapshot, change_set: Cha
     if isinstance(outcome, Conflict):
         raise RefusedError(outcome.reason)
     changed = {change.id for change in change_set.changes if change.kind == SERVICE.number}
+    if sum(_new_tasks(after, after.services[one]) for one in changed if one in after.services) > MAX_NEW_TASKS:
+        raise RefusedError(
+            f"A plan shows at most {MAX_NEW_TASKS} new tasks; plan with fewer replicas, and scale later."
+        )
     listed, is_visible = {change.id: change for change in response.changes}, sees(before)
     for service_id, tasks in forecast(after, changed, iter(new_id, ""), zone_of).items():
         service = after.services[service_id]
@@ -35,3 +43,10 @@ def add_details(response: DeployStackResponse, before: Snapshot, change_set: Cha
             change.before.CopyFrom(with_names(before, before.services[service_id].spec))
         if change.action in (StackChange.ACTION_CREATED, StackChange.ACTION_UPDATED):
             change.after.CopyFrom(with_names(after, service.spec))
+
+
+def _new_tasks(view: Snapshot, service: Service) -> int:
+    spec, job = service.spec, service.spec.replicated_job
+    at_once = spec.replicated.replicas or min(job.max_concurrent or job.total_completions, job.total_completions)
+    wanted = len(view.nodes) if is_on_every_node(spec) else at_once
+    return max(0, wanted - len(view.tasks_of_service(service.id)))

@@ -29,6 +29,7 @@ from weakref import WeakKeyDictionary
 
 from google.protobuf.message import Message
 from swarm_api.kinds import KIND_OF_NOUN, Stored, kind_of, redacted
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec import validation
 from swarm_api.spec.field_diff import changed_fields
 
@@ -63,7 +64,7 @@ async def write(
     request_id: str = getattr(request, "request_id", "")
     if len(request_id) > _MAX_ID_LENGTH:
         raise BadRequestError(f"The id of a request may have at most {_MAX_ID_LENGTH} characters: it is remembered.")
-    fingerprint = _fingerprint(request) if request_id else b""
+    fingerprint = _fingerprint(request, store.snapshot) if request_id else b""
 
     def attempt(snapshot: Snapshot) -> tuple[ChangeSetBuilder, M]:
         builder = ChangeSetBuilder(request_id, fingerprint, store.clock.read().now)
@@ -115,13 +116,16 @@ async def _to_its_end(proposal: Awaitable[Outcome]) -> Outcome:
         raise
 
 
-def _fingerprint(request: Message) -> bytes:
-    """What tells a request from others with the same id: the RPC and the message, in canonical form.
+def _fingerprint(request: Message, view: View) -> bytes:
+    """What tells a request from others with the same id: the RPC, the person, and the message in canonical form.
 
-    The caller is not part of it.  A client on a manager begins with the local socket, where it is root, and repeats
-    the request through another manager with the node's certificate.
+    Without the person, another one could repeat the request with guesses of a secret.  Root is no person here: a client
+    on a manager begins with the local socket, and repeats the request elsewhere with the node's certificate.
     """
     found = sha256(method().encode() + b"\0", usedforsecurity=False)
+    who = calling()
+    if who is not None and who.is_person and cluster_version(view.cluster) >= Release(0, 2):  # 0.1 leaves it out
+        found.update(who.id.encode() + b"\0")
     found.update(request.SerializeToString(deterministic=True))
     return found.digest()[:_FINGERPRINT_BYTES]
 

@@ -12,6 +12,7 @@ import re2
 _MAX_LENGTH = 256
 _OPTIONS = re2.Options()
 _OPTIONS.log_errors = False
+_OPTIONS.max_mem = 64 * 1024  # with the default of 8 MiB, a short expression can take a third of a second to compile
 
 
 class PatternError(ValueError):

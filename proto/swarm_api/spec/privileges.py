@@ -21,6 +21,7 @@ _BASELINE_CAPABILITIES = frozenset(
 _RESTRICTED_CAPABILITIES = frozenset({"NET_BIND_SERVICE"})
 _RESTRICTED_RUNTIMES = frozenset({"", "runc", "runsc"})  # others may give devices
 _RESTRICTED_LOG_DRIVERS = frozenset({"", "none", "local", "json-file", "journald"})  # others connect to any socket
+_RESTRICTED_LOG_OPTIONS = frozenset({"max-size", "max-file", "compress", "tag", "labels", "env", "mode"})
 #: The engine's own profiles, by the names that Docker, its AppArmor profile and Kubernetes have for them.
 ENGINE_PROFILES = frozenset({"runtime/default", "builtin", "docker-default"})
 _SELINUX_TYPES = frozenset({"container_t", "container_init_t", "container_kvm_t"})
@@ -67,10 +68,15 @@ def _settings_of_node(task: TaskSpec) -> Iterator[str]:
     yield from (f"annotations {name}" for name in sorted(spec.annotations))
     if spec.oom_score_adj < 0:
         yield f"oom_score_adj {spec.oom_score_adj}"
+    yield from (f"ulimits {limit.name}" for limit in spec.ulimits if limit.name.lower() in ("rtprio", "nice"))
     if spec.oom_kill_disable:
         yield "oom_kill_disable"
     if task.log_driver.name not in _RESTRICTED_LOG_DRIVERS:
         yield f"logging {task.log_driver.name}"
+    elif not task.log_driver.name:  # the engine's own may be any
+        yield from (
+            f"logging {name}" for name in sorted(task.log_driver.options) if name not in _RESTRICTED_LOG_OPTIONS
+        )
 
 
 def _privileges(spec: ContainerSpec, roots: list[str] | None) -> Iterator[str]:

@@ -16,16 +16,14 @@ import contextlib
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import cache
-from typing import Any
 
 from swarm_api.ids import ID_LENGTH
 from swarm_api.naming import container_name
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.specs_pb2 import ContainerSpec
-from swarm_api.types_pb2 import Mount
 
 MAX_HOST_NAME = 64  # Linux's limit
+_MAX_GROWTH = 64 * 1024  # characters that templates add to a container, or to a file
 _QUOTED = r'"(?:[^"\\]|\\.)*"'
 _TEMPLATE = re.compile(rf"\{{\{{((?:{_QUOTED}|[^\"}}])*+)\}}\}}")  # possessive: it never goes back
 _LABEL = re.compile(rf"\.Service\.Labels\.(?P<key>\S+)|index\s+\.Service\.Labels\s+(?P<quoted>{_QUOTED})")
@@ -42,6 +40,7 @@ _FIELDS = (
     ".Task.Name",
     ".Task.Slot",
 )
+_SOME_FIELDS = {name: "x" * (ID_LENGTH if name.endswith(".ID") else 1) for name in _FIELDS}
 
 
 class TemplateError(ValueError):
@@ -72,8 +71,8 @@ def values_of(task: Task, node_id: str, node: NodeDescription) -> Values:
     return Values(fields, dict(task.service_annotations.labels))
 
 
-def expand(text: str, values: Values) -> str:
-    """The text with its templates expanded; TemplateError when one is invalid."""
+def expand(text: str, values: Values, room: int = _MAX_GROWTH) -> str:
+    """The text with its templates expanded; TemplateError when one is invalid, or they add more than `room`."""
     if "{{" not in text:
         return text
     parts, end = [], 0
@@ -86,7 +85,14 @@ def expand(text: str, values: Values) -> str:
             )
         parts += [text[end:begin], _value(match[1].strip(), values)]
         end = match.end()
+        if (room := room - len(parts[-1]) + len(match[0])) < 0:
+            raise TemplateError(f"the templates add more than {_MAX_GROWTH} characters; use fewer, or shorter labels")
     return "".join([*parts, text[end:]])
+
+
+def as_pattern(text: str) -> str:
+    """The text with `*` for each template."""
+    return _TEMPLATE.sub("*", text)
 
 
 def quote_foreign(text: str) -> str:
@@ -115,30 +121,31 @@ def _unquoted(text: str) -> str:
 
 def expand_container(spec: ContainerSpec, values: Values) -> ContainerSpec:
     """A copy of the spec with all templates expanded; TemplateError names the field of an invalid one."""
-    expanded = ContainerSpec()
+    expanded, room = ContainerSpec(), _MAX_GROWTH
     expanded.CopyFrom(spec)
+
+    def filled(text: str) -> str:
+        nonlocal room
+        found = expand(text, values, room)
+        room -= len(found) - len(text)
+        return found
+
     with _naming("hostname"):
-        expanded.hostname = expand(spec.hostname, values)
+        expanded.hostname = filled(spec.hostname)
         if len(expanded.hostname) > MAX_HOST_NAME:
             length = len(expanded.hostname)
             raise TemplateError(
                 f"{expanded.hostname!r} has {length} characters; a host name has at most {MAX_HOST_NAME}"
             )
     with _naming("env"):
-        expanded.env[:] = [expand(entry, values) for entry in spec.env]
+        expanded.env[:] = map(filled, spec.env)
     with _naming("mounts"):
         for mount in expanded.mounts:
-            expand_mount(mount, values)
+            mount.source, mount.target = filled(mount.source), filled(mount.target)
+            for texts in (mount.volume_labels, mount.volume_driver_opts):
+                for key in texts:
+                    texts[key] = filled(texts[key])
     return expanded
-
-
-def expand_mount(mount: Mount, values: Values) -> None:
-    """Expand the templates of a mount in place."""
-    mount.source = expand(mount.source, values)
-    mount.target = expand(mount.target, values)
-    for texts in (mount.volume_labels, mount.volume_driver_opts):
-        for key in texts:
-            texts[key] = expand(texts[key], values)
 
 
 @contextlib.contextmanager
@@ -149,26 +156,19 @@ def _naming(name: str) -> Iterator[None]:
         raise TemplateError(f"task.container.{name}: {error}") from error
 
 
-def sample(spec: ContainerSpec) -> ContainerSpec:
-    """The spec with an `x` for each template (25 for an id), to be validated; TemplateError when one is invalid."""
-    return expand_container(spec, _some_values())
+def sample(spec: ContainerSpec, labels: Mapping[str, str]) -> ContainerSpec:
+    """The spec with the service's labels, and an `x` for each other template (25 for an id), to be validated.
+
+    TemplateError when one is invalid.
+    """
+    return expand_container(spec, Values(_SOME_FIELDS, labels))
 
 
 def data_template_problems(data: bytes) -> Iterator[str]:
     """The problems of the templates in the data of a secret or config."""
     try:
-        expand(data.decode(), _some_values())
+        expand(data.decode(), Values(_SOME_FIELDS))
     except UnicodeDecodeError:
         yield "data is not UTF-8 text, so it cannot have templates; turn templating off."
     except TemplateError as error:
         yield f"data: {error}."
-
-
-@cache
-def _some_values() -> Values:
-    return Values({name: "x" * (ID_LENGTH if name.endswith(".ID") else 1) for name in _FIELDS}, _EveryLabel())
-
-
-class _EveryLabel(dict[str, str]):
-    def get(self, key: str, default: Any = None) -> str:  # noqa: ARG002 - dict's
-        return "x"

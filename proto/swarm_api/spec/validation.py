@@ -101,7 +101,7 @@ def _service(spec: ServiceSpec) -> Iterator[str]:
     if spec.replicated.replicas > MAX_REPLICAS:
         yield f"replicated.replicas is {spec.replicated.replicas}; at most {MAX_REPLICAS} are allowed."
     yield from job_problems(spec)
-    yield from container_problems(spec.task.container)
+    yield from container_problems(spec.task.container, spec.annotations.labels)
     yield from resource_problems(spec.task.resources)
     yield from _restart(spec.task)
     yield from placement_problems(spec.task.placement)

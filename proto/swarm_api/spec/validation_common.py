@@ -13,6 +13,9 @@ from swarm_api.types_pb2 import ResourceRequirements, Share
 _MIN_MEMORY_BYTES = 6 * 2**20  # Docker refuses less
 _MAX_DURATION_S = 10 * 365 * 24 * 3600
 
+MAX_TEXT_LENGTH = 1024  # of what managers match against regular expressions
+_MAX_PLACEMENT_RULES = 100
+
 
 def duration_problems(field: str, **durations: Duration) -> Iterator[str]:
     """Negative and invalid durations."""
@@ -56,6 +59,11 @@ def resource_problems(wanted: ResourceRequirements) -> Iterator[str]:
 
 def placement_problems(placement: Placement) -> Iterator[str]:
     """Constraints, affinities and preferences that cannot be parsed."""
+    rules = [*placement.constraints, *(one.pattern for one in placement.affinities)]
+    rules += [one.descriptor for one in placement.preferences]
+    if len(rules) > _MAX_PLACEMENT_RULES or any(len(text) > MAX_TEXT_LENGTH for text in rules):
+        yield f"task.placement has at most {_MAX_PLACEMENT_RULES} rules of at most {MAX_TEXT_LENGTH} characters."
+        return
     for text in placement.constraints:
         try:
             parse_constraint(text)

@@ -3,12 +3,12 @@
 import re
 import signal
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from swarm_api.addresses import is_ip
 from swarm_api.image_names import DIGEST
 from swarm_api.spec.templates import TemplateError, sample
-from swarm_api.spec.validation_common import duration_problems
+from swarm_api.spec.validation_common import MAX_TEXT_LENGTH, duration_problems
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import FileTarget, HealthConfig, Mount
 
@@ -21,16 +21,20 @@ _IMAGE = re.compile(
     r"(?:@[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9a-fA-F]{32,})?"
 )
 _VARIABLE = re.compile(r"[^\s\0]+")
-_VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*")
+VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
+_NUMBER = re.compile(r"[0-9]{1,10}")
 _HOSTNAME = re.compile(rf"{_LABEL}(?:\.{_LABEL})*")
 _SHORTEST_HEALTH_NS = 10**6
 _REALTIME_SIGNAL = re.compile(r"RTM(?:IN(?:\+\d{1,2})?|AX(?:-\d{1,2})?)")
 
 
-def container_problems(spec: ContainerSpec) -> Iterator[str]:
-    """The problems of a container's spec, one sentence each."""
+def container_problems(spec: ContainerSpec, labels: Mapping[str, str]) -> Iterator[str]:
+    """The problems of a container's spec, one sentence each; `labels` are its service's."""
+    if any(mount.type == Mount.TYPE_VOLUME and len(mount.source) > MAX_TEXT_LENGTH for mount in spec.mounts):
+        yield f"task.container.mounts names a volume by a long text; use at most {MAX_TEXT_LENGTH} characters."
+        return
     try:
-        spec = sample(spec)
+        spec = sample(spec, labels)
     except TemplateError as error:
         yield f"{error}."
         return
@@ -94,7 +98,7 @@ def _shared_namespaces(spec: ContainerSpec) -> Iterator[str]:
 
 def is_signal(text: str) -> bool:
     """Whether `text` names a signal: SIGTERM, TERM, RTMIN+3, or a number."""
-    if text.isdigit():
+    if _NUMBER.fullmatch(text):
         return 1 <= int(text) <= 64
     name = text.upper().removeprefix("SIG")
     return f"SIG{name}" in signal.Signals.__members__ or _REALTIME_SIGNAL.fullmatch(name) is not None
@@ -106,7 +110,7 @@ def _mounts(spec: ContainerSpec) -> Iterator[str]:
             yield f"task.container.mounts has the target {mount.target!r}, which is not an absolute path."
         if mount.type == Mount.TYPE_BIND and not mount.source.startswith("/"):
             yield f"task.container.mounts binds {mount.source!r}, which is not an absolute path on the node."
-        if mount.type == Mount.TYPE_VOLUME and mount.source and not _VOLUME.fullmatch(mount.source):
+        if mount.type == Mount.TYPE_VOLUME and mount.source and not VOLUME_NAME.fullmatch(mount.source):
             yield f"task.container.mounts names the volume {mount.source!r}; use letters, digits, '_', '.' and '-'."
         if mount.type == Mount.TYPE_TMPFS and mount.source:
             yield f"task.container.mounts gives the tmpfs at {mount.target} a source; it has none."
@@ -132,7 +136,7 @@ def _file(field: str, source: str, target: FileTarget) -> Iterator[str]:
     if not source:
         yield f"task.container.{field} has an entry without a name."
     for name, number in (("uid", target.uid), ("gid", target.gid)):
-        if number and not number.isdigit():
+        if number and not _NUMBER.fullmatch(number):
             yield f"task.container.{field} has the {name} {number!r} for {source}; use a number."
     if target.mode > 0o7777:
         yield f"task.container.{field} has the mode {target.mode:o} for {source}; the highest mode is 7777."

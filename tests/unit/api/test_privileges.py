@@ -162,6 +162,8 @@ def test_what_only_looks_like_a_bind_mounts_no_other_file_system(flags: str) -> 
         ({"container": {"cgroup_parent": "system.slice"}}, "cgroup_parent system.slice"),
         ({"container": {"annotations": {"org.systemd.property.X": "1"}}}, "annotations org.systemd.property.X"),
         ({"container": {"oom_score_adj": -1000}}, "oom_score_adj -1000"),
+        ({"container": {"ulimits": [{"name": "rtprio", "soft": 99, "hard": 99}]}}, "ulimits rtprio"),
+        ({"log_driver": {"options": {"max-size": "1m", "syslog-address": "unix:///run/x"}}}, "logging syslog-address"),
         ({"container": {"oom_kill_disable": True}}, "oom_kill_disable"),
         ({"log_driver": {"name": "syslog", "options": {"syslog-address": "unix:///run/x"}}}, "logging syslog"),
     ],

@@ -16,7 +16,7 @@ from swarm_api.addresses import split_address
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 
-_NOT_FOUND, _UNAVAILABLE, _FIRST_ERROR = 404, 503, 400
+_MOVED, _NOT_FOUND, _UNAVAILABLE, _FIRST_ERROR = 301, 404, 503, 400
 _HEADERS_LIMIT = 64 * 1024
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -51,7 +51,12 @@ class EngineHttp:
         url = f"http://{self._host}/{await self._version()}{path}"
         timeout = aiohttp.ClientTimeout(total=timeout_s, sock_connect=SHORT_TIMEOUT_S)
         try:
-            async with self._client().request(method, url, timeout=timeout, **options) as response:
+            # The engine redirects a name with `/../` in it to another object.
+            async with self._client().request(
+                method, url, timeout=timeout, allow_redirects=False, **options
+            ) as response:
+                if response.status == _MOVED:
+                    raise RefusedError(f"Docker has nothing at {path}.")
                 if response.status >= _FIRST_ERROR:
                     raise _error(response.status, await response.text())
                 yield response

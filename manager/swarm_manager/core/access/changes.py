@@ -1,6 +1,5 @@
 """Which permissions a change set needs: one for each name that it changes, and for what it refers to."""
 
-import re
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Any, cast
@@ -24,6 +23,7 @@ from swarm_api.kinds import (
 from swarm_api.naming import STACK_LABEL, node_name
 from swarm_api.objects_pb2 import Cluster, Config, Network, Node, RootCa, Secret, Service, Stack, Task
 from swarm_api.spec.network_modes import shared_service
+from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import Mount, NodeRole
@@ -36,8 +36,6 @@ from swarm_manager.core.state.transaction import Transaction
 #: Settings of the cluster that decide whether a container can take over its node, and so a manager's keys.
 POLICY_SETTINGS = frozenset({"policy", "bind_roots", "namespace_policies"})
 _SUBJECTS = frozenset(kind.number for kind in (USER, GROUP, ROLE))
-#: A template may become anything.  It is compared as `*`, which no name contains: only a pattern's `*` matches that.
-_TEMPLATE = re.compile(r"\{\{.*?\}\}")
 _VERSION = "@"  # secrets and configs keep their old versions as NAME@VERSION
 
 
@@ -189,10 +187,13 @@ def _references(view: View, change_set: ChangeSet, task: TaskSpec) -> Iterator[N
 
 
 def volume_patterns(task: TaskSpec) -> Iterator[str]:
-    """The names of the volumes that the task mounts, with `*` for each template."""
+    """The names of the volumes that the task mounts, with `*` for each template.
+
+    A template may become anything.  No name contains `*`, so only a pattern's `*` matches it.
+    """
     for mount in task.container.mounts:
         if mount.type == Mount.TYPE_VOLUME and mount.source:
-            yield _TEMPLATE.sub("*", mount.source)
+            yield as_pattern(mount.source)
 
 
 def _created(change_set: ChangeSet, object_id: str) -> Stored | None:

@@ -13,13 +13,15 @@ its data.  Only `volume rm` or the removal of the node ends it.
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Any
 
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
 from swarm_api.spec.modes import is_on_every_node
-from swarm_api.spec.templates import expand, expand_mount, values_of
-from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.spec.templates import TemplateError, expand, expand_container, values_of
+from swarm_api.spec.validation_container import VOLUME_NAME
+from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.states import is_moving
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
 
@@ -27,6 +29,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 
+MAX_USERS = 10_000  # slots that a volume remembers, beyond one for each node: it must fit into an entry of the log
 #: Options by which the driver `local` mounts a filesystem that all nodes reach.
 _SHARED_TYPES = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs"})
 #: No later task finds the data of a volume with such a name.
@@ -52,12 +55,16 @@ def local_volumes(task: Task, node: Node) -> list[str]:
 
 
 def _local_mounts(task: Task, node: Node) -> list[Mount]:
-    """The mounts of these volumes, with templates such as `data-{{.Task.Slot}}` expanded as the node does."""
-    mounts = [copy_of(mount) for mount in task.spec.container.mounts if _is_local(mount)]
-    values = values_of(task, node.id, node.description)
-    for mount in mounts:
-        expand_mount(mount, values)
-    return mounts
+    """The mounts of these volumes, with templates such as `data-{{.Task.Slot}}` expanded as the node does.
+
+    Those that the node is going to refuse are left out.
+    """
+    written = ContainerSpec(mounts=filter(_is_local, task.spec.container.mounts))
+    try:
+        mounts = expand_container(written, values_of(task, node.id, node.description)).mounts if written.mounts else ()
+    except TemplateError:
+        return []
+    return [mount for mount in mounts if VOLUME_NAME.fullmatch(mount.source)]
 
 
 def _is_local(mount: Mount) -> bool:
@@ -137,7 +144,11 @@ def _possible_names(view: View, task: Task, source: str) -> set[str]:
     if "{{" not in source:
         return {source}
     nodes = view.nodes.values() if ".Node." in source else [Node(id=task.node_id)]
-    return {expand(source, values_of(task, node.id, node.description)) for node in nodes}
+    names = set()
+    for node in nodes:
+        with suppress(TemplateError):  # the node refuses the task
+            names.add(expand(source, values_of(task, node.id, node.description)))
+    return names
 
 
 def record_volumes(txn: PlanningTransaction, tasks: Iterable[Task]) -> None:
@@ -146,7 +157,9 @@ def record_volumes(txn: PlanningTransaction, tasks: Iterable[Task]) -> None:
         for mount in _local_mounts(task, txn.nodes[task.node_id]):
             volume_id = txn.id_of_name(OBJECT_KIND_VOLUME, mount.source)
             known = Volume() if volume_id is None else txn.volumes[volume_id]
-            if any(one.node_id == task.node_id and user_of(task) in one.users for one in known.data):
+            here = next((one for one in known.data if one.node_id == task.node_id), None)
+            is_full = sum(len(one.users) for one in known.data) >= MAX_USERS
+            if here is not None and (is_full or user_of(task) in here.users):
                 continue
             txn.put(OBJECT_KIND_VOLUME, _with_user(txn, known, mount, task))
 

@@ -85,7 +85,7 @@ def test_the_file_of_an_unused_secret_may_be_absent() -> None:
 
 def test_templates_of_other_programs_reach_the_container() -> None:
     spec = container("""environment: ['A={{ user.name }} {{{.Message', 'B={{.Task.Slot}} {{"{{"}}']""")
-    assert sample(spec).env == ["A={{ user.name }} {{{.Message", "B=x {{"]
+    assert sample(spec, {}).env == ["A={{ user.name }} {{{.Message", "B=x {{"]
 
 
 def test_volumes_from_shares_the_data() -> None:
