@@ -50,7 +50,7 @@ def ipv6_of(host: Host) -> str:
     return f"fd00:5::{host.index}"
 
 
-@pytest.fixture(scope="module", params=["installed", *OTHERS])
+@pytest.fixture(scope="module", params=["installed", max(OTHERS)])  # TESTBED_ENGINE chooses those between
 def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
     hosts = testbed.renew(3, [IMAGE], engine=fetched(request.param) if request.param in OTHERS else None)
     for host in hosts:

@@ -15,7 +15,7 @@ from tests.network_faults.faults import FAULTS, NEWEST_ENGINE
 from tests.network_faults.judge import Way
 from tests.network_faults.stage import CLIENT, IMAGES, NETWORK, SHORT, WEB, WEB_PORT, Stage
 
-TOO_LONG = {"many", "all-clocks", "freeze"}  # left to the soak
+TOO_LONG = {"many", "all-clocks", "freeze", "full-subnet", "clock", "floods"}  # left to the soak
 
 
 @pytest.fixture(scope="module")

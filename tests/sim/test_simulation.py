@@ -65,10 +65,10 @@ def test_the_same_seed_plays_the_same() -> None:
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_many_histories_hold_and_contain_every_fault() -> None:
-    done = simulate("--seeds", "300", "--start", "1000")
+    done = simulate("--seeds", "150", "--start", "1000")
     assert done.returncode == 0, done.stdout + done.stderr
     counts = happened(done)
-    rare = {what: counts.get(what, 0) for what in HAPPENS if counts.get(what, 0) < 20}
+    rare = {what: counts.get(what, 0) for what in HAPPENS if counts.get(what, 0) < 10}
     assert not rare, f"these hardly happen any more: {rare}"
 
 

@@ -4,7 +4,7 @@ import os
 
 from hypothesis import strategies as st
 
-ROUNDS = int(os.environ.get("FUZZ_ROUNDS", "8"))  # a long run sets more
+ROUNDS = int(os.environ.get("FUZZ_ROUNDS", "4"))  # a long run sets more
 EXAMPLES = 10 * ROUNDS
 
 

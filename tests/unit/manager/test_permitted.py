@@ -1,7 +1,6 @@
 """What people may do and see, by every RPC, through the real door."""
 
 import asyncio
-import os
 import re
 from collections.abc import Callable
 from typing import Any, cast
@@ -56,8 +55,8 @@ from swarm_manager.rpc.status import StatusError
 from tests.unit.manager.in_process_manager import CA, RULES, door_to, handlers_of
 from tests.unit.manager.malicious_requests import MaliciousRequests
 from tests.unit.manager.stores import MemoryStore, cluster, furnished, node
+from tests.unit.mangled import ROUNDS
 
-ROUNDS = int(os.environ.get("FUZZ_ROUNDS", "8"))  # a long run sets more
 NAMESPACES = ("shop", "blog")
 PATH = "/swarm.v1.Control/ReadEvents"
 STACK_LABEL = "com.docker.stack.namespace"
