@@ -12,7 +12,7 @@ import hashlib
 import os
 import posixpath
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -41,17 +41,19 @@ class CarriedFiles:
         `project` is the folder of the compose file, which the names do not depend on.  `mounted` has the targets of all
         mounts: those inside the folder hide its files.
         """
-        files = [source] if source.is_file() else _small_folder(source)
-        if not files:
-            return None
         inner = [one for one in map(posixpath.normpath, mounted) if not is_below(posixpath.normpath(target), one)]
-        places = {path: _place(path, source, target) for path in files}
-        shown = {path: place for path, place in places.items() if not any(is_below(place, one) for one in inner)}
+
+        def is_shown(path: Path) -> bool:
+            return not any(is_below(_place(path, source, target), one) for one in inner)
+
+        shown = [source] if source.is_file() else _small_folder(source, is_shown)
+        if shown is None:
+            return None
         size_bytes = sum(len(spec.data) for spec in self.configs.values())
         size_bytes += sum(path.stat().st_size for path in shown if path not in self.configs)
         if size_bytes > MAX_SIZE_BYTES:
             return None
-        return [self._reference(path, place, project) for path, place in shown.items()]
+        return [self._reference(path, _place(path, source, target), project) for path in shown]
 
     def _reference(self, path: Path, target: str, project: Path) -> ConfigReference:
         if path not in self.configs:
@@ -79,15 +81,19 @@ def is_for_data(source: Path) -> bool:
     return not source.exists() or (source.is_dir() and all(one.name in _PLACEHOLDERS for one in source.iterdir()))
 
 
-def _small_folder(folder: Path) -> list[Path]:
-    """The files below the folder; none when there are too many, or others than plain files."""
+def _small_folder(folder: Path, is_shown: Callable[[Path], bool]) -> list[Path] | None:
+    """The shown files below the folder; None when it has no files, too many, or others than plain files."""
     found: list[Path] = []
+    has_entries = False
     for inner, folders, names in os.walk(folder):
-        found += [Path(inner, name) for name in names]
-        found += [Path(inner, name) for name in folders if Path(inner, name).is_symlink()]  # not walked
+        shown = [name for name in folders if is_shown(Path(inner, name))]
+        has_entries = has_entries or bool(names) or shown != folders
+        folders[:] = shown
+        links = [name for name in folders if Path(inner, name).is_symlink()]  # not walked
+        found += filter(is_shown, (Path(inner, name) for name in (*names, *links)))
         if len(found) > MAX_FILES or not all(path.is_file() for path in found):
-            return []
-    return sorted(found)
+            return None
+    return sorted(found) if has_entries else None
 
 
 def _place(path: Path, source: Path, target: str) -> str:

@@ -68,7 +68,9 @@ class _Resolver:
             self.problems += [f"{where}: {problem}" for problem in error.problems]
         else:
             base = self.service(other, base_name, (*trail, (path, name))) or {}
-            merged = merge(rebased(base, other.parent, path.parent), merged)
+            merged = merge(rebased(base, other.parent, path.parent), merged, ("services", name))
+            if included := self.files[other][0].included.get(("services", base_name)):  # for its variables
+                document.included.setdefault(("services", name), included)
         self._parts += _count(merged)
         if self._parts > MAX_PARTS:
             raise TooLargeError(f"{where}: the services that extend others have more than {MAX_PARTS} parts in total.")
@@ -126,7 +128,7 @@ def rebased(service: dict[str, Any], inner: Path, outer: Path) -> dict[str, Any]
         parts = {"context": build} if isinstance(build, str) else build
         context = str(parts.get("context", "."))
         moved_service["build"] = parts | {"context": build_context(inner, context)}
-        if isinstance(others := parts.get("additional_contexts"), (dict, list)):
+        if isinstance(others := without_tags(parts.get("additional_contexts")), (dict, list)):
             contexts = {name: additional_context(inner, one) for name, one in texts_by_key(others).items()}
             moved_service["build"]["additional_contexts"] = contexts
     for key in ("env_file", "label_file"):
@@ -141,7 +143,7 @@ def _moved_volume(volume: Any, moved: Callable[[str], str]) -> Any:
         source, colon, rest = volume.partition(":")
         return f"{moved(source)}{colon}{rest}" if colon and source.startswith(".") else volume
     if isinstance(volume, dict) and volume.get("type") == "bind":
-        source = str(volume.get("source", ""))
+        source = str(untagged(volume.get("source")) or "")
         return volume if source[:1] in ("", "/", "~") else volume | {"source": moved(source)}
     return volume.value if isinstance(volume, Override) else volume
 

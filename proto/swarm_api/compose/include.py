@@ -52,9 +52,10 @@ def add_included(document: Document, folder: Path, read: ReadProject, depth: int
         for kind, name, value in _parts(other.data, inclusion.folder, folder):
             section = _section(document.data, kind)
             if (kind, name) not in brought:
-                brought[kind, name], document.included[kind, name] = value, other
+                brought[kind, name] = value
                 if not isinstance(section.get(name), (Override, Reset)):
-                    section[name] = merge(value, section.get(name))
+                    section[name] = merge(value, section.get(name), (kind, name))
+                    document.included[kind, name] = other
             elif brought[kind, name] != value:
                 problems.append(f"{where}: {kind}.{name} is defined by another included file, too; rename one.")
     return problems

@@ -240,7 +240,10 @@ def _reader_of_others(lookup: Lookup, reading: _Reading) -> Callable[[Path], Doc
 
 
 def _apply_profiles(data: dict[str, Any], profiles: Sequence[str], enabled: Sequence[str]) -> None:
-    """Remove the services whose profiles are not active; those of `enabled` ones count for what they depend on."""
+    """Remove the services whose profiles are not active.
+
+    The `enabled` ones stay, and so do their dependencies that have one of their profiles.
+    """
     services = data.get("services") or {}
     wanted, needed, left = set(profiles), set(), [name for name in enabled if name in services]
     implied = {profile for name in left for profile in services[name].get("profiles") or ()}

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from swarm_api.compose.paths import SECRETS_FOLDER
-from swarm_api.compose.reader import Override, Reset
+from swarm_api.compose.reader import Override, Position, Reset, without_tags
 from swarm_api.compose.section import host_entries
 
 _COMMANDS = frozenset({"command", "entrypoint"})
@@ -44,23 +44,27 @@ def _mergeable(key: str, value: Any) -> Any:
     return value
 
 
-def merge(base: Any, over: Any, key: str = "") -> Any:
-    """`over` merged into `base`; neither is changed."""
+def merge(base: Any, over: Any, position: Position = ()) -> Any:
+    """`over` merged into `base`, which are at this position of their files; neither is changed."""
+    key = str(position[-1]) if len(position) > 2 else ""  # above that are sections, and names that users choose
     if isinstance(over, (Reset, Override)):
         return None if isinstance(over, Reset) else over.value
     if over is None:
         return base
     if key == "depends_on" and isinstance(base, dict) and isinstance(over, list):
-        over = {str(name): {"condition": "service_started", "required": True} for name in over}
+        over = {str(name): {"condition": "service_started", "required": True} for name in without_tags(over)}
     if key in _PAIRS or (key in _NAMES and (isinstance(base, dict) or isinstance(over, dict))):
         base, over = as_mapping(base), as_mapping(over)
     if isinstance(base, dict) and isinstance(over, dict):
-        if key == "logging" and len({str(one["driver"]) for one in (base, over) if "driver" in one}) > 1:
+        if key == "logging" and len({str(one["driver"]) for one in without_tags([base, over]) if "driver" in one}) > 1:
             return over  # the options of one driver mean nothing to another
-        merged = {name: merge(value, over[name], name) if name in over else value for name, value in base.items()}
+        merged = {
+            name: merge(value, over[name], (*position, name)) if name in over else value for name, value in base.items()
+        }
         merged.update((name, value) for name, value in over.items() if name not in base)
         # A variable without a value is the shell's, and a command without one is the image's.
-        merged.update((name, None) for name in over if over[name] is None and (key in _PAIRS or name in _COMMANDS))
+        cleared = over if key in _PAIRS else _COMMANDS.intersection(over) if len(position) == 2 else ()
+        merged.update((name, None) for name in cleared if over[name] is None)
         return {name: value for name, value in merged.items() if not isinstance(over.get(name), Reset)}
     if isinstance(base, list) and isinstance(over, list) and key not in _REPLACED:
         return _merge_lists(base, over, key)

@@ -28,7 +28,7 @@ from swarm_api.defaults import (
 )
 from swarm_api.enums import label
 from swarm_api.image_names import is_registry
-from swarm_api.naming import MAX_NAME_LENGTH, name_error
+from swarm_api.naming import MAX_NAME_LENGTH, STACK_LABEL, name_error
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.spec.host_paths import trespass
 from swarm_api.spec.permissions import permission_problems
@@ -101,7 +101,8 @@ def _service(spec: ServiceSpec) -> Iterator[str]:
     if spec.replicated.replicas > MAX_REPLICAS:
         yield f"replicated.replicas is {spec.replicated.replicas}; at most {MAX_REPLICAS} are allowed."
     yield from job_problems(spec)
-    yield from container_problems(spec.task.container, spec.annotations.labels)
+    labels = {STACK_LABEL: "x", **spec.annotations.labels}  # a deploy adds that one later
+    yield from container_problems(spec.task.container, labels)
     yield from resource_problems(spec.task.resources)
     yield from _restart(spec.task)
     yield from placement_problems(spec.task.placement)

@@ -58,7 +58,7 @@ def converted(text: str, files: dict[str, str]) -> Conversion:
         ),
         (
             INCLUDE + service("extends: base"),
-            {"sub/compose.yaml": "services: {base: {image: i, environment: {A: 1}}}"},
+            {"sub/compose.yaml": "services: {base: {image: i, environment: [A]}}", "sub/.env": "A=1"},
             {"A": "1"},
         ),
     ],
@@ -101,6 +101,12 @@ def test_a_variable_names_the_env_files() -> None:
 @pytest.mark.parametrize(
     ("base", "override", "key", "expected"),
     [
+        (
+            "logging: {driver: local, options: {a: b}}",
+            "logging: {driver: !override local}",
+            "logging",
+            {"driver": "local", "options": {"a": "b"}},
+        ),
         ("command: x", "command: null", "command", None),
         ("logging: {driver: local, options: {a: b}}", "logging: {driver: syslog}", "logging", {"driver": "syslog"}),
         (
@@ -177,3 +183,39 @@ def test_a_seccomp_profile_is_read_from_its_file() -> None:
     assert container.security_opt == ['seccomp={"a":1}', "seccomp=unconfined"]
     with pytest.raises(ComposeError, match=r"compose.yaml:2.*p.json"):
         converted(text, {"p.json": "{"})
+
+
+def test_names_that_are_also_keys_merge_as_any_other() -> None:
+    text = """
+services: {environment: {image: i, networks: [logging], volumes: ['command:/x']}}
+networks: {logging: {driver: bridge, internal: true}}
+volumes: {command: {external: true}}
+"""
+    override = "services: {environment: {user: u}}\nnetworks: {logging: {driver: overlay}}\nvolumes: {command: }"
+    found = project(text, {OVERRIDE: override})
+    assert found.definition("networks", "logging")["internal"] and found.definition("volumes", "command")["external"]
+    assert found.services["environment"]["user"] == "u"
+
+
+def test_paths_with_tags_are_rebased(tmp_path: Path) -> None:
+    keys = "volumes: [{type: bind, source: !override /etc, target: /c}], build: {additional_contexts: {o: !override o}}"
+    found = project(service("extends: {file: sub/base.yaml, service: a}"), {"sub/base.yaml": service(keys)}).services[
+        "a"
+    ]
+    assert (found["volumes"][0]["source"], found["build"]["additional_contexts"]) == (
+        "/etc",
+        {"o": f"{tmp_path}/sub/o"},
+    )
+
+
+def test_what_a_mount_hides_does_not_keep_a_folder_from_being_sent() -> None:
+    Path("app/venv").mkdir(parents=True)
+    Path("app/venv/lib64").symlink_to("lib")
+    files = {"app/main": "m"} | {f"app/venv/lib/{number}": "x" for number in range(60)}
+    assert [one.data for one in converted(service("volumes: ['./app:/app', /app/venv]"), files).request.configs] == [
+        b"m"
+    ]
+
+
+def test_a_template_may_use_the_label_that_the_deploy_adds() -> None:
+    assert converted(service("""hostname: '{{index .Service.Labels "com.docker.stack.namespace"}}-x'"""), {})
