@@ -3,6 +3,7 @@
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
+from functools import partial
 from typing import TypeVar
 
 from google.protobuf.message import Message
@@ -81,7 +82,9 @@ class ContainerRpcs:
         """The processes in a task's container."""
         verb = "exec" if request.ps_options else "get"  # ps can also print the processes' variables, and so passwords
         task = await self._task(request.task_id, verb, "task")
-        async with self._audit.recorded_sparingly(task, verb="list processes of", burst=_READS_RECORDED):
+        sparingly = partial(self._audit.recorded_sparingly, burst=_READS_RECORDED)
+        recorded = self._audit.recorded if request.ps_options else sparingly
+        async with recorded(task, verb="list processes of"):
             return await self._answer_of(task.node_id, request)
 
     async def FindTask(self, request: FindTaskRequest) -> FindTaskResponse:

@@ -11,6 +11,7 @@ from weakref import WeakValueDictionary
 import structlog
 from swarm_api.background_tasks import BackgroundTasks
 from swarm_api.kinds import Stored
+from swarm_api.objects_pb2 import Task
 
 from swarm_manager.audit import records
 from swarm_manager.rpc.auth import Caller, caller, method
@@ -66,9 +67,11 @@ class UseAudit:
         """As `recorded`, for calls that come in numbers and must not push other records out of the log.
 
         After `burst` of a caller's calls, one that repeats what was recorded within ten minutes gets no record.
+        With a burst, all tasks of a service count as one: there may be thousands.
         """
         who = caller().id
-        uses = [(who, verb, program, thing_id) for thing_id in [thing.id for thing in things] or [""]]
+        ids = [thing.service_id if burst and isinstance(thing, Task) else thing.id for thing in things]
+        uses = [(who, verb, program, one) for one in ids or [""]]
         is_free = bool(burst) and self._bursts.try_take(who, burst, _BURST_PER_S)
         async with AsyncExitStack() as stack:
             async with nullcontext() if is_free else self._turns.setdefault(who, asyncio.Lock()):

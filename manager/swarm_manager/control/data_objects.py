@@ -91,7 +91,7 @@ class DataObjectRpcs(ResourceServicer):
     ) -> M:
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> M:
             existing = find(snapshot, kind, request.id)
-            require(snapshot, ["update"], kind.noun, permission_name(existing))  # else "unchanged" confirms a guess
+            require_comparison(snapshot, existing)
             spec = updated_spec(existing, request.spec)
             if spec == existing.spec:
                 return reply_with(reply_type, existing)
@@ -113,6 +113,12 @@ def new_data_object(view: View, spec: SecretSpec | ConfigSpec) -> Secret | Confi
     refuse_taken_name(view, kind_of(created), spec.annotations.name)
     created.id = new_id()
     return created
+
+
+def require_comparison(view: View, existing: Secret | Config) -> None:
+    """Raise DeniedError unless the caller may update the data, or read them: "unchanged" would confirm a guess."""
+    verbs = ["update"] if isinstance(existing, Secret) else ["update", "get"]
+    require(view, verbs, kind_of(existing).noun, permission_name(existing))
 
 
 def _remove_all_versions(snapshot: Snapshot, changes: ChangeSetBuilder, current: Secret | Config) -> None:

@@ -107,7 +107,7 @@ class NodeCertificateRpcs(ServicerBase):
                 )
             answer = _issued(cluster_of(snapshot), self._store.raft, request.csr_pem, node_id, role)
             changed = copy_of(node)
-            changed.was_manager |= node.role == NodeRole.NODE_ROLE_MANAGER != role
+            changed.was_manager |= node.role == NodeRole.NODE_ROLE_MANAGER and role != node.role
             changed.role = role
             _remember(changed, answer.certificate_pem)
             if role == NodeRole.NODE_ROLE_MANAGER and may_rejoin(node):

@@ -159,9 +159,11 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
 
 
 def _what_runs_where(spec: ServiceSpec) -> tuple[object, ...]:
-    task = spec.task
-    uses_labels = b".Service.Labels" in task.container.SerializeToString()
-    return task.container, task.log_driver, task.placement, dict(spec.annotations.labels) if uses_labels else {}
+    """What decides that. Labels count where a template may read them: in the container's spec, or in its files."""
+    task, container = spec.task, spec.task.container
+    uses_labels = container.secrets or container.configs or b".Service.Labels" in container.SerializeToString()
+    labels = dict(spec.annotations.labels) if uses_labels else {}
+    return container, task.log_driver, task.placement, list(task.networks), labels
 
 
 def _other_folders(spec: ServiceSpec, roots: Sequence[str]) -> list[str]:

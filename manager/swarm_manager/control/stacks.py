@@ -32,7 +32,7 @@ from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 
 from swarm_manager.control import permitted, stack_history
-from swarm_manager.control.data_objects import new_data_object
+from swarm_manager.control.data_objects import new_data_object, require_comparison
 from swarm_manager.control.networks import new_network
 from swarm_manager.control.permitted import find, sees, select, visible
 from swarm_manager.control.references import members_of, references, refuse_in_use, users_of
@@ -254,7 +254,7 @@ class Deployment:
         if existing is None:
             self._create(new_data_object(self._txn, spec))
             return
-        permitted.require(self._txn, ["update"], kind.noun, spec.annotations.name)  # else "unchanged" confirms a guess
+        require_comparison(self._txn, existing)
         if existing.spec == spec:
             self._note(existing, StackChange.ACTION_UNCHANGED)
             return

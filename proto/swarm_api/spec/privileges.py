@@ -21,7 +21,9 @@ _BASELINE_CAPABILITIES = frozenset(
 _RESTRICTED_CAPABILITIES = frozenset({"NET_BIND_SERVICE"})
 _RESTRICTED_RUNTIMES = frozenset({"", "runc", "runsc"})  # others may give devices
 _RESTRICTED_LOG_DRIVERS = frozenset({"", "none", "local", "json-file", "journald"})  # others connect to any socket
-_RESTRICTED_LOG_OPTIONS = frozenset({"max-size", "max-file", "compress", "tag", "labels", "env", "mode"})
+_RESTRICTED_LOG_OPTIONS = frozenset(
+    {"max-size", "max-file", "compress", "tag", "labels", "labels-regex", "env", "env-regex", "mode", "max-buffer-size"}
+)
 #: The engine's own profiles, by the names that Docker, its AppArmor profile and Kubernetes have for them.
 ENGINE_PROFILES = frozenset({"runtime/default", "builtin", "docker-default"})
 _SELINUX_TYPES = frozenset({"container_t", "container_init_t", "container_kvm_t"})

@@ -385,12 +385,14 @@ async def test_a_viewer_cannot_push_out_records_and_cannot_hide_a_look_in_a_floo
         await asyncio.sleep(0)
         recorded.extend(json.loads(b"{%s}" % one) for one in records)
 
-    store = furnished(cluster(), node("w1"), task("shop_web"), task("shop_db"), person("vera", "viewer"))
+    store = furnished(cluster(), node("w1"), task("shop_web"), task("shop_web", 2), task("shop_db"))
+    store.put(person("vera", "viewer"))
     path = "/swarm.v1.Containers/ListProcesses"
     door = door_to({path: ContainerRpcs(store, Asked(), record, None).ListProcesses})  # type: ignore[arg-type]
     vera = Caller(USER, "vera", fingerprint="of vera", proof=b"x")
-    for task_id in ("shop_web", "shop_db"):
+    for task_id in ("shop_web1", "shop_web2", "shop_db"):
         request = ListProcessesRequest(task_id=task_id).SerializeToString()
         await asyncio.gather(*(door.handle(vera, path, request) for _ in range(300)))
     looks = [one["objects"][0]["name"] for one in recorded if "ended" not in one]
-    assert 100 <= looks.count("shop_web.1") <= 101 and looks.count("shop_db.1") == 1
+    assert 100 <= looks.count("shop_web.1") <= 101
+    assert [one for one in looks if one != "shop_web.1"] == ["shop_db.1"]

@@ -108,3 +108,11 @@ async def test_privileges_from_before_the_policy_are_not_steered(
     store.put(strict, Service(id="x", spec=service(**container)))  # type: ignore[arg-type]
     answer = await ask("bob", "UpdateService", api.UpdateServiceRequest(id="x", spec=service(**container, **change)))  # type: ignore[arg-type]
     assert ("policy restricted does not allow" in str(answer)) == is_refused
+
+
+async def test_privileges_from_before_the_policy_get_into_no_other_network(ask: Ask, store: MemoryStore) -> None:
+    strict, spec = copy_of(store.snapshot.cluster), service(privileged=True)
+    strict.spec.policy = PRIVILEGE_POLICY_RESTRICTED
+    store.put(strict, Service(id="x", spec=spec))
+    spec.task.networks.add(target="shop_network")
+    assert "does not allow" in str(await ask("bob", "UpdateService", api.UpdateServiceRequest(id="x", spec=spec)))
