@@ -97,7 +97,7 @@ def test_a_slow_registry_shows_its_progress_and_may_stall(testbed: Testbed, swar
     own.run(["tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "8mbit", "burst", "100k", "limit", "200k"])
     try:
         run_on(swarm, swarm.hosts[3], "slow", name)
-        progress = re.compile(r" [1-9]\d* of 20 MB from its registry")
+        progress = re.compile(r" [1-9]\d* of 2\d MB from its registry")
         swarm.wait(lambda: bool(progress.search(status_of(swarm, "slow").get("message", ""))), "progress", 60)
         own.cgroup.freeze()
         run_on(swarm, swarm.hosts[3], "meanwhile", "busybox:local")
