@@ -74,10 +74,10 @@ def measure(rounds: int) -> list[Figure]:
         authorization._compiled.clear()
         return authorization.grants(snapshot)
 
-    for number in range(USERS):
-        decide(number)
     decisions, floor, compilations = [], [], []
     for _ in itertools.repeat(None, rounds):
+        for number in range(USERS):  # the round before has emptied the cache
+            decide(number)
         decisions.append(time_each_us(decide, CALLS))
         floor.append(time_each_us(find_user, CALLS))
         compilations.append(time_each_us(compile_again, 500))

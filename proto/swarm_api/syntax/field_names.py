@@ -6,6 +6,7 @@ are replaced before they see them.
 
 import re
 from collections.abc import Callable
+from functools import cache
 
 #: For each field, the flag of `service create`, and the key below the service in a compose file.
 NAMES = {
@@ -113,6 +114,7 @@ def in_flags(sentence: str) -> str:
     return _FIELD.sub(lambda found: {**NAMES, **_SETTINGS}[found[0].lower()][0], sentence)
 
 
+@cache
 def key_of(field: str) -> str:
     """The key in a compose file that sets this field of a service; a few words where no key does."""
     return _KEYS.get(field) or in_keys(field, str)[0].removeprefix("task.container.")
