@@ -191,7 +191,7 @@ class Opener:
         if cipher is None or body + length > len(file):
             return None
         try:
-            return cipher.decrypt(_nonce(counter), file[body : body + length], file[place:body] + name)
+            return cipher.decrypt(_nonce(counter), memoryview(file)[body : body + length], file[place:body] + name)
         except InvalidTag:
             return None
 
