@@ -115,7 +115,10 @@ def _run(settings: Settings) -> None:
     from swarm_api import logs  # before structlog
 
     # isort: split
-    from swarm_manager.server import Manager
+    from swarm_manager.store.gc_tuning import excluded_from_gc
+
+    with excluded_from_gc():
+        from swarm_manager.server import Manager
 
     logs.configure(settings.log_level, settings.log_format)
 

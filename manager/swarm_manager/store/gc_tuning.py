@@ -25,7 +25,7 @@ def tune_gc() -> None:
 
 @contextlib.contextmanager
 def excluded_from_gc() -> Iterator[None]:
-    """Exclude what is created inside from collections: a state has no reference cycles.
+    """Exclude what is created inside from collections: a state has no reference cycles, and modules stay.
 
     Traversing a state of 50 MB stops all threads for a quarter of a second.
     """
