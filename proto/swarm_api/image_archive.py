@@ -16,7 +16,7 @@ from typing import IO, cast
 from swarm_api.image_names import is_digest
 from swarm_api.images_pb2 import ImageManifest
 
-PIECE_BYTES = 128 * 1024  # each stream has several copies of one in memory
+PIECE_BYTES = 192 * 1024  # each stream has several copies of one in memory
 MAX_MANIFEST_BYTES = 1000 * 1000
 _MAX_LAYERS = 500
 _GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"

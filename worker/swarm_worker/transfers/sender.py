@@ -18,7 +18,6 @@ from swarm_api.transfers_pb2 import ReadTransferRequest, TransferChunk, Transfer
 
 from swarm_worker.errors import CallError
 
-CHUNK_BYTES = 256 * 1024
 MAX_STREAMS = 12  # each holds a few chunks in memory; others wait
 MAX_STREAMS_OF_READER = 3  # so that one node cannot take them all
 _OPTIONS = (
