@@ -14,7 +14,6 @@ Theory of operation
 """
 
 import inspect
-import operator
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import aclosing
 from typing import Any
@@ -60,7 +59,7 @@ def grants(view: View, who: Caller | None = None) -> Grants:
 def _compile(view: View, user: User) -> tuple[Grants, frozenset[str]]:
     sources = (user, view.groups, view.roles)
     known = _compiled.get(user.id)
-    if known is not None and all(map(operator.is_, known[0], sources)):
+    if known is not None and all(old is new for old, new in zip(known[0], sources, strict=True)):
         return known[1], known[2]
     if len(_compiled) > _CACHE_LIMIT:
         _compiled.clear()

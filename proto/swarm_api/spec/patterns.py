@@ -6,7 +6,6 @@ may not be trusted, so RE2 does it: its run time is linear in the value's length
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from operator import methodcaller
 
 import re2
 
@@ -57,8 +56,6 @@ def _glob(text: str) -> Callable[[str], bool]:
     """Only `*` is special. Each piece is searched after the previous one, so the run time is linear."""
     first, *pieces = text.split("*")
     last = pieces.pop()
-    if not pieces and not last:
-        return methodcaller("startswith", first)
 
     def matches(value: str) -> bool:
         at, end = len(first), len(value) - len(last)

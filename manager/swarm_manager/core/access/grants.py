@@ -26,7 +26,11 @@ class Names:
 
     namespace: str = ""
     pattern: str = ALL
-    matches: Callable[[str], bool] = field(default=lambda _: True, compare=False, repr=False)
+    _matches: Callable[[str], bool] = field(default=lambda _: True, compare=False, repr=False)
+
+    def include(self, name: str) -> bool:
+        """Whether the object of this name is among them."""
+        return is_in(self.namespace, name) and self._matches(local_name(self.namespace, name))
 
     def cover(self, other: "Names") -> bool:
         """Whether all names of `other` are surely among them."""
@@ -49,19 +53,15 @@ class Grants:
                 for verb, kind, names in _allowed(permission, binding.namespace):
                     table.setdefault((verb, kind), set()).add(names)
         self._names = {key: (_ALL_NAMES,) if _ALL_NAMES in names else tuple(names) for key, names in table.items()}
-        self._patterns = {key: _by_namespace(names) for key, names in self._names.items()}
         #: Whether there is nothing that the user may not do.
         self.is_admin = all(self.may_all(verb, kind) for verb in VERBS for kind in KINDS)
 
     def may(self, verb: str, kind: str, name: str) -> bool:
         """Whether the user may do this to the object of this name."""
-        for namespace, patterns in self._patterns.get((verb, kind), ()):
-            if is_in(namespace, name):
-                local = local_name(namespace, name)
-                for matches in patterns:  # not `any`: this runs for each object of each list
-                    if matches(local):
-                        return True
-        return False
+        allowed = self._names.get((verb, kind))
+        if allowed is None:
+            return False
+        return allowed[0] is _ALL_NAMES or any(names.include(name) for names in allowed)
 
     def may_some(self, verb: str, kind: str) -> bool:
         """Whether there are names for which the user may do this."""
@@ -78,13 +78,6 @@ class Grants:
             for key, names in other._names.items()
             for theirs in names
         )
-
-
-def _by_namespace(allowed: Iterable[Names]) -> list[tuple[str, list[Callable[[str], bool]]]]:
-    found: dict[str, list[Callable[[str], bool]]] = {}
-    for names in allowed:
-        found.setdefault(names.namespace, []).append(names.matches)
-    return list(found.items())
 
 
 def _allowed(permission: Permission, namespace: str) -> Iterable[tuple[str, str, Names]]:
