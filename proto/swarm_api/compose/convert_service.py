@@ -21,7 +21,7 @@ from swarm_api.compose.paths import absolute
 from swarm_api.compose.reader import Position
 from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies
-from swarm_api.compose.variables import Lookup, Variables, filled
+from swarm_api.compose.variables import Lookup, Variables, filled, with_fallback
 from swarm_api.compose.words import take_words
 from swarm_api.defaults import MAX_PUBLISHED_PORTS
 from swarm_api.naming import STACK_LABEL, name_error
@@ -186,11 +186,7 @@ def environment(project: Project, section: Section) -> dict[str, str | None]:
     written = filled(pairs(section.take("environment")), outer)
     if "" in written:
         raise section.error("a variable has no name", (*section.position, "environment"))
-
-    def lookup(name: str) -> str | None:
-        value = outer(name)
-        return written.get(name) if value is None else value
-
+    lookup = with_fallback(outer, written)
     found: dict[str, str | None] = {}
     for item, position in section.items("env_file"):
         entry = Section({"path": item} if isinstance(item, str) else item, position, section.warnings)

@@ -5,6 +5,7 @@ double quotes (escapes and variables), values over several lines inside quotes.
 """
 
 import re
+from collections import ChainMap
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
@@ -74,12 +75,12 @@ def parse_env(text: str, name: str, lookup: Lookup, earlier: Variables = _NONE) 
 
 class _EnvParser:
     def __init__(self, text: str, name: str, lookup: Lookup, earlier: Variables) -> None:
-        self._earlier = earlier
         self._text = text.replace("\r\n", "\n")
         self._name = name
         self._lookup = lookup
         self._at = 0
         self.found: dict[str, str | None] = {}
+        self._known = with_fallback(lookup, ChainMap(self.found, dict(earlier)))
 
     def run(self) -> None:
         while self._skip_blank():
@@ -134,12 +135,8 @@ class _EnvParser:
         return self._substitute(escaped)
 
     def _substitute(self, value: str) -> str:
-        def known(name: str) -> str | None:
-            outer = self._lookup(name)
-            return outer if outer is not None else self.found.get(name, self._earlier.get(name))
-
         try:
-            return Template(value).substitute(known, lambda _: None)
+            return Template(value).substitute(self._known, lambda _: None)
         except ValueError as error:
             raise self._error(str(error)) from error
 
@@ -157,6 +154,16 @@ def filled(variables: Variables, lookup: Lookup) -> dict[str, str | None]:
     return {name: lookup(name) if value is None else value for name, value in variables.items()}
 
 
+def with_fallback(outer: Lookup, variables: Variables) -> Lookup:
+    """Finds a variable by `outer`, and else among these."""
+
+    def lookup(name: str) -> str | None:
+        value = outer(name)
+        return variables.get(name) if value is None else value
+
+    return lookup
+
+
 def layered(outer: Lookup, folder: Path, env_files: Sequence[str]) -> Lookup:
     """How a project finds a variable: by `outer`, then in the given env files, or else in the folder's `.env`.
 
@@ -166,9 +173,4 @@ def layered(outer: Lookup, folder: Path, env_files: Sequence[str]) -> Lookup:
     for path in [Path(name) for name in env_files] or [folder / ".env"]:
         if env_files or path.is_file():
             found.update(read_env_file(path, outer, found))
-
-    def lookup(name: str) -> str | None:
-        value = outer(name)
-        return found.get(name) if value is None else value
-
-    return lookup
+    return with_fallback(outer, found)
