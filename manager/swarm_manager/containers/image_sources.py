@@ -109,7 +109,7 @@ def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> Fin
     return answer
 
 
-def require_managers_word(view: View, name: str, claims: Claims, others: Iterable[Node]) -> None:
+def require_manager_answers(view: View, name: str, claims: Claims, others: Iterable[Node]) -> None:
     """Raise UnavailableError if a manager's machine has reported an image of this name, is up, and did not answer.
 
     A registry may have another image under the name of one that was pushed.

@@ -173,7 +173,7 @@ class ImageRpcs:
             view = self._store.snapshot  # a node that did not answer may be down by now
             found = sources.judge(view, name, claims, [node.id for node in others])
             if found.trust != FindImageResponse.TRUST_FULL:
-                sources.require_managers_word(view, name, claims, others)
+                sources.require_manager_answers(view, name, claims, others)
             holders = sources.holders_of(claims, found.id)
             readers.add_holders(holders)
             offer = OfferImageRequest(id=found.id, reader_id=reader)

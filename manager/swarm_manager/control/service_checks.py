@@ -159,7 +159,7 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
 
 
 def _what_runs_where(spec: ServiceSpec) -> tuple[object, ...]:
-    """What decides that. Labels count where a template may read them: in the container's spec, or in its files."""
+    """The parts of a spec that decide what runs, and on which nodes. Labels count where a template may read them."""
     task, container = spec.task, spec.task.container
     uses_labels = container.secrets or container.configs or b".Service.Labels" in container.SerializeToString()
     labels = dict(spec.annotations.labels) if uses_labels else {}

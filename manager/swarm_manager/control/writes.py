@@ -94,7 +94,7 @@ async def write(
             if not turns.convert(turn, mode):
                 continue
             builder.change_set.reply = _remembered(reply)
-            if is_audited and (who := calling()) is not None:  # else it is the manager's own work
+            if is_audited and (who := calling()) is not None:  # without a caller it is the manager's own work
                 builder.audit(records.of_write(who, method(), builder.change_set, store.snapshot, raft.node_id))
             outcome = await _to_its_end(store.propose(builder.change_set, raft.term))
         if isinstance(outcome, Committed):
