@@ -1,5 +1,7 @@
 """Nodes that cannot get back by themselves: managers elsewhere, an ended certificate, another address."""
 
+import socket
+import sys
 from collections.abc import AsyncIterator
 from datetime import timedelta
 from pathlib import Path
@@ -7,10 +9,10 @@ from pathlib import Path
 import grpc
 import pytest
 from swarm_api.node_file import NodeFile
-from swarm_api.node_pb2 import RejoinRequest
-from swarm_api.security.identity import JOINER_WORKER, ROLE_MANAGER, ROLE_WORKER, NodeCredentials
+from swarm_api.node_pb2 import JoinRequest, RejoinRequest
+from swarm_api.security.identity import JOINER_MANAGER, JOINER_WORKER, ROLE_MANAGER, ROLE_WORKER, NodeCredentials
 from swarm_api.types_pb2 import NodeRole
-from swarm_worker.node import lifecycle
+from swarm_worker.node import lifecycle, services
 from swarm_worker.node.storage import NodeStore
 
 from tests.unit.worker.fake_ca import FakeCa, served
@@ -141,3 +143,36 @@ async def test_a_manager_without_data_of_its_own_says_so_and_stays(cluster: Clus
         why = await refused(this, from_own_data=True)
         assert why.startswith("No certificate could be made: ")
     assert files(tmp_path) == before
+
+
+SLOW_MANAGER = """
+import grpc, sys, time, concurrent.futures
+time.sleep(0.5)
+server = grpc.server(concurrent.futures.ThreadPoolExecutor(1))
+server.add_insecure_port("unix:" + sys.argv[1])
+server.start()
+server.wait_for_termination()
+"""
+
+
+@pytest.mark.parametrize("is_node", [True, False])
+async def test_a_manager_takes_commands_when_join_or_rejoin_returns(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_node: bool
+) -> None:
+    """The session does not prove it, because another manager leads."""
+    monkeypatch.setattr(
+        services,
+        "manager_command",
+        lambda config, _verb: [sys.executable, "-c", SLOW_MANAGER, str(config.manager_socket)],
+    )
+    if is_node:
+        make_node(tmp_path, cluster.ca, cluster.address, role=ROLE_MANAGER)
+    cluster.ca.wanted_role = ROLE_MANAGER
+    token, addresses = cluster.ca.token(JOINER_MANAGER), [cluster.address]
+    async with machine(tmp_path) as this:
+        if is_node:
+            await this.control.Rejoin(RejoinRequest(token=token, remote_addresses=addresses), timeout=60)
+        else:
+            await this.control.Join(JoinRequest(token=token, remote_addresses=addresses), timeout=60)
+        with socket.socket(socket.AF_UNIX) as command_line:
+            assert command_line.connect_ex(str(this.config.manager_socket)) == 0

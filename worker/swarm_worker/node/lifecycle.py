@@ -138,7 +138,7 @@ class NodeLifecycle:
             node = issued.node_file(request.advertise_address, request.listen_address, request.data_path_address)
             await asyncio.to_thread(self._store.save_new_node, issued.credentials, node)
             self.start()
-            await self._wait_until_connected(CONNECT_S)
+            await self._wait_until_usable()
             answer = issued.answer
             return JoinResponse(node_id=answer.node_id, cluster_id=answer.cluster_id, role=answer.role)
 
@@ -156,6 +156,12 @@ class NodeLifecycle:
                 f"shows when it does; if it never does, see {self._config.log_dir / 'manager.log'}."
             )
 
+    async def _wait_until_usable(self) -> None:
+        """The user's next command needs this node's own manager, and the session may be with another one."""
+        await self._wait_until_connected(CONNECT_S)
+        if self.services:
+            await self.services.wait_for_manager()
+
     async def _wait_until_connected(self, timeout_s: float) -> None:
         if self.services:
             with contextlib.suppress(TimeoutError):
@@ -169,7 +175,7 @@ class NodeLifecycle:
         async with self._changing:
             await self._rejoin(request)
             await self._unlock(request.unlock_key)
-            await self._wait_until_connected(CONNECT_S)
+            await self._wait_until_usable()
             status = self.status()
             reason = status.manager_state if status.locked else status.last_error
             return RejoinResponse(

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 LEAVE_RAFT_S = 10.0
 NEW_ROLE_S = 5.0  # for a node whose manager has left Raft to become a worker
-UNLOCK_S = 20.0
+MANAGER_START_S = 20.0  # until this node's manager listens: a busy machine loads Python's modules for long
 LAST_REPORTS_S = 2.0
 _DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
 _TRANSFERS = transfers_pb2.DESCRIPTOR.services_by_name["Transfers"]
@@ -238,7 +238,7 @@ class NodeServices:
         """
         if not self.identity.node.is_manager:
             return
-        async with grpc.aio.insecure_channel(f"unix:{self._config.manager_socket}") as channel:
+        async with self._open_to_own_manager() as channel:
             request = RaftLeaveRequest(node_id=self.identity.node.node_id)
             try:
                 await RaftMembershipStub(channel).Leave(request, timeout=LEAVE_RAFT_S)
@@ -247,6 +247,19 @@ class NodeServices:
                     await self._certificates.await_demotion(NEW_ROLE_S)
                 if self.identity.node.is_manager:
                     raise ManagerError(error.details() or error.code().name) from error
+
+    async def wait_for_manager(self) -> None:
+        """Wait until this node's manager, if it has one, accepts commands; at most MANAGER_START_S."""
+        if not self.identity.node.is_manager:
+            return
+        try:
+            async with asyncio.timeout(MANAGER_START_S), self._open_to_own_manager() as channel:
+                await channel.channel_ready()
+        except TimeoutError:
+            log.warning("the manager does not accept commands yet", state=self.manager_state)
+
+    def _open_to_own_manager(self) -> grpc.aio.Channel:
+        return grpc.aio.insecure_channel(f"unix:{self._config.manager_socket}", _FAST_RETRY)
 
     async def unlock_manager(self, unlock_key: str) -> None:
         """Unlock this node's manager as soon as it listens; no error when it turns out not to be locked.
@@ -258,12 +271,13 @@ class NodeServices:
         from swarm_api.control_pb2 import UnlockRequest
         from swarm_api.control_pb2_grpc import ControlStub
 
-        channel = grpc.aio.insecure_channel(f"unix:{self._config.manager_socket}", _FAST_RETRY)
         try:
-            async with asyncio.timeout(UNLOCK_S), channel:
+            async with asyncio.timeout(MANAGER_START_S), self._open_to_own_manager() as channel:
                 await ControlStub(channel).Unlock(UnlockRequest(unlock_key=unlock_key), wait_for_ready=True)
         except TimeoutError:
-            raise ManagerError(f"The manager does not start within {UNLOCK_S:.0f} s ({self.manager_state}).") from None
+            raise ManagerError(
+                f"The manager does not start within {MANAGER_START_S:.0f} s ({self.manager_state})."
+            ) from None
         except grpc.aio.AioRpcError as error:
             if error.code() is not grpc.StatusCode.FAILED_PRECONDITION or self.manager_is_locked:
                 raise ManagerError(error.details() or error.code().name) from error
