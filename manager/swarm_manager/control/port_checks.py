@@ -6,7 +6,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig
 
 from swarm_manager.control.permitted import described, sees
-from swarm_manager.core.allocate.port_ledger import cluster_ports, host_port_owner, listening_node, purpose
+from swarm_manager.core.allocate.port_ledger import cluster_ports, host_port_owners, listening_node, purpose
 from swarm_manager.core.state.objects import port_key, published_ports
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
@@ -21,7 +21,10 @@ def refuse_taken_ports(view: View, spec: ServiceSpec, existing: Service | None) 
     """
     held = _held(existing)
     named = [p for p in spec.endpoint.ports if p.published_port and _place(p) not in held]
-    of_cluster = cluster_ports(view) if named else {}
+    if not named:
+        return
+    own_id = existing.id if existing is not None else ""
+    of_cluster, on_hosts = cluster_ports(view), host_port_owners(view, own_id)
     for port in named:
         key = port_key(port)
         protocol, number = key.split("/")
@@ -30,9 +33,8 @@ def refuse_taken_ports(view: View, spec: ServiceSpec, existing: Service | None) 
             raise RefusedError(f"{text} of the nodes is {use}; publish another port.")
         owner = view.published.get(key)
         publisher = view.services.get(owner) if owner is not None else None
-        own_id = existing.id if existing is not None else ""
         if publisher is None and port.publish_mode == INGRESS:
-            publisher = host_port_owner(view, port, own_id)
+            publisher = on_hosts.get(key)
         if publisher is not None and publisher.id != own_id:
             raise RefusedError(
                 f"{text} is already published by {described(view, publisher)}; publish another port, or remove "

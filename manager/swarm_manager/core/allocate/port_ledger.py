@@ -75,11 +75,13 @@ def ports_in_use(view: View) -> frozenset[str]:
     return frozenset().union(*(facts.listening for facts in view.facts.values()))
 
 
-def host_port_owner(view: View, port: PortConfig, except_id: str) -> Service | None:
-    """Another service that publishes the same port on the nodes of its tasks."""
-    key = port_key(port)
-    owners = (s for s in view.services.values() if s.id != except_id and key in _host_ports(s))
-    return min(owners, key=lambda service: service.spec.annotations.name, default=None)
+def host_port_owners(view: View, except_id: str) -> dict[str, Service]:
+    """By `port_key`, another service that publishes the port on the nodes of its tasks: the first by name."""
+    owners: dict[str, Service] = {}
+    for service in view.services.values():
+        for key in _host_ports(service) if service.id != except_id else ():
+            owners[key] = min(owners.get(key, service), service, key=lambda one: one.spec.annotations.name)
+    return owners
 
 
 def _host_ports(service: Service) -> Iterator[str]:
