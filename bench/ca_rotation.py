@@ -2,7 +2,8 @@
 
 Measured   seconds of a rotation, from the request until no node trusts the old CA; writes a second before and meanwhile
            what a client waits for two writes, one after the other
-Load       up to --rate writes a second in all, from --clients at each manager: configs that are made and removed
+Load       up to --rate writes a second in all, from --clients: configs that are made and removed. --forwarded percent
+           of the clients use the followers, which forward their writes
 Cluster    --managers managers and --workers workers, real processes on hosts without engines
 Checked    no write failed
 Shown      who uses the processors: where they are all busy, the machine limits the writes, and not the cluster
@@ -17,6 +18,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from itertools import cycle, islice
 
 from swarm_api.ca_pb2 import GetCaRotationResponse
 from swarm_api.client.access import Access, Endpoint
@@ -96,14 +98,18 @@ class Moment:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    options = parser(__doc__, managers=5, workers=20, rate=200, clients=6, rounds=3).parse_args(argv)
+    options = parser(__doc__, managers=5, workers=20, rate=200, clients=30, forwarded=80, rounds=3).parse_args(argv)
     report = Report("ca_rotation")
     requirements.add_sbin_to_path()
     with Testbed(options.testbed) as testbed:
         testbed.down()
         swarm = Swarm(testbed.up(options.managers + options.workers, engines=False), managers=options.managers)
         swarm.form()
-        with writing(swarm.managers * options.clients, options.rate) as writers, client_of(swarm.leader()) as client:
+        leader = swarm.leader()
+        followers = cycle(host for host in swarm.managers if host is not leader)
+        asked = list(islice(followers, options.clients * options.forwarded // 100))
+        asked += [leader] * (options.clients - len(asked))
+        with writing(asked, options.rate) as writers, client_of(leader) as client:
             time.sleep(SETTLE_S)
             begun = Moment.now(writers, swarm.hosts)
             time.sleep(BEFORE_S)
