@@ -15,7 +15,8 @@ HEARTBEAT_PERIOD_S = 1.0
 NODE_DOWN_AFTER_S = 3.0  # a frozen node has 2 s to come back without losing a task
 RESTART_GRACE_S = 30.0
 MAINTENANCE_GRACE_S = 600.0
-MAX_DRAIN_S = 10.0  # a task that has to stop waits no longer for other nodes to take it out of load balancing
+MAX_DRAIN_S = 60.0  # a task that has to stop waits no longer for other nodes to take it out of load balancing
+MAX_LAG_S = 10.0  # nor for a node whose daemon runs and is further behind
 ORPHAN_AFTER_S = 24 * 3600.0
 NODES_DUE_AFTER_S = 300.0  # after a restore: time to reconnect the old nodes to the new manager
 

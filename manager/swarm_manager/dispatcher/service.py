@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.client.errors import LEADER_ADDRESS
+from swarm_api.defaults import MAX_DRAIN_S, MAX_LAG_S
 from swarm_api.dispatcher_pb2 import (
     Dial,
     DialNodeRequest,
@@ -27,6 +28,7 @@ from swarm_api.dispatcher_pb2 import (
 from swarm_api.security.trust_digest import trust_digest
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import NodeSpec
+from swarm_api.states import is_restarting
 from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.ca.rotation import trusted
@@ -80,9 +82,10 @@ class DispatcherRpcs:
         refuse_description(request.description, request.address)
         shorten_texts(request)
         node_id = caller().id
-        if node_id not in (await self._store.read()).nodes:
+        node = (await self._store.read()).nodes.get(node_id)
+        if node is None:
             raise DeniedError(f"Node {node_id} was removed from the cluster; leave, then join again.")
-        session = self._sessions.open(node_id, request.boot_id)
+        session = self._sessions.open(node_id, request.boot_id, has_restarted=is_restarting(node))
         try:
             await self._reports.submit(node_id, [], request.description, request.address)
             async for message in self._messages(session):
@@ -177,11 +180,13 @@ class DispatcherRpcs:
         self._refuse_unless_leading()
         self._sessions.heard(caller().id, request.session_id)
 
-        def is_up(node_id: str) -> bool:
+        def patience_s(node_id: str) -> float:
             node = self._store.snapshot.nodes.get(node_id)
-            return node is not None and node.status.state == NODE_STATE_READY
+            if node is None or node.status.state != NODE_STATE_READY:
+                return 0.0
+            return MAX_DRAIN_S if is_restarting(node) else MAX_LAG_S
 
-        await self._sessions.wait_applied(set(self._store.snapshot.nodes) - {caller().id}, is_up)
+        await self._sessions.wait_applied(set(self._store.snapshot.nodes) - {caller().id}, patience_s)
         return WaitAppliedResponse()
 
     async def DialNode(self, request: DialNodeRequest) -> DialNodeResponse:

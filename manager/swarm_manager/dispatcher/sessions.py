@@ -19,7 +19,8 @@ Theory of operation
     nodes need ten seconds: a shorter limit would move the tasks of the last ones while they still run.
 
     Heartbeats say which message the node has applied.  So the leader knows since when each node is behind, and a task
-    is stopped only when no node sends it connections any more (`wait_applied`, docs/decisions/0016).
+    is stopped only when no node sends it connections any more (`wait_applied`, docs/decisions/0016).  That
+    knowledge outlasts the session.  Its times come from `_steady_s`, because their order counts.
 
     Two daemons can run with one identity, after a disk was cloned.  The one that started later keeps the session.  The
     other is refused from then on, with the reason; otherwise they would take the session from each other endlessly.
@@ -32,7 +33,6 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from math import inf
 
-from swarm_api.defaults import MAX_DRAIN_S
 from swarm_api.dispatcher_pb2 import Dial, ManagerPeer
 from swarm_api.specs_pb2 import NodeSpec
 
@@ -101,11 +101,14 @@ class Sessions:
         self._clock = clock
         self._sessions: dict[str, NodeSession] = {}
         self._last_seen: dict[str, float] = {}
+        self._behind: dict[str, float] = {}  # since when a node whose session has ended may have missed changes
+        self._restarted: dict[str, float] = {}  # when a node came back from a restart that it had announced
         self._superseded: dict[str, set[int]] = {}
         self._began = 0.0
         self._last_return = 0.0
         self._last_tick = 0.0
         self._late_s = 0.0  # by which the event loop was late, in total
+        self._latest_s = 0.0  # that `_steady_s` has returned
         self.term: int | None = None  # None: this manager does not lead
 
     @property
@@ -117,8 +120,10 @@ class Sessions:
         """This manager has become the leader."""
         self.term = term
         self._last_tick = self._clock()
-        self._began = self._last_return = self._attentive_s()
+        self._began, self._last_return = self._steady_s(), self._attentive_s()
         self._last_seen.clear()
+        self._behind.clear()
+        self._restarted.clear()
         self._superseded.clear()
 
     def end(self, reason: ManagerError) -> None:
@@ -128,7 +133,7 @@ class Sessions:
             session.end(reason)
         self._sessions.clear()
 
-    def open(self, node_id: str, boot_id: int) -> NodeSession:
+    def open(self, node_id: str, boot_id: int, *, has_restarted: bool = False) -> NodeSession:
         """Open a session for the node, in place of the one it had."""
         if self.term is None:
             raise NotLeaderError("This manager does not lead any more.")
@@ -142,7 +147,9 @@ class Sessions:
             old.end(_superseded(node_id))
         now = self._attentive_s()
         session = NodeSession(secrets.token_hex(12), node_id, boot_id)
-        session.unsent_since = min(now, self._behind_since(node_id))
+        session.unsent_since = min(self._steady_s(), self._behind_since(node_id))
+        if has_restarted:
+            self._restarted[node_id] = self._steady_s()
         self._sessions[node_id] = session
         if node_id not in self._last_seen:
             self._last_return = min(now, self._began + _RETURN_S)
@@ -153,6 +160,7 @@ class Sessions:
         """Remove a session whose stream has ended."""
         if self._sessions.get(session.node_id) is session:
             del self._sessions[session.node_id]
+            self._behind[session.node_id] = min(session.behind_since, self._steady_s())
 
     def heard(self, node_id: str, session_id: str) -> NodeSession:
         """Note a sign of life from the node; NotFoundError when this is not its current session."""
@@ -164,13 +172,14 @@ class Sessions:
 
     def drop(self, node_id: str, reason: ManagerError) -> None:
         """End the node's session, if it has one."""
-        session = self._sessions.pop(node_id, None)
+        session = self._sessions.get(node_id)
         if session is not None:
+            self.close(session)
             session.end(reason)
 
     def wake(self, node_ids: Iterable[str], *, urgent: bool = False) -> None:
         """Have these nodes sent what has changed for them."""
-        now = self._attentive_s()
+        now = self._steady_s()
         for node_id in node_ids:
             session = self._sessions.get(node_id)
             if session is not None:
@@ -182,24 +191,27 @@ class Sessions:
     def compared(self, session: NodeSession, *, has_changes: bool) -> None:
         """The node's assignments were compared with the latest state; its next message carries the changes, if any."""
         if has_changes:
-            session.unapplied.append((session.sequence + 1, min(session.unsent_since, self._attentive_s())))
+            session.unapplied.append((session.sequence + 1, min(session.unsent_since, self._steady_s())))
         session.unsent_since = inf
 
-    async def wait_applied(self, node_ids: Iterable[str], is_up: Callable[[str], bool]) -> None:
-        """Return when each node has applied all changes so far, is down, or is more than MAX_DRAIN_S behind.
+    async def wait_applied(self, node_ids: Iterable[str], patience_s: Callable[[str], float]) -> None:
+        """Return when each node has applied all changes so far, or has been behind for its `patience_s`.
 
-        Raises NotLeaderError when the leadership ends first.
+        That time begins again when its daemon is back from a restart. Raises NotLeaderError when the leadership ends.
         """
-        term, asked_at = self.term, self._attentive_s()
+        term, asked_at = self.term, self._steady_s()
         for node_id in node_ids:
-            while is_up(node_id) and self._attentive_s() - MAX_DRAIN_S < self._behind_since(node_id) <= asked_at:
+            while self._behind_since(node_id) <= asked_at and self._lag_s(node_id) < patience_s(node_id):
                 await asyncio.sleep(_POLL_INTERVAL_S)
                 if self.term != term:
                     raise NotLeaderError("This manager does not lead any more.")
 
     def _behind_since(self, node_id: str) -> float:
         session = self._sessions.get(node_id)
-        return session.behind_since if session else self._last_seen.get(node_id, self._began)
+        return session.behind_since if session else self._behind.get(node_id, self._began)
+
+    def _lag_s(self, node_id: str) -> float:
+        return self._steady_s() - max(self._behind_since(node_id), self._restarted.get(node_id, -inf))
 
     def dial(self, node_id: str, order: Dial) -> None:
         """Have the node open a tunnel; RefusedError when it has no session."""
@@ -234,6 +246,11 @@ class Sessions:
     def _attentive_s(self) -> float:
         """The time of a clock that stops while this loop is late."""
         return self._clock() - self._late_s
+
+    def _steady_s(self) -> float:
+        """The same time, but it stands still where `tick` sets that one back."""
+        self._latest_s = max(self._latest_s, self._attentive_s())
+        return self._latest_s
 
     def silence_s(self, node_id: str) -> float:
         """How long the node has been silent, as far as this leader can know."""

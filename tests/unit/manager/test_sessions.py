@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from swarm_api.defaults import MAX_DRAIN_S
+from swarm_api.defaults import MAX_LAG_S
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import NotFoundError, NotLeaderError, RefusedError
 
@@ -155,7 +155,7 @@ async def test_urgent_news_ends_the_interval_early(sessions: Sessions) -> None:
 
 
 async def is_waited_for(sessions: Sessions, *, is_up: bool = True) -> bool:
-    waiting = asyncio.create_task(sessions.wait_applied(["n1"], lambda _: is_up))
+    waiting = asyncio.create_task(sessions.wait_applied(["n1"], lambda _: MAX_LAG_S if is_up else 0.0))
     await asyncio.sleep(0)
     return waiting.cancel()
 
@@ -177,7 +177,7 @@ async def test_a_node_is_waited_for_until_it_has_applied_what_concerns_it(sessio
 async def test_a_node_that_is_down_or_far_behind_holds_no_one_up(sessions: Sessions, clock: Clock) -> None:
     sessions.open("n1", 1)
     assert not await is_waited_for(sessions, is_up=False)
-    clock.now += MAX_DRAIN_S
+    clock.now += MAX_LAG_S
     sessions.open("n1", 1)
     assert not await is_waited_for(sessions)
 
@@ -185,7 +185,7 @@ async def test_a_node_that_is_down_or_far_behind_holds_no_one_up(sessions: Sessi
 async def test_later_changes_do_not_prolong_a_wait(sessions: Sessions, clock: Clock) -> None:
     session = sessions.open("n1", 1)
     sessions.compared(session, has_changes=True)
-    waiting = asyncio.create_task(sessions.wait_applied(["n1"], lambda _: True))
+    waiting = asyncio.create_task(sessions.wait_applied(["n1"], lambda _: MAX_LAG_S))
     await asyncio.sleep(0)
     clock.now += 1
     sessions.wake(["n1"])
@@ -194,7 +194,7 @@ async def test_later_changes_do_not_prolong_a_wait(sessions: Sessions, clock: Cl
 
 
 async def test_a_leader_that_steps_down_confirms_nothing(sessions: Sessions) -> None:
-    waiting = asyncio.create_task(sessions.wait_applied(["n1"], lambda _: True))
+    waiting = asyncio.create_task(sessions.wait_applied(["n1"], lambda _: MAX_LAG_S))
     await asyncio.sleep(0)
     sessions.end(NotLeaderError("It does not lead."))
     with pytest.raises(NotLeaderError):

@@ -1,0 +1,22 @@
+"""How long a task that has to stop waits for a leader's word."""
+
+import asyncio
+
+import pytest
+from swarm_api.defaults import MAX_DRAIN_S, MAX_LAG_S, RESTART_GRACE_S
+from swarm_worker.manager_link.drain import DrainBarrier
+
+
+@pytest.mark.parametrize(("passed_s", "waits"), [(RESTART_GRACE_S + MAX_LAG_S, True), (MAX_DRAIN_S + 1, False)])
+async def test_a_task_outwaits_a_restart_but_not_a_lost_leader(
+    monkeypatch: pytest.MonkeyPatch, passed_s: float, waits: bool
+) -> None:
+    loop, now_s = asyncio.get_running_loop(), 0.0
+    with monkeypatch.context() as patch:
+        patch.setattr(loop, "time", lambda: now_s)
+        waiting = asyncio.create_task(DrainBarrier().wait())
+        await asyncio.sleep(0)
+        now_s = passed_s
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert waiting.cancel() == waits
