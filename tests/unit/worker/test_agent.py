@@ -6,7 +6,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
-from swarm_api.dispatcher_pb2 import Assignment, ConfigAssignment, NetworkAssignment, SecretAssignment, SessionMessage
+from swarm_api.dispatcher_pb2 import (
+    Assignment,
+    ConfigAssignment,
+    EndpointAssignment,
+    NetworkAssignment,
+    SecretAssignment,
+    SessionMessage,
+)
 from swarm_api.objects_pb2 import Task, TaskStatus
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import Mount, TaskState
@@ -337,3 +344,17 @@ async def test_what_the_engine_s_error_says_is_not_repeated_as_a_problem_with_ne
         worker.assign(network("net1"))
         await until(lambda: list(worker.agent.description.network_problems) == ["nft is missing."])
         assert worker.agent.description.engine_error == "it is off"
+
+
+async def test_what_a_node_has_confirmed_survives_a_crash(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Else the next daemon would put a task back into load balancing that was stopped on this one's word."""
+    monkeypatch.setattr(agent, "SAVE_DELAY_S", 3600.0)
+    serving = Assignment(key="endpoint/net1/t9", endpoint=EndpointAssignment(serving=True))
+    leaving = Assignment(key=serving.key, endpoint=EndpointAssignment(task_id="t9"))
+    file = AssignmentsFile(tmp_path)
+    file.save(SessionMessage(full=True, set=[serving]))
+    async with at_work(tmp_path) as worker:
+        worker.agent.apply(SessionMessage(session_id="s1", sequence=1, full=True, set=[serving]))
+        worker.agent.apply(SessionMessage(session_id="s1", sequence=2, set=[leaving]))
+        await until(lambda: worker.agent.assignments.programmed_in("s1") == 2)
+        assert list(file.load().set) == [leaving]

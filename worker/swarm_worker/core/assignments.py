@@ -4,7 +4,7 @@ A session's first message carries the complete set, each further one the changes
 A message with a lower term than an earlier one comes from a leader that was replaced, and is refused.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -41,6 +41,7 @@ class AssignmentSet:
         self.confirmed = False  # a leader has sent the complete set since this process started
         self.received = Position()
         self.programmed = Position()  # up to which the node's networking has applied them
+        self.stored = Position()  # up to which the next daemon would know them
 
     def apply(self, message: SessionMessage) -> Verdict:
         """Apply a message of a session. Nothing changes unless the verdict is APPLIED."""
@@ -72,8 +73,12 @@ class AssignmentSet:
         return message
 
     def programmed_in(self, session_id: str) -> int:
-        """The sequence number of the session's last message that the node's networking has applied; 0: none."""
-        return self.programmed.sequence if self.programmed.session_id == session_id else 0
+        """The number of the session's last message that the networking has applied, and a crash cannot undo; or 0."""
+        return min(one.sequence if one.session_id == session_id else 0 for one in (self.programmed, self.stored))
+
+    def has_serving(self, keys: Iterable[str]) -> bool:
+        """Whether any of these is an endpoint that receives traffic."""
+        return any(key in self.items and self.items[key].endpoint.serving for key in keys)
 
     def tasks(self) -> dict[str, Task]:
         """The assigned tasks by id."""

@@ -87,6 +87,7 @@ class Agent:
         self._describes_soon = False
         self._resyncing = False
         self._unsaved = asyncio.Event()
+        self._saves_at_once = asyncio.Event()  # a task that leaves load balancing waits for the file
         self._files_swept = False
         self._draining = False
         self._step_finished = asyncio.Condition()
@@ -145,10 +146,12 @@ class Agent:
 
     def apply(self, message: SessionMessage) -> Verdict:
         """Take a message of the session with the leader."""
+        keys = [*(item.key for item in message.set), *message.removed]
+        if self.assignments.has_serving(keys):
+            self._saves_at_once.set()
         verdict = self.assignments.apply(message)
         if verdict is not Verdict.APPLIED or self._draining:
             return verdict
-        keys = [*(item.key for item in message.set), *message.removed]
         if message.full or any(key.startswith(("task/", "secret/", "config/")) for key in keys):
             self._post_assignments(repeat=message.full)
         if message.full or keys:
@@ -320,13 +323,17 @@ class Agent:
     async def _save_loop(self) -> None:
         while True:
             await self._unsaved.wait()
-            await asyncio.sleep(SAVE_DELAY_S)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(SAVE_DELAY_S):
+                    await self._saves_at_once.wait()
             self._unsaved.clear()
-            message = self._assignments_to_save()
+            self._saves_at_once.clear()
+            received, message = self.assignments.received, self._assignments_to_save()
             try:
                 await asyncio.to_thread(self._assignments_file.save, message)
             except OSError as error:
                 log.warning("the assignments could not be saved", error=str(error))
+            self.assignments.stored = received  # also after a failure: a full disk must not delay the stops of all
 
     def _assignments_to_save(self) -> SessionMessage:
         """The assignments, each task with the state observed on this node: the manager's may lag behind."""
