@@ -1,15 +1,26 @@
 """Findings for states that the testbed's hosts do not have."""
 
 import json
+import os
+import platform
 import subprocess
+import threading
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from datetime import timedelta
 from pathlib import Path
+from socketserver import StreamRequestHandler, UnixStreamServer
 
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.checks import check_list, clock_ahead_s
 from swarm_api.doctor_pb2 import Check, ClusterFacts
-from swarm_api.node_pb2 import InitRequest
+from swarm_api.machine_files import ROOT_VARIABLE
+from swarm_api.node_file import NodeFile
+from swarm_api.node_pb2 import InitRequest, JoinRequest
 from swarm_api.releases import RELEASE, VERSION
+from swarm_api.security.identity import ROLE_WORKER
 from swarm_worker.config import Config
 from swarm_worker.doctor import system
 from swarm_worker.doctor.catalogue import examine
@@ -18,8 +29,14 @@ from swarm_worker.doctor.findings import Machine, Port
 from swarm_worker.doctor.network import about_holder
 from swarm_worker.doctor.system import clock_difference
 from swarm_worker.errors import JoinError
+from swarm_worker.net import commands
 from swarm_worker.net.commands import ENVIRONMENT
 from swarm_worker.node.addresses import complete_addresses
+from swarm_worker.node.checkup import about_certificate, check_this_machine
+from swarm_worker.node.identity import NodeIdentity
+from swarm_worker.node.storage import NodeStore
+
+from tests.unit.worker.fake_ca import CLUSTER, FakeCa
 
 OK, WARNING, FAILURE = Check.RESULT_OK, Check.RESULT_WARNING, Check.RESULT_FAILURE
 ENGINE = {"ServerVersion": "28.5.2", "LiveRestoreEnabled": True}
@@ -105,3 +122,127 @@ def test_missing_programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_ma
     (tmp_path / "nft").symlink_to("/bin/sh")
     (found,) = check_list("n1", examine(Machine(Config(), is_manager), [Check.SUBJECT_PROGRAMS])).checks
     assert (found.result, found.remedy) == (result, "apt-get install -y iptables conntrack iproute2")
+
+
+@pytest.fixture
+def kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A machine's root. br_netfilter is built in, nf_conntrack is loaded, and modprobe finds nothing."""
+    for folder in ("proc/sys/net/bridge", "sys/module/nf_conntrack", "bin", "etc"):
+        (tmp_path / folder).mkdir(parents=True)
+    (tmp_path / "proc/sys/net/bridge/bridge-nf-call-iptables").write_text("0")
+    (tmp_path / "bin/modprobe").write_text("#!/bin/sh\nexit 1\n")
+    (tmp_path / "bin/modprobe").chmod(0o755)
+    monkeypatch.setattr(system, "_PROC", tmp_path / "proc")
+    monkeypatch.setattr(system, "_MODULE_FILES", tmp_path / "lib/modules")
+    monkeypatch.setattr(commands, "_LOADED_MODULES", tmp_path / "sys/module")
+    monkeypatch.setattr(platform, "release", lambda: "6.1")
+    monkeypatch.setitem(ENVIRONMENT, "PATH", f"{tmp_path}/bin:/bin")
+    monkeypatch.setenv(ROOT_VARIABLE, str(tmp_path))
+    return tmp_path
+
+
+@contextmanager
+def machine_with_engine(folder: Path, info: Mapping[str, object]) -> Iterator[Machine]:
+    """Its engine gives this answer to every request."""
+
+    class Engine(StreamRequestHandler):
+        def handle(self) -> None:
+            while self.rfile.readline().strip():
+                continue
+            body = json.dumps({"ApiVersion": "1.41", **info}).encode()
+            self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
+
+    with UnixStreamServer(str(folder / "engine"), Engine) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        try:
+            yield Machine(Config(docker_host=f"unix://{folder}/engine"), False)
+        finally:
+            server.shutdown()
+
+
+def only(subject: "Check.Subject.ValueType", machine: Machine) -> Check:
+    (found,) = check_list("n1", examine(machine, [subject])).checks
+    return found
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "remedy"),
+    [
+        ("etc/os-release", "ID=debian", "apt-get install -y --reinstall linux-image-6.1"),
+        ("etc/os-release", "ID=ubuntu", "apt-get install -y linux-modules-extra-6.1"),
+        ("bin/dnf", "", "dnf install -y kernel-modules-6.1"),
+    ],
+)
+def test_a_missing_module_fails_and_names_its_package(kernel: Path, file: str, text: str, remedy: str) -> None:
+    (kernel / "lib/modules/6.1").mkdir(parents=True)
+    (kernel / file).write_text(text)
+    found = only(Check.SUBJECT_MODULES, Machine(Config(), False))
+    assert (found.result, found.remedy) == (FAILURE, remedy) and "need vxlan, which" in found.finding
+
+
+def test_a_module_that_a_container_cannot_see_warns_until_it_can_be_loaded(kernel: Path) -> None:
+    found = only(Check.SUBJECT_MODULES, Machine(Config(), False))
+    assert (found.result, found.remedy) == (WARNING, "modprobe -a vxlan")
+    (kernel / "bin/modprobe").write_text("#!/bin/sh\n")
+    assert only(Check.SUBJECT_MODULES, Machine(Config(), False)).result == OK
+
+
+@pytest.mark.parametrize(
+    ("lacks", "result", "words"),
+    [("", OK, "v2 can limit"), ("MemoryLimit", WARNING, "for memory do"), ("CpuCfsQuota", WARNING, "for cpu do")],
+)
+def test_cgroups(tmp_path: Path, lacks: str, result: int, words: str) -> None:
+    info = {"CgroupVersion": "2", "MemoryLimit": True, "CpuCfsQuota": True, "PidsLimit": True, lacks: False}
+    with machine_with_engine(tmp_path, info) as machine:
+        found = only(Check.SUBJECT_CGROUPS, machine)
+    assert found.result == result and words in found.finding
+
+
+@pytest.mark.parametrize(("state", "warns"), [("active", True), ("inactive", False)])
+def test_docker_swarm_is_in_the_way(tmp_path: Path, state: str, warns: bool) -> None:
+    with machine_with_engine(tmp_path, {"Swarm": {"LocalNodeState": state}}) as machine:
+        found = examine(machine, [Check.SUBJECT_ORCHESTRATORS])
+    assert ((WARNING, "docker swarm leave --force") in [(one.result, one.remedy) for one in found]) == warns
+
+
+@pytest.mark.parametrize(("slow", "is_manager", "result"), [(3, True, WARNING), (3, False, OK), (2, True, OK)])
+def test_a_disk_that_is_mostly_slow_warns_on_a_manager(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slow: int, is_manager: bool, result: int
+) -> None:
+    syncs_s: list[float] = []
+    monkeypatch.setattr(os, "fdatasync", lambda _: syncs_s.append(0.06 if len(syncs_s) < slow else 0.001))
+    monkeypatch.setattr(time, "monotonic", lambda: sum(syncs_s))
+    found = only(Check.SUBJECT_FSYNC, Machine(Config(state_dir=tmp_path / "new"), is_manager))
+    assert found.result == result and ("60.0 ms" in found.finding) == (slow == 3)
+    assert not list(tmp_path.iterdir())
+
+
+def node_of_age(folder: Path, days: int) -> NodeStore:
+    """A worker with a certificate for 90 days."""
+    store = NodeStore(folder)
+    FakeCa().credentials("n1", ROLE_WORKER, timedelta(days=days)).save(store.node_dir)
+    store.save_node(NodeFile("n1", CLUSTER, ROLE_WORKER, "10.0.0.7:2377"))
+    return store
+
+
+@pytest.mark.parametrize(
+    ("days", "result", "words"),
+    [
+        (0, OK, "Valid until"),
+        (75, OK, "Valid until"),
+        (85, WARNING, "was not renewed"),
+        (91, FAILURE, "swarm-cli rejoin"),
+        (-1, FAILURE, "clock is behind"),
+    ],
+)
+def test_certificates(tmp_path: Path, days: int, result: int, words: str) -> None:
+    identity = NodeIdentity.load(node_of_age(tmp_path, days))
+    assert identity is not None
+    found = about_certificate(identity, is_alone=True)
+    assert found.result == result and words in found.finding
+
+
+async def test_a_damaged_certificate_fails(tmp_path: Path) -> None:
+    (node_of_age(tmp_path, 0).node_dir / "node.crt").write_text("damaged")
+    checks = (await check_this_machine(Config(state_dir=tmp_path), JoinRequest())).checks
+    assert [one.result for one in checks if one.subject == Check.SUBJECT_CERTIFICATE] == [FAILURE]

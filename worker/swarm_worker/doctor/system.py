@@ -22,6 +22,7 @@ from swarm_worker.net.wireguard_support import PROGRAM, missing_support
 
 _MIB = 2**20
 _PROC = Path("/proc")
+_MODULE_FILES = Path("/lib/modules")
 _PROGRAMS = ("nft", "iptables", "conntrack", "ip")
 _BRIDGE_FILTER = "net.bridge.bridge-nf-call-iptables"
 _FULL_SHARE = 0.8  # of the table of tracked connections
@@ -66,12 +67,22 @@ def modules(_: Machine) -> Findings:
     release = platform.release()
     if missing := [name for name in needed if name not in built_in and not has_module(name)]:
         # A container sees only those of its host's modules that are loaded.
-        is_certain = is_installed("modprobe") and Path("/lib/modules", release).exists()
-        remedy = install(f"linux-modules-extra-{release}") if is_certain else f"modprobe -a {' '.join(missing)}"
+        is_certain = is_installed("modprobe") and (_MODULE_FILES / release).exists()
+        remedy = _install_modules(release) if is_certain else f"modprobe -a {' '.join(missing)}"
         yield failure(
             f"Overlay networks need {listed(missing)}, which Linux {release} lacks here.", remedy, only_if=is_certain
         )
     yield ok(f"Linux {release} has {listed(needed)}.")
+
+
+def _install_modules(release: str) -> str:
+    """Ubuntu and Red Hat keep some modules in packages of their own; Debian has all in the kernel's."""
+    if machine_has("dnf"):
+        return install(f"kernel-modules-{release}")
+    system = on_machine("/etc/os-release")
+    if system.exists() and "ubuntu" in system.read_text():
+        return install(f"linux-modules-extra-{release}")
+    return install("--reinstall", f"linux-image-{release}")
 
 
 def sysctls(_: Machine) -> Findings:
@@ -171,9 +182,9 @@ def clock_difference(ahead_s: float) -> Check:
     )
 
 
-def clock_before_certificate(valid_in_s: float) -> Check:
-    """The clock is so far behind that no manager can be asked for the time."""
-    finding = f"This machine's clock is behind: the manager's certificate is valid only in {duration(valid_in_s)}."
+def clock_before_certificate(valid_in_s: float, whose: str = "the manager's") -> Check:
+    """The clock is so far behind that a certificate is not valid yet."""
+    finding = f"This machine's clock is behind: {whose} certificate is valid only in {duration(valid_in_s)}."
     return failure(finding, _synchronize())
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from swarm_worker.net.errors import CommandError
 
 _TIMEOUT_S = 30.0
+_LOADED_MODULES = Path("/sys/module")
 _PACKAGES = {"nft": "nftables", "modprobe": "kmod", "wg": "wireguard-tools", "ip": "iproute2", "ss": "iproute2"}
 ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",  # init systems often leave sbin out
@@ -47,7 +48,7 @@ def run(argv: Sequence[str], stdin: str = "", accept: Sequence[int] = (0,)) -> s
 
 def has_module(name: str) -> bool:
     """Whether the kernel has a module, built in or to be loaded. Nothing is loaded."""
-    if Path("/sys/module", name).exists():
+    if (_LOADED_MODULES / name).exists():
         return True
     try:
         run(["modprobe", "--dry-run", "--quiet", name])

@@ -14,19 +14,21 @@ from swarm_api.addresses import join_address, raft_address, split_address
 from swarm_api.checks import check_list
 from swarm_api.client.access import Credentials, Endpoint
 from swarm_api.client.probe import ProbeOutcome, probe
-from swarm_api.defaults import API_PORT, SYSTEMD_UNIT, WIREGUARD_PORT
+from swarm_api.defaults import API_PORT, RENEWAL_OVERDUE_SHARE, SYSTEMD_UNIT, WIREGUARD_PORT
 from swarm_api.doctor_pb2 import Check, CheckList, PrepareJoinRequest
 from swarm_api.doctor_pb2_grpc import DoctorStub
+from swarm_api.durations import duration
 from swarm_api.node_doctor_pb2 import ExamineRequest, ExamineResponse, Prober, SendProbesRequest, SendProbesResponse
 from swarm_api.node_pb2 import JoinRequest, StatusRequest
 from swarm_api.node_pb2_grpc import NodeControlStub
+from swarm_api.security.identity import CLOCK_SKEW, load_certificate, utc_now
 from swarm_api.trace_pb2 import Probe
 
 from swarm_worker.config import Config
 from swarm_worker.doctor.catalogue import about, examine
 from swarm_worker.doctor.datagrams import ProbeReceiver, send_probes
 from swarm_worker.doctor.findings import Findings, Machine, failure, listed, ok, warning
-from swarm_worker.doctor.system import synchronization
+from swarm_worker.doctor.system import clock_before_certificate, synchronization
 from swarm_worker.errors import CallError, JoinError, StateError
 from swarm_worker.net.families import family_of
 from swarm_worker.net.trace import probes
@@ -90,7 +92,7 @@ async def _checks(config: Config, request: JoinRequest) -> list[Check]:
         return [about(Check.SUBJECT_CERTIFICATE, failure(str(error)))]
     if identity:
         machine = machine_at(config, identity.node, is_manager=identity.node.is_manager)
-        return [about(Check.SUBJECT_NODE, await _daemon(config)), *await _of_node(machine, identity)]
+        return [about(Check.SUBJECT_NODE, await _daemon(config)), *await _of_node(machine, identity, is_alone=True)]
     if request.remote_addresses:
         machine, found = await _before_join(config, request)
     else:
@@ -103,11 +105,24 @@ async def _checks(config: Config, request: JoinRequest) -> list[Check]:
 # ------------------------------------------------------------------------------------------------ a node
 
 
-async def _of_node(machine: Machine, identity: NodeIdentity) -> list[Check]:
-    expired = identity.expiry_error()
-    certificate = failure(expired) if expired else ok(f"Valid until {identity.certificate_ends:%Y-%m-%d %H:%M} UTC.")
+async def _of_node(machine: Machine, identity: NodeIdentity, *, is_alone: bool = False) -> list[Check]:
+    certificate = about(Check.SUBJECT_CERTIFICATE, about_certificate(identity, is_alone=is_alone))
     managers = await asyncio.to_thread(lambda: [about(Check.SUBJECT_MANAGERS, one) for one in _managers(identity)])
-    return [about(Check.SUBJECT_CERTIFICATE, certificate), *managers, *await asyncio.to_thread(examine, machine)]
+    return [certificate, *managers, *await asyncio.to_thread(examine, machine)]
+
+
+def about_certificate(identity: NodeIdentity, *, is_alone: bool) -> Check:
+    """Whether the node's certificate is valid. A manager that asks adds by itself that the renewal is overdue."""
+    if expired := identity.expiry_error():
+        return failure(expired)
+    begins = load_certificate(identity.credentials.certificate_pem).not_valid_before_utc
+    now, ends = utc_now(), identity.certificate_ends
+    if now < begins:
+        return clock_before_certificate((begins - now).total_seconds(), "its own")
+    if is_alone and ends - now < RENEWAL_OVERDUE_SHARE * (ends - begins - CLOCK_SKEW):
+        left = duration((ends - now).total_seconds())
+        return warning(f"This node's certificate ends in {left} and was not renewed: see its daemon's log.")
+    return ok(f"Valid until {ends:%Y-%m-%d %H:%M} UTC.")
 
 
 def _managers(identity: NodeIdentity) -> Findings:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from swarm_api.defaults import CERTIFICATE_VALIDITY_S
+from swarm_api.defaults import CERTIFICATE_VALIDITY_S, RENEWAL_OVERDUE_SHARE
 from swarm_api.durations import duration
 from swarm_api.naming import node_name
 from swarm_api.node_claims import own_hostname, unaccepted
@@ -18,7 +18,6 @@ from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
 
-RENEWAL_OVERDUE_SHARE = 0.1  # of the validity left; nodes renew when a fifth is left, at the latest
 LONG_ROTATION_S = 600.0  # it takes seconds when all nodes are up
 MIN_SILENCE_S = 10.0  # a manager that restarts needs no warning
 
