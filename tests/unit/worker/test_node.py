@@ -295,10 +295,13 @@ class TestCommand:
         assert (process.returncode, err.count("\n")) == (2, 1)
 
     async def test_one_daemon_a_run_dir_and_sigterm_ends_it(self, tmp_path: Path) -> None:
+        (tmp_path / "r").mkdir()
+        (tmp_path / "r" / "worker.pid").touch(0o644)  # as a daemon of 0.1 leaves it in a crash
         first = self.run(*self.folders(tmp_path))
         try:
             await until(lambda: (tmp_path / "r" / "node.sock").exists(), 30)
             assert int((tmp_path / "r" / "worker.pid").read_text()) == first.pid
+            assert (tmp_path / "r" / "worker.pid").stat().st_mode & 0o077 == 0, "a reader could take the lock"
             second = self.run(*self.folders(tmp_path))
             _, err = await asyncio.to_thread(second.communicate, timeout=30)
             assert (second.returncode, f"process {first.pid}" in err) == (1, True)
