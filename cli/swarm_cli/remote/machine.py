@@ -44,8 +44,9 @@ echo "creator=$(cat {CREATOR_FILE})"
 echo "node=$(tr -d '\\n' <{NodePaths().node_dir}/node.json)"
 """
 #: Runs a script to its end even if the connection breaks: it neither reads from it nor writes to it meanwhile.  The
-#: lock has the next survey wait for that end.
+#: lock has the next survey wait for that end; only root may open it, because any reader could hold it.
 _UNINTERRUPTED = f"""input=$(cat)
+(umask 077; : >>{_LOCK})
 output=$(printf %s "$input" | flock -o {_LOCK} sh -ec {{script}} 2>&1)
 code=$?
 printf '%s\\n' "$output"

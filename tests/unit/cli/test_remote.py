@@ -115,6 +115,14 @@ def test_a_printed_command_runs_exactly_its_script(program: Callable[[str, str],
     assert subprocess.check_output(["sh", "-c", line], text=True) == """$(id) `id` " \\\nit's"""
 
 
+def test_no_other_user_can_hold_up_a_change(program: Callable[[str, str], None], machine: Make, tmp_path: Path) -> None:
+    """Whoever can read a file can lock it."""
+    program("ssh", f'for last; do :; done; umask 022; exec sh -c "$(printf %s "$last" | sed s,/run/,{tmp_path}/,g)"')
+    machine().change(f"cat >{tmp_path}/made", "token")
+    modes = [(tmp_path / name).stat().st_mode & 0o777 for name in ("raftswarm-setup.lock", "made")]
+    assert (modes, (tmp_path / "made").read_text()) == ([0o600, 0o644], "token")
+
+
 def test_a_source_that_does_not_matter_is_not_blamed() -> None:
     assert str(explain("W: Failed to fetch x\nE: Packages need to be removed.")) == "Packages need to be removed."
 
