@@ -59,6 +59,11 @@ test_unit = short.test_the_unit_confines_the_daemon
 test_options = short.test_the_container_names_the_option_that_it_lacks
 
 
+def test_the_engine_is_the_one_in_the_name(nodes: list[Node], swarm: Swarm, request: pytest.FixtureRequest) -> None:
+    versions = {node.machine.engine.request("GET", "/info")["ServerVersion"].partition(".")[0] for node in nodes}
+    assert versions == {request.node.callspec.params["nodes"].split("-")[1]}
+
+
 def test_what_a_new_user_tries(nodes: list[Node], swarm: Swarm, testbed: Testbed) -> None:
     first, laptop = nodes[0].machine, testbed.add_laptop()
     assert "of a cluster already" in first.shell("swarm-cli init", check=False).stderr

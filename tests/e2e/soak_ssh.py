@@ -135,6 +135,25 @@ def test_a_jump_host_a_cut_link_ctrl_c_and_a_dead_machine(boot: Boot, testbed: T
     assert laptop.nodes() == ["n1 manager", "n2 manager"]
 
 
+def test_the_connection_breaks_in_the_engine_s_start_and_in_a_drain(boot: Boot) -> None:
+    laptop, machines = boot(["bookworm"] * 2)
+    n1, n2 = machines
+    n2.shell("systemctl stop docker.socket docker && rm -f /run/docker.sock")
+    before_next(n2, "systemctl", HANG_UP, "start*docker")
+    assert "Cannot start Docker. The connection broke" in laptop.errors("up admin@n1 admin@n2")["n2"]
+    laptop.run("swarm-cli cluster up admin@n1 admin@n2")
+    catalogue.load(machines, ["busybox:local"])
+    # Without --init, `sleep` ignores the signal to stop: the drain lasts as long as the grace period.
+    laptop.run("swarm-cli service create -q --name idle --replicas 2 --stop-grace-period 20s busybox:local sleep 9999")
+    with on_terminal(laptop.host, "swarm-cli", "cluster", "remove", "admin@n2") as terminal:
+        wait_until(lambda: "Drain" in laptop.run("swarm-cli node ls").stdout, "the drain", 60, 0.5)
+        n1.shell("kill -9 $(pgrep -u admin -x sshd)")
+        terminal.expect("HOSTNAME")
+        assert terminal.process.wait(60) == 0
+    assert laptop.nodes() == ["n1 manager"]
+    assert (len(containers([n1])), containers([n2])) == (2, [])
+
+
 def test_an_upgrade_of_five_locked_nodes_under_load(boot: Boot) -> None:
     laptop, machines = boot(["bookworm"] * 5)
     laptop.run(f"mkdir old && git -C {CHECKOUT} archive {releases.PREVIOUS_COMMIT} | tar -x -C old")

@@ -10,6 +10,7 @@ from functools import cache
 
 import pytest
 from swarm_api.client.channel import CALL_BUDGET_S
+from swarm_api.defaults import MAX_LAG_S
 from swarm_api.releases import RELEASE
 
 from testbed import releases
@@ -148,6 +149,21 @@ def test_the_old_release_restores_backups_until_finalize(cluster: Upgrading, hos
     with cluster.load(CALL_BUDGET_S, REQUESTS_A_SECOND):
         cluster.swarm.cli("cluster", "finalize", "--yes")
     assert "restore it with that version or a newer one" in restore(cluster, hosts[-1], old, "after").stderr
+
+
+def test_a_task_serves_until_a_slow_restart_of_another_node_is_over(cluster: Upgrading, new: Build) -> None:
+    with cluster.client.upgrade.tolerating_restarts():
+        cluster.roll(new)  # for a run of this test alone
+    swarm, (*others, away) = cluster.swarm, cluster.swarm.hosts
+    drained = next(host for host in others if host.engine.containers())
+    with cluster.load(CALL_BUDGET_S, REQUESTS_A_SECOND):
+        cluster.stop_daemon(away)
+        swarm.cli("node", "update", "--availability", "drain", drained.name)
+        time.sleep(MAX_LAG_S + 5)
+        assert drained.engine.containers()
+        swarm.start_daemon(away)
+        swarm.wait(lambda: not drained.engine.containers(), "the end of the drain", 60)
+    swarm.cli("node", "activate", drained.name)
 
 
 def test_a_patch_release_during_a_service_update(cluster: Upgrading, build: Builder) -> None:

@@ -59,9 +59,13 @@ class Upgrading:
     def restart(self, host: Host, build: Build, stop: signal.Signals = signal.SIGTERM) -> None:
         """Do what the package does: replace the files, then restart the daemon."""
         build.install(host)
+        self.stop_daemon(host, stop)
+        self.swarm.start_daemon(host)
+
+    @staticmethod
+    def stop_daemon(host: Host, stop: signal.Signals = signal.SIGTERM) -> None:
         host.kill("swarm-worker", stop)
         wait_until(lambda: all(one.name != "swarm-worker" for one in host.processes()), "the daemon's end", TIMEOUT_S)
-        self.swarm.start_daemon(host)
 
     def move(self, host: Host, build: Build) -> None:
         """Take one node to the build, and wait until it is back."""
