@@ -18,7 +18,7 @@ DOCKER_HUB = "docker.io"
 DIGEST = re.compile("sha256:[0-9a-f]{64}")
 _HUB_ALIASES = ("index.docker.io", "registry-1.docker.io")
 _PINNED_TAG = re.compile("sha256-[0-9a-f]{64}")
-_LIKE_AN_ID = re.compile("[0-9a-f]{1,11}")  # from 12 digits on, people mean an id
+_LIKE_AN_ID = re.compile("(sha256:)?[0-9a-f]{1,11}")  # from 12 digits on, people mean an id
 _HOST = re.compile(r"(?:[a-z0-9][a-z0-9.-]*|\[[a-f0-9:]+\])(?::[0-9]{1,5})?")
 
 
@@ -96,7 +96,9 @@ def listed_name(image: str) -> str:
 
 def engine_name(image: str) -> str:
     """A name as an engine must get it. If it has no image `db`, it would take any whose id begins with these digits."""
-    return f"{image}:latest" if _LIKE_AN_ID.fullmatch(image) else image
+    if not _LIKE_AN_ID.fullmatch(image):
+        return image
+    return parse_image(image).at(DOCKER_HUB) if ":" in image else f"{image}:latest"
 
 
 def all_names(image: "Image") -> list[str]:

@@ -254,6 +254,15 @@ def test_every_feature_can_be_reached_by_the_api_versions_that_are_spoken() -> N
     assert max(asked_for) <= NEWEST_API
 
 
-@pytest.mark.parametrize(("image", "sent"), [("db", "db:latest"), ("web", "web"), ("0123456789ab", "0123456789ab")])
+@pytest.mark.parametrize(
+    ("image", "sent"),
+    [
+        ("db", "db:latest"),
+        ("web", "web"),
+        ("0123456789ab", "0123456789ab"),
+        ("sha256:a", "docker.io/library/sha256:a"),
+        ("sha256:0123456789ab", "sha256:0123456789ab"),
+    ],
+)
 def test_a_name_of_hexadecimal_digits_is_not_taken_for_the_start_of_an_id(image: str, sent: str) -> None:
     assert body(f'spec {{ container {{ image: "{image}" }} }}')["Image"] == sent
