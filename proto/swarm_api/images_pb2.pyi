@@ -279,18 +279,22 @@ class SpreadImageRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
+    FROM_MANAGER_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     id: _builtins.str
     """empty: the one in the name, else the one that the managers' nodes have under the name"""
+    from_manager: _builtins.bool
+    """NOT_FOUND unless a manager's node has it: the caller would rather upload it than depend on a worker"""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         id: _builtins.str = ...,
+        from_manager: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_manager", b"from_manager", "id", b"id", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

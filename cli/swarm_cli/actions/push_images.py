@@ -21,10 +21,10 @@ def push_images(session: Session, names: Iterable[str]) -> dict[str, str]:
     return {name: _push(session, name) for name in names}
 
 
-def spread_image(session: Session, name: str, image_id: str = "") -> None:
+def spread_image(session: Session, name: str, image_id: str = "", *, from_manager: bool = False) -> None:
     """Put an image that a node has on all that are ready, and show the progress; NotFoundError when none has it."""
     failed = []
-    for answer in session.client.images.spread(name, image_id):
+    for answer in session.client.images.spread(name, image_id, from_manager=from_manager):
         if answer.error:
             failed.append(f"{answer.node} ({answer.error.rstrip('.')})")
         else:
@@ -38,8 +38,8 @@ def _push(session: Session, name: str) -> str:
     if not image_id:
         raise CliError(f"This machine has no image {name}, or you cannot use its Docker; see 'docker image ls'.")
     try:
-        spread_image(session, name, image_id)
-    except (NotFoundError, CliError):  # no node has it, or none that delivers it
+        spread_image(session, name, image_id, from_manager=True)  # a worker could claim it, and never deliver
+    except NotFoundError:
         image_id = _upload(session, name)
         spread_image(session, name, image_id)
     return image_id

@@ -3,9 +3,11 @@
 import asyncio
 from collections.abc import AsyncIterator, Collection, Iterable
 from contextlib import aclosing, asynccontextmanager, nullcontext
+from math import inf
 from weakref import WeakValueDictionary
 
 from swarm_api.background_tasks import SharedTasks
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.image_names import all_names, engine_name, is_digest, listed_name, needed_images
 from swarm_api.images_pb2 import (
     FindImageRequest,
@@ -43,6 +45,8 @@ from swarm_manager.store.lookup import shown_name
 
 _REPORT_DELAY_S = 5.0  # until the state says that a node has pulled an image
 MAX_OFFERS_TO_NODE = 32  # searches that keep offers of other nodes open; more wait
+FETCH_TIMEOUT_S = 600.0  # of each node in a push; the next push resumes
+_MIN_PROGRESS_INTERVAL_S = 0.5  # however often a node reports
 _POLL_INTERVAL_S = 5.0
 _NO_ANSWER = "The node did not answer in time."
 
@@ -109,9 +113,13 @@ class ImageRpcs:
         targets = {node.id: node for node in view.nodes.values() if sources.has_engine(node)}
         for node in targets.values():
             require(view, ["update"], "node", permission_name(node))
-        claims = await sources.survey(self._nodes, targets, request.id or name)
-        found = sources.judge(view, request.id or name, claims, view.nodes)
-        if found.trust != FindImageResponse.TRUST_FULL:
+        managers = [node.id for node in targets.values() if sources.is_manager(node)]
+        for asked in (managers,) if request.from_manager else (managers, list(targets)):  # a worker may be silent
+            claims = await sources.survey(self._nodes, asked, request.id or name)
+            found = sources.judge(view, request.id or name, claims, view.nodes)
+            if found.trust == FindImageResponse.TRUST_FULL:
+                break
+        else:
             raise NotFoundError(f"The image {name} cannot be spread: {found.summary}.")
         readers = sources.Readers()
         readers.add_holders(sources.holders_of(claims, found.id))
@@ -123,20 +131,17 @@ class ImageRpcs:
             offer = OfferImageRequest(id=found.id, reader_id=node_id)
             try:
                 async with (
-                    readers.turn(),
+                    nullcontext() if node_id in holders else readers.turn(),
                     sources.offers(view, self._nodes, () if node_id in holders else holders, offer) as at,
                 ):
-                    fetch = FetchImageRequest(name=name, id=found.id, sources=at)
-                    async with parts.call(node_id, "FetchImage", fetch) as answers:
-                        async for answer in answers:
-                            await parts.send(ImageProgress(node=last.node, text=ImageProgress.FromString(answer).text))
+                    await _fetch(parts, node_id, last.node, FetchImageRequest(name=name, id=found.id, sources=at))
                 readers.add_holders([node_id])
             except sources.NODE_ERRORS as error:
-                last.error = str(error) or _NO_ANSWER
+                last.error = str(error)[:MAX_PROBLEM_LENGTH] or _NO_ANSWER
             await parts.send(last)
 
         async with self._audit.recorded(*targets.values(), verb="load image into", program=name):
-            for node_id in sorted(targets, key=lambda one: one not in holders):
+            for node_id in targets:
                 parts.start(spread_to, node_id)
             async with aclosing(parts.answers()) as progress:
                 async for one in progress:
@@ -218,6 +223,19 @@ class ImageRpcs:
             raise RefusedError(f"Node {shown_name(node)} is not ready.")
         async with self._audit.recorded(node, verb=verb, program=image.name):
             yield node
+
+
+async def _fetch(parts: FanOut[ImageProgress], node_id: str, node: str, request: FetchImageRequest) -> None:
+    """Have a node fetch an image, and pass on its progress. That is only the node's word, so it earns no more time."""
+    clock, shown_at = asyncio.get_running_loop().time, -inf
+    try:
+        async with asyncio.timeout(FETCH_TIMEOUT_S), parts.call(node_id, "FetchImage", request) as answers:
+            async for answer in answers:
+                if clock() - shown_at >= _MIN_PROGRESS_INTERVAL_S:
+                    shown_at, text = clock(), ImageProgress.FromString(answer).text
+                    await parts.send(ImageProgress(node=node, text=text[:MAX_PROBLEM_LENGTH]))
+    except TimeoutError:
+        raise UnavailableError(f"It took more than {FETCH_TIMEOUT_S / 60:g} minutes.") from None
 
 
 def _required(name: str) -> str:

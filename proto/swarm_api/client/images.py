@@ -51,9 +51,12 @@ class Images:
             answers.put(UploadImageResponse())
         return sent_bytes
 
-    def spread(self, name: str, image_id: str = "") -> Iterator[ImageProgress]:
-        """Put an image that a node has on all that are ready, under this name; NotFoundError when none has it."""
-        request = SpreadImageRequest(name=name, id=image_id)
+    def spread(self, name: str, image_id: str = "", *, from_manager: bool = False) -> Iterator[ImageProgress]:
+        """Put an image that a node has on all that are ready, under this name.
+
+        NotFoundError when none has it; with `from_manager`, when no manager's node has it.
+        """
+        request = SpreadImageRequest(name=name, id=image_id, from_manager=from_manager)
         self._connection.refuse_new_feature(request)
         yield from answers_of(self._stub().SpreadImage(request))
 

@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 from swarm_api.containers_pb2 import DeleteVolumeDataResponse
 from swarm_api.images_pb2 import Image, ImageOnNode, ImageProgress, NodeImages, RemoveImageRequest, RemoveImageResponse
 from swarm_api.node_volumes_pb2 import VolumeCopy
+from swarm_api.transfers_pb2 import TransferSource
 from swarm_api.volumes_pb2 import FilePart, RestoreVolumeRequest, RestoreVolumeResponse, VolumeChunk
 from swarm_manager.errors import RefusedError
 
@@ -48,6 +49,9 @@ class Engines(EnginesWithImages):
 
     async def LookUpImage(self, _: object) -> Message:
         return ImageOnNode(id=WEB)
+
+    async def OfferImage(self, _: object) -> Message:
+        return TransferSource()
 
     async def FetchImage(self, _: object) -> Message:
         return ImageProgress()

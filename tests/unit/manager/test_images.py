@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack, aclosing, nullcontext
 from typing import Any
 
 import pytest
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.image_names import id_bytes
 from swarm_api.images_pb2 import (
     FindImageRequest,
@@ -13,6 +14,7 @@ from swarm_api.images_pb2 import (
     Image,
     ImageNames,
     ImageOnNode,
+    ImageProgress,
     NodeImages,
     RemoveImageRequest,
     SpreadImageRequest,
@@ -28,6 +30,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 from swarm_manager.containers import image_sources
+from swarm_manager.containers import images as image_rpcs
 from swarm_manager.containers.images import MAX_OFFERS_TO_NODE, ImageRpcs
 from swarm_manager.containers.transfers import TransferRpcs, located
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError, UnavailableError
@@ -36,7 +39,7 @@ from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller, set_caller
 from tests.unit.manager.stores import cluster, furnished, node
 
 GOOD, EVIL, SILENT = f"sha256:{'a' * 64}", f"sha256:{'e' * 64}", "silent"
-DIES, HANGS = "dies", "hangs"
+DIES, HANGS, CHATTERS = "dies", "hangs", "chatters"
 PINNED = f"web:sha256-{'a' * 64}"
 
 
@@ -66,6 +69,9 @@ class Nodes:
             raise UnavailableError("Lost it.")
         if self.images.get(node_id) == HANGS:
             await asyncio.Future()
+        while self.images.get(node_id) == CHATTERS and method == "FetchImage":
+            yield ImageProgress(text="almost " * 1000).SerializeToString()
+            await asyncio.sleep(0)
         if method == "LookUpImage":
             self.look_ups += 1
             yield ImageOnNode(id=self.images.get(node_id)).SerializeToString()
@@ -272,6 +278,26 @@ async def test_an_image_is_spread_by_its_id_to_all_nodes_that_answer() -> None:
     assert {one.node: one.error async for one in answers if one.error} == {"host-w3": "Lost it."}
     assert nodes.images["m1"] == nodes.images["w2"] == GOOD
     assert b"web:latest" in nodes.audited[0]
+
+
+async def test_workers_that_hang_keep_no_other_node_from_an_image(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They answer no question, and keep three of the four turns."""
+    monkeypatch.setattr(image_sources, "ANSWER_TIMEOUT_S", 3600)
+    nodes = Nodes(node("w4"), m1=GOOD, w1=HANGS, w2=HANGS, w3=HANGS)
+    set_caller(LOCAL_ADMIN, "SpreadImage")
+    async with asyncio.timeout(10), aclosing(nodes.rpcs.SpreadImage(SpreadImageRequest(name="web", id=GOOD))) as spread:
+        assert {(await anext(spread)).node for _ in range(2)} == {"host-m1", "host-w4"}
+    assert nodes.images["w4"] == GOOD
+
+
+async def test_a_push_ends_though_a_worker_reports_progress_forever(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(image_rpcs, "FETCH_TIMEOUT_S", 0.2, raising=False)
+    monkeypatch.setattr(image_rpcs, "_MIN_PROGRESS_INTERVAL_S", 3600, raising=False)
+    set_caller(LOCAL_ADMIN, "SpreadImage")
+    spread = Nodes(m1=GOOD, w1=CHATTERS).rpcs.SpreadImage(SpreadImageRequest(name="web", id=GOOD))
+    async with asyncio.timeout(10):
+        progress, last = [one async for one in spread if one.node == "host-w1"]
+    assert len(progress.text) <= MAX_PROBLEM_LENGTH and "took more than" in last.error
 
 
 async def test_images_of_earlier_versions_are_kept() -> None:
