@@ -3,14 +3,17 @@
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
+from typing import cast
 
 import pytest
 from swarm_api.image_archive import loadable
 from swarm_api.image_names import digest_of
 from swarm_api.images_pb2 import ImageManifest, ImageOnNode, UploadImageRequest
 from swarm_api.transfers_pb2 import TransferSource
-from swarm_worker.engine.images import Storage
+from swarm_worker.engine.api import DockerApi
+from swarm_worker.engine.images import DockerImages, Storage
 from swarm_worker.images import download
 from swarm_worker.images.store import MANIFEST, Export, ImageStore
 
@@ -73,3 +76,22 @@ async def test_an_upload_that_stalls_does_not_hold_up_a_fetch(tmp_path: Path, mo
         await anext(upload)
     await images.fetch(WEB.id, [TransferSource(node="w1")], print)
     assert engine.loaded == [WEB.id]
+
+
+def test_the_steps_of_a_transfer_share_one_answer_on_the_engines_storage() -> None:
+    class Api:
+        address, asked = "tcp://engine", 0
+
+        def call(self, _timeout_s: int) -> AbstractContextManager["Api"]:
+            return nullcontext(self)
+
+        def info(self) -> dict[str, str]:
+            self.asked += 1
+            return {}
+
+    now_s = 0.0
+    engine = DockerImages(cast("DockerApi", api := Api()), lambda: now_s)
+    assert (engine.storage(), engine.storage(), api.asked) == (Storage(False, None), Storage(False, None), 1)
+    now_s += 60  # the engine may have started again with another store
+    engine.storage()
+    assert api.asked == 2

@@ -2,7 +2,8 @@
 
 import contextlib
 import re
-from collections.abc import Iterable, Iterator
+import time
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,6 +19,7 @@ from swarm_worker.engine.node_description import data_folder
 from swarm_worker.tasks.runtime import ImageMissingError, NotFoundError, RefusedError
 
 _ARCHIVE_TIMEOUT_S = 1800  # the engine is silent while it packs or unpacks a whole image
+_STORAGE_FRESH_S = 5.0  # it changes only when the engine starts again
 
 
 class Storage(NamedTuple):
@@ -39,14 +41,19 @@ class Inspected(NamedTuple):
 class DockerImages:
     """The images of one engine."""
 
-    def __init__(self, api: DockerApi) -> None:
+    def __init__(self, api: DockerApi, clock: Callable[[], float] = time.monotonic) -> None:
         self._api = api
+        self._clock = clock
+        self._storage: tuple[Storage, float] | None = None  # and until when it counts
 
     def storage(self) -> Storage:
-        """How the engine keeps them now."""
-        with self._api.call(SHORT_TIMEOUT_S) as client:
-            info = client.info()
-        return Storage("io.containerd.snapshotter" in str(info.get("DriverStatus")), data_folder(self._api, info))
+        """How the engine keeps them. The steps of a transfer share one answer: the engine starts programs for each."""
+        if self._storage is None or self._storage[1] < self._clock():
+            with self._api.call(SHORT_TIMEOUT_S) as client:
+                info = client.info()
+            found = Storage("io.containerd.snapshotter" in str(info.get("DriverStatus")), data_folder(self._api, info))
+            self._storage = found, self._clock() + _STORAGE_FRESH_S
+        return self._storage[0]
 
     def all(self) -> list[Image]:
         """All, without the intermediate ones of builds."""

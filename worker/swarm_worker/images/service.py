@@ -112,7 +112,8 @@ class ImageService:
         try:
             async with self._transfers.offer(request.reader_id, export.read) as source:
                 yield source
-                await self.describe()  # with the containerd store, the id may be known only now
+                if (await in_thread(self.store.engine.storage)).is_containerd:
+                    await self.describe()  # the id may be known only now
                 await asyncio.Future()
         finally:
             export.readers -= 1
