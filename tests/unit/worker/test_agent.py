@@ -40,7 +40,12 @@ class Node:
     """An agent at work, and what it would report."""
 
     def __init__(
-        self, folder: Path, engine: FakeEngine, network: FakeNetwork, provide: ProvideImage = only_pull
+        self,
+        folder: Path,
+        engine: FakeEngine,
+        network: FakeNetwork,
+        provide: ProvideImage = only_pull,
+        provide_latest: ProvideImage = only_pull,
     ) -> None:
         self.engine, self.network = engine, network
         self.agent = Agent(
@@ -51,6 +56,7 @@ class Node:
             node_id="n1",
             cluster_id="cl",
             provide_image=provide,
+            provide_latest=provide_latest,
         )
         self.sequence = 0
 
@@ -69,9 +75,12 @@ class Node:
 
 @contextlib.asynccontextmanager
 async def at_work(
-    folder: Path, engine: FakeEngine | None = None, provide: ProvideImage = only_pull
+    folder: Path,
+    engine: FakeEngine | None = None,
+    provide: ProvideImage = only_pull,
+    provide_latest: ProvideImage = only_pull,
 ) -> AsyncIterator[Node]:
-    worker = Node(folder, engine or FakeEngine(), FakeNetwork(), provide)
+    worker = Node(folder, engine or FakeEngine(), FakeNetwork(), provide, provide_latest)
     running = asyncio.create_task(worker.agent.run())
     await asyncio.wait_for(worker.agent.described.wait(), 10)
     try:

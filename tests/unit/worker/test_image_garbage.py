@@ -1,14 +1,22 @@
 """A node removes only the images that the cluster brought to it."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import Any, cast
 
 import pytest
 from swarm_api.images_pb2 import Image
+from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.types_pb2 import TASK_STATE_RUNNING
+from swarm_worker.config import Config
 from swarm_worker.images.garbage import collect, garbage
 from swarm_worker.images.store import ImageStore
+from swarm_worker.node.images import Images
 
 from tests.unit.worker.image_engine import Content, MemoryEngine, service_of
+from tests.unit.worker.story import make_task
+from tests.unit.worker.test_agent import at_work
+from tests.unit.worker.waiting import until
 
 WEB, OTHER = Content(b"web"), Content(b"other")
 PINNED = f"web:sha256-{'a' * 64}"
@@ -84,3 +92,28 @@ def test_garbage_is_too_old_or_too_much_but_never_new(limit_bytes: int, removed:
         (hours * 3600, Image(id=name, size_bytes=10)) for name, hours in {"c": 2, "a": 30, "d": 0, "b": 9}.items()
     ]
     assert "".join(image.id for image in garbage(unused, 24 * 3600, limit_bytes)) == removed
+
+
+async def test_what_is_pulled_for_each_task_goes_unless_it_was_here_before(tmp_path: Path) -> None:
+    """A pull that finds the user's own image up to date does not make it the cluster's."""
+
+    async def provide_latest(name: str, pull: Callable[[], Awaitable[None]], progress: Callable[[str], None]) -> None:
+        async def pull_into_engine() -> None:
+            await pull()
+            engine.put(registry[name], name)
+
+        await images.provide_latest(name, pull_into_engine, progress)
+
+    images = Images(Config(), cast("Any", None), cast("Any", None), cast("Any", None))
+    images.service = service_of(engine := MemoryEngine(), tmp_path)
+    registry = {"remote/web": WEB, "remote/own": OTHER}
+    engine.put(OTHER, "remote/own")
+    async with at_work(tmp_path, provide_latest=provide_latest) as worker:
+        tasks = [make_task("t1"), make_task("t2")]
+        for task, name in zip(tasks, registry, strict=True):
+            task.spec.container.image, task.spec.container.pull_policy = name, ContainerSpec.PULL_POLICY_ALWAYS
+        worker.assign(*tasks)
+        await until(lambda: {worker.state("t1"), worker.state("t2")} == {TASK_STATE_RUNNING})
+    assert len(engine.layers) == 2
+    await collect_all(images.service.store)
+    assert engine.names == {"remote/own:latest": OTHER.id}

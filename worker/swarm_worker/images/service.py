@@ -3,7 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from weakref import WeakValueDictionary
 
 from swarm_api.background_tasks import SharedTasks
@@ -26,7 +26,7 @@ from swarm_worker.errors import CallError
 from swarm_worker.images.download import Download, Layer, Pace, Progress, pace_of, read_manifest, receive_in_order
 from swarm_worker.images.plain_layers import require_distinct_layers, require_plain_layer
 from swarm_worker.images.store import Export, ImageStore, in_thread
-from swarm_worker.tasks.runtime import RefusedError
+from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 from swarm_worker.transfers.service import Transfers
 
 
@@ -49,6 +49,14 @@ class ImageService:
         await in_thread(self.store.manage, name)
         await self.describe()
         return (await self.LookUpImage(ImageOnNode(name=name))).id
+
+    async def adopt_pulled(self, name: str, pull: Callable[[], Awaitable[None]]) -> None:
+        """Pull an image, and take it over unless the name stood for it before."""
+        before = await in_thread(self.store.find, name)
+        await pull()
+        with suppress(NotFoundError):  # creating the container tells
+            if before is None or before.engine_id != (await in_thread(self.store.get, name)).engine_id:
+                await in_thread(self.store.manage, name)
 
     async def fetch(
         self, image_id: str, sources: Sequence[TransferSource], progress: Progress, *, is_trusted: bool = True

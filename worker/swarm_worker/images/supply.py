@@ -9,7 +9,7 @@ Theory of operation
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 
 import grpc
 import structlog
@@ -22,7 +22,7 @@ from swarm_worker.images.download import Progress
 from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import in_thread
 from swarm_worker.manager_link.channels import reason_of
-from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
+from swarm_worker.tasks.runtime import EngineError, RefusedError, UnavailableError
 
 UNCONFIRMED_TIMEOUT_S = 300.0
 _SEARCHES = 2  # of each kind: offers end with the manager that arranged them, and a lost node is not down at once
@@ -62,12 +62,10 @@ class Supply:
                 elif found.id and trusts_workers:
                     await self._load_unconfirmed(found)
                 try:
-                    await pull()
+                    await self._images.adopt_pulled(self._name, pull)
                 except RefusedError as error:
                     refusal = str(error).rstrip(".")
                     break
-                with suppress(NotFoundError):  # creating the container tells
-                    await in_thread(self._images.store.manage, self._name)
                 return
         enough = FindImageResponse.TRUST_WORKERS if trusts_workers else FindImageResponse.TRUST_FULL
         for _ in range(_SEARCHES):

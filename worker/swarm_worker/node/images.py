@@ -69,6 +69,12 @@ class Images:
         await Supply(self.service, self._leader, name, progress).run(pull, trusts_workers=trusts_workers)
         await self._describe()
 
+    async def provide_latest(
+        self, name: str, pull: Callable[[], Awaitable[None]], _progress: Callable[[str], None]
+    ) -> None:
+        """The same, but always by the pull."""
+        await self.service.adopt_pulled(name, pull)
+
     def identify(self, images: Iterable[ReportedImage]) -> None:
         """Replace the engine's ids by the cluster's, which differ with the containerd store."""
         for image in images if self._config.images_dir.exists() else ():

@@ -96,6 +96,7 @@ class TaskExecutor:
         node_id: str,
         cluster_id: str,
         provide_image: ProvideImage,
+        provide_latest: ProvideImage,
     ) -> None:
         """`content` returns a secret or config by its key, `node` this node's description; `post` takes progress."""
         self._runtime = runtime
@@ -112,6 +113,7 @@ class TaskExecutor:
         self._pulling: SharedTasks[None] = SharedTasks()  # by image and logins
         self._pull_turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by image
         self._provide_image = provide_image
+        self._provide_latest = provide_latest  # always pulls
         self._providing: dict[tuple[str, str], tuple[asyncio.Future[None], list[str]]] = {}  # with the tasks that wait
 
     async def run(self, effect: effects.EngineEffect) -> Event:
@@ -171,7 +173,8 @@ class TaskExecutor:
         await self._run_in(self._starts, provide_sources, task, node.hostname)
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS and local_name(spec) == spec.image:  # not pinned
-            await self._pull([task.id], spec.image)
+            pull = functools.partial(self._pull, [task.id], spec.image)
+            await self._provide_latest(spec.image, pull, functools.partial(self._report_fetch, [task.id]))
         try:
             return await self._run_in(self._starts, self._create, task, values)
         except ImageMissingError:
