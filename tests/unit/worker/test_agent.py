@@ -23,6 +23,7 @@ from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.executor import ProvideImage, only_pull
 from swarm_worker.tasks.files import TaskFiles
+from swarm_worker.tasks.runtime import UnavailableError
 
 from tests.unit.worker.fakes import FakeEngine, FakeNetwork
 from tests.unit.worker.story import make_task
@@ -183,6 +184,17 @@ async def test_a_pull_without_a_login_does_not_fail_a_service_that_has_one(tmp_p
         worker.assign(*tasks, login)
         await until(lambda: min(map(worker.state, ("t1", "t2"))) >= TaskState.TASK_STATE_RUNNING)
         assert (worker.state("t1"), worker.state("t2")) == (TaskState.TASK_STATE_REJECTED, TaskState.TASK_STATE_RUNNING)
+
+
+async def test_an_image_that_a_template_names_comes_from_its_registry(tmp_path: Path) -> None:
+    async def refuse(*_: object) -> None:
+        raise UnavailableError("None of this node's tasks names this image.")
+
+    async with at_work(tmp_path, provide=refuse) as worker:
+        task = make_task()
+        task.spec.container.mounts.add(type=Mount.TYPE_IMAGE, source="remote/data:{{.Node.ID}}", target="/data")
+        worker.assign(task)
+        await until(lambda: "pull remote/data:n1" in worker.engine.calls)
 
 
 async def test_an_image_that_a_task_mounts_is_fetched_too(tmp_path: Path) -> None:

@@ -50,6 +50,7 @@ async def supply_from(
     engine: MemoryEngine | None = None,
     service: ImageService | None = None,
     before: Iterable[FindImageResponse] = (),
+    refusal: grpc.StatusCode | None = None,
 ) -> MemoryEngine:
     """Get the image NAME, for which a leader names these senders after the answers `before`."""
     engine = engine or MemoryEngine()
@@ -57,7 +58,9 @@ async def supply_from(
 
     answers = chain(before, repeat(found))
 
-    async def find(*_: object) -> AsyncIterator[bytes]:
+    async def find(_: object, context: Any) -> AsyncIterator[bytes]:
+        if refusal:
+            await context.abort(refusal, "No.")
         yield next(answers).SerializeToString()
 
     async def pull() -> None:
@@ -266,3 +269,14 @@ async def test_a_worker_cannot_have_the_layers_of_another_fetch_removed(
     await supply_from(tmp_path, pushed, "w1", engine=engine, service=images)
     other.cancel()
     assert layer.exists()
+
+
+@pytest.mark.parametrize(("code", "is_pulled"), [("PERMISSION_DENIED", False), ("UNIMPLEMENTED", True)])
+async def test_a_search_that_is_refused_gives_no_name_to_a_registrys_image(
+    tmp_path: Path, code: str, is_pulled: bool
+) -> None:
+    """The leader refuses when the task has ended meanwhile. The name would stay, and the next task would use it."""
+    engine = MemoryEngine()
+    with nullcontext() if is_pulled else pytest.raises(UnavailableError):
+        await supply_from(tmp_path, GOOD, registry=EVIL, engine=engine, refusal=grpc.StatusCode[code])
+    assert bool(engine.names) == is_pulled

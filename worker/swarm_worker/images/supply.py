@@ -117,7 +117,8 @@ class Supply:
             try:
                 answer = await call.read()
             except grpc.aio.AioRpcError as error:
-                if is_retried(error) and (everywhere or not digest_in(self._name)):
+                is_denied = error.code() is grpc.StatusCode.PERMISSION_DENIED  # the task has ended meanwhile
+                if (is_retried(error) or is_denied) and (everywhere or not digest_in(self._name)):
                     raise UnavailableError(f"No manager says where the image is: {reason_of(error)}.") from error
                 answer = FindImageResponse(summary=f"other nodes could not be asked: {reason_of(error)}")
             found = answer if isinstance(answer, FindImageResponse) else FindImageResponse()

@@ -180,10 +180,11 @@ class TaskExecutor:
         except ImageMissingError:
             for image in needed_images(spec):
                 if not await self._run_in(self._starts, self._runtime.has_image, image):
-                    await self._provide(task, image)
+                    is_known = image in needed_images(assigned.spec.container)  # managers expand no template
+                    await self._provide(task, image, self._provide_image if is_known else self._provide_latest)
         return await self._run_in(self._starts, self._create, task, values)
 
-    async def _provide(self, task: Task, image: str) -> None:
+    async def _provide(self, task: Task, image: str, provide: ProvideImage) -> None:
         """Get a missing image, once for the tasks of a service: another one may have other credentials."""
         spec = task.spec.container
         key = (task.service_id, image)
@@ -198,7 +199,7 @@ class TaskExecutor:
             self._report_fetch(waiting, text)
 
         if key not in self._providing:
-            self._providing[key] = (asyncio.ensure_future(self._provide_image(image, pull, progress)), [])
+            self._providing[key] = (asyncio.ensure_future(provide(image, pull, progress)), [])
             self._providing[key][0].add_done_callback(lambda _: self._providing.pop(key))
         work, waiting = self._providing[key]
         waiting.append(task.id)
