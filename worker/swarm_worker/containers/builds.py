@@ -5,7 +5,8 @@ import base64
 import contextlib
 import json
 import shutil
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,8 @@ from swarm_worker.engine.build_session import build_session
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.tasks.runtime import EngineError, RefusedError
 
+MAX_BUILDS = 4
+MAX_BUILDS_OF_NAMESPACE = 2  # so that its users cannot take them all
 _POLL_INTERVAL_S = 0.2
 _LONGEST_LINE_BYTES = 4 * 2**20  # of the engine's progress
 _LONGEST_OUTPUT = 64 * 1024  # characters in one answer
@@ -33,6 +36,33 @@ class BuildRpcs(ContainerRpcs):
     async def BuildImage(self, requests: AsyncIterator[BuildImageRequest]) -> AsyncIterator[BuildImageResponse]:
         """Build an image; it ends with its caller, with its time, and before the disk is full."""
         start = (await anext(requests)).start
+        with self._place_for(start.service):
+            async with contextlib.aclosing(self._build(start, requests)) as answers:
+                async for answer in answers:
+                    yield answer
+
+    @contextlib.contextmanager
+    def _place_for(self, service: str) -> Iterator[None]:
+        """Count a build meanwhile. One too many is refused: while it waited, its context would take memory."""
+        namespace, remedy = service.partition("_")[0], "try again later, or use 'swarm-cli build --node NODE'"
+        if self._builds.count(namespace) >= MAX_BUILDS_OF_NAMESPACE:
+            raise RefusedError(f"The node runs {MAX_BUILDS_OF_NAMESPACE} builds of {namespace} already; {remedy}.")
+        if len(self._builds) >= MAX_BUILDS:
+            raise RefusedError(f"The node runs {MAX_BUILDS} builds already; {remedy}.")
+        self._builds.append(namespace)
+        try:
+            yield
+        finally:
+            self._builds.remove(namespace)
+
+    @cached_property
+    def _builds(self) -> list[str]:
+        """The outermost namespace of each build that runs."""
+        return []
+
+    async def _build(
+        self, start: BuildStart, requests: AsyncIterator[BuildImageRequest]
+    ) -> AsyncGenerator[BuildImageResponse, None]:
         disk = on_machine((await self._engine.get("/info"))["DockerRootDir"])
         build = _Build(self._engine, start, requests)
         work = asyncio.create_task(build.run(self._paths.run_dir, disk))
