@@ -1,5 +1,6 @@
 """The Volumes service: relays the files of volumes between users and nodes."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 
@@ -22,6 +23,8 @@ from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import ManagerError, RefusedError
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.store.interface import Store
+
+MEASURE_TIMEOUT_S = 300.0  # for all volumes of a node
 
 
 class VolumeDataRpcs:
@@ -84,11 +87,15 @@ class VolumeDataRpcs:
 
 
 async def _measure(parts: FanOut[VolumeSize], node_id: str, names: list[str]) -> None:
+    deadline = asyncio.get_running_loop().time() + MEASURE_TIMEOUT_S
     for name in names:
         size = VolumeSize(volume=name, node_id=node_id)
         try:
-            async with parts.call(node_id, "MeasureVolume", VolumeCopy(volume=name)) as answers:
+            async with (
+                asyncio.timeout_at(deadline),
+                parts.call(node_id, "MeasureVolume", VolumeCopy(volume=name)) as answers,
+            ):
                 size.size_bytes = VolumeCopy.FromString(await anext(answers, b"")).size_bytes
-        except (ManagerError, DecodeError) as error:
-            size.error = str(error)
+        except (ManagerError, DecodeError, TimeoutError) as error:
+            size.error = str(error) or "The node did not count it in time."
         await parts.send(size)
