@@ -1,6 +1,7 @@
-"""The workers' own code for volumes, with real files and transfers, over engines that only keep folders."""
+"""The workers' own code for volumes, images and builds, with real files and transfers, over fake engines."""
 
 import asyncio
+import base64
 import json
 import shutil
 from collections import Counter
@@ -10,50 +11,66 @@ from pathlib import Path
 from typing import Any, cast
 
 from aiohttp import web
+from swarm_api.buildkit_pb2 import Status
 from swarm_api.node_paths import NodePaths
 from swarm_api.security.identity import ROLE_WORKER
 from swarm_manager.rpc.status import StatusError
+from swarm_worker.config import Config
 from swarm_worker.containers.service import ContainerService
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.errors import CallError
+from swarm_worker.images.service import ImageService
+from swarm_worker.images.store import ImageStore
+from swarm_worker.node.images import IMAGE_RPCS, Images
 from swarm_worker.transfers.service import Transfers
 
 from tests.unit.worker.fake_ca import FakeCa
+from tests.unit.worker.image_engine import Content, MemoryEngine
 
 _CA = FakeCa()
 
 
-class Node:
-    """A worker, its tasks, and what Docker's API says of volumes."""
+async def _describe() -> None:
+    """No session tells the managers."""
 
-    def __init__(self, node_id: str, folder: Path) -> None:
+
+class Node:
+    """A worker, its tasks, and what Docker's API says of volumes and builds."""
+
+    def __init__(
+        self, node_id: str, folder: Path, images: MemoryEngine | None = None, built: Content | None = None
+    ) -> None:
+        """`built` is the result of every build."""
         self.volumes: dict[str, dict[str, Any]] = {}
         self.containers: list[dict[str, Any]] = []  #: each has all volumes
         self.records: list[TaskRecord] = []
         self.after_listing: list[Callable[[], object]] = []  #: called once each, before the list arrives
         self.deletion_fails = False  #: once, half way
-        self._folder = folder
+        self.folder = folder
         (folder / "volumes").mkdir(parents=True)
         credentials = _CA.credentials(node_id, ROLE_WORKER)
         self._engine = EngineHttp(DockerApi(f"unix://{folder}/socket"))
-        transfers = Transfers(lambda: credentials, list)
+        self._images, self._built = images or MemoryEngine(), built or Content(b"")
+        self.transfers = Transfers(lambda: credentials, lambda: ["unix:/none"])
+        self.images = Images(Config(), self.transfers, cast("Any", None), _describe)
+        self.images.service = ImageService(ImageStore(self._images, folder / "images"), self.transfers, _describe)
         self.service = ContainerService(
-            self._engine, cast("Any", self), NodePaths(folder), transfers, cast("Any", None)
+            self._engine, cast("Any", self), NodePaths(folder, folder), self.transfers, self.images.service
         )
 
     async def start(self) -> None:
         self._runner = web.ServerRunner(web.Server(self._answer), shutdown_timeout=0.01)
         await self._runner.setup()
-        await web.UnixSite(self._runner, self._folder / "socket").start()
+        await web.UnixSite(self._runner, self.folder / "socket").start()
 
     async def stop(self) -> None:
         await self._engine.close()
         await self._runner.cleanup()
 
     def data(self, name: str) -> Path:
-        return self._folder / "volumes" / name / "_data"
+        return self.folder / "volumes" / name / "_data"
 
     def create(self, name: str, **keys: Any) -> Path:
         self.volumes[name] = {"Driver": "local", "Mountpoint": str(self.data(name)), **keys}
@@ -68,7 +85,16 @@ class Node:
         answer: object = {}
         match request.path.split("/")[2:]:
             case [] | ["info"]:
-                answer = {"ApiVersion": "1.41", "DockerRootDir": str(self._folder)}
+                answer = {"ApiVersion": "1.41", "DockerRootDir": str(self.folder)}
+            case ["build"]:
+                await request.read()
+                self._images.put(self._built)
+                step = base64.b64encode(Status(logs=[{"msg": b"step"}]).SerializeToString()).decode()
+                lines = (
+                    {"id": "moby.buildkit.trace", "aux": step},
+                    {"id": "moby.image.id", "aux": {"ID": self._built.id}},
+                )
+                return web.Response(text="\n".join(map(json.dumps, lines)))
             case ["containers", "json"]:
                 answer = json.loads(json.dumps(self.containers))
                 if self.after_listing:
@@ -110,7 +136,8 @@ class NodesWithVolumes(dict[str, Node]):
         self.calls[method] += 1
         self.before.pop(method, lambda: None)()
         try:
-            async with aclosing(self[node_id].service.answer(method, noted())) as answers:
+            servicer = self[node_id].images if method in IMAGE_RPCS else self[node_id].service
+            async with aclosing(servicer.answer(method, noted())) as answers:
                 async for answer in answers:
                     self.on_answer.get(method, len)(answer)
                     yield answer
