@@ -3,6 +3,7 @@
 With TESTBED_ENGINE=26 or 28, n3 and n4 have the containerd store.
 """
 
+import json
 import os
 import re
 import subprocess
@@ -167,6 +168,33 @@ def test_garbage_goes_and_a_workers_word_can_be_refused(swarm: Swarm) -> None:
     run_on(swarm, host, "doubtful", "doubtful:1")
     assert "it is on n5, but no manager or registry confirms" in outcome(swarm, "doubtful")
     assert {"junk:1", "junk:own"} <= host.engine.images()
+
+
+def test_an_image_that_was_pulled_for_each_task_is_garbage_too(testbed: Testbed, swarm: Swarm, tmp_path: Path) -> None:
+    own, host = testbed.host("n6"), swarm.hosts[4]
+    registry = Registry(own, 5002, tmp_path)
+    registry.start(tls=True)
+    registry.be_trusted_by([own, host])  # not by the managers, so the service is not pinned
+    make_image(own, name := f"{registry.address}/always:1", 1)
+    own.run(["docker", "push", name])
+    where = {"placement": {"constraints": [f"node.hostname=={host.name}"]}}
+    web = {"image": name, "pull_policy": "always", "command": "sleep 3600", "init": True, "deploy": where}
+    (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"web": web}}))
+    configure(swarm, host, unused_images_age="2s")
+    swarm.cli("stack", "deploy", "-c", tmp_path / "compose.yaml", "always")
+    assert name in host.engine.images()
+    swarm.cli("stack", "rm", "always")
+    swarm.wait(lambda: name not in host.engine.images(), "the removal", 90)
+    configure(swarm, host)
+
+
+def test_a_few_digits_of_an_id_name_no_image(swarm: Swarm) -> None:
+    holder = swarm.hosts[0]
+    make_image(holder, "private:1", 0)
+    guess = holder.engine.request("GET", "/images/private:1/json")["Id"][:12]
+    for host in (holder, swarm.hosts[4]):
+        run_on(swarm, host, f"guess-{host.name}", guess)
+        assert "could not be pulled" in outcome(swarm, f"guess-{host.name}")
 
 
 @pytest.mark.parametrize("lost", ["sender", "receiver", "leader"])

@@ -16,6 +16,7 @@ from testbed.host import Host
 from testbed.process import wait_until
 from testbed.swarm import Swarm
 from tests.e2e.volumes import Database, folder_of
+from tests.volume_files import described
 
 SIZE_MIB = 250
 #: Asks for the volume with its node's certificate: the manager for a backup, and both for a transfer.
@@ -153,3 +154,31 @@ def test_a_target_that_stays_away_gives_the_task_back(testbed: Testbed, swarm: S
     wait_until(lambda: db.lines(source)[-1][-1] != "stop", "the task to run again", 180)
     testbed.power_on(target)
     db.wait_only_on(source)
+
+
+@pytest.mark.parametrize("command", ["backup", "restore"])
+def test_a_backup_or_a_restore_loses_the_leader(swarm: Swarm, db: Database, command: str) -> None:
+    """The client talks to the leader, whose link is slow; the old file, or the old files, stay whole."""
+    (_, target), leader = ends(swarm), swarm.leader()
+    name, file = f"after_{command}", leader.folder / "home" / f"{command}.tar.gz"
+    swarm.cli("volume", "backup", "--live", "db", file, host=leader, timeout_s=300)
+    swarm.cli("volume", "restore", "--node", target.name, name, file, host=leader, timeout_s=300)
+    (folder := folder_of(target, name)).joinpath("later").touch()
+    before = (described(folder), file.stat().st_ino)
+    slow, reader = (target, leader) if command == "backup" else (leader, target)
+    slow.run(["tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "80mbit", "burst", "256k", "limit", "256k"])
+    words, enough = ("volume", command, "--force", name, file), received_bytes(reader) + 20 * 2**20
+    try:
+        with ThreadPoolExecutor() as pool:
+            running = pool.submit(swarm.cli, *words, host=leader, check=False, timeout_s=300)
+            wait_until(lambda: received_bytes(reader) > enough, "the first files", 120)
+            assert leader.kill("swarm-manager")
+    finally:
+        slow.run(["tc", "qdisc", "del", "dev", "eth0", "root"])
+    assert running.result().returncode and "Unexpected" not in running.result().stderr
+    wait_until(lambda: not folder.with_name("restoring").exists(), "the removal of the partial files", 120)
+    assert (described(folder), file.stat().st_ino) == before
+    swarm.wait(lambda: not swarm.cli(*words, host=leader, timeout_s=300).returncode, "another attempt", 300)
+    assert described(folder / "files") == db.files
+    assert (folder / "later").exists() == (command == "backup")
+    swarm.cli("volume", "rm", name)
