@@ -5,13 +5,15 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.defaults import SERVICE_HISTORY_LIMIT
+from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, SERVICE_HISTORY_LIMIT
 from swarm_api.events_pb2 import ClusterEvent
-from swarm_api.kinds import kind_of, wrap
+from swarm_api.kinds import SERVICE, TASK, kind_of, wrap
 from swarm_api.store_pb2 import Change, ChangeSet
 
 from swarm_manager.core.state.codec import SCHEMAS
+from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import timestamp
+from swarm_manager.errors import BadRequestError
 
 #: How many requests are remembered: minutes of a busy cluster, against retries that come within seconds.
 REMEMBERED_REQUESTS = 4096
@@ -22,6 +24,8 @@ AUDIT_LINES, AUDIT_SIZE_BYTES = 10_000, 8 * 1024 * 1024
 
 #: How many events the state keeps: weeks of a quiet cluster, and the latest minutes of 30,000 tasks that start.
 EVENTS, EVENTS_SIZE_BYTES = 20_000, 4 * 1024 * 1024
+
+_ENVELOPE_BYTES = 16 * 1024  # what an entry holds in addition to its largest object
 
 
 def now_timestamp() -> Timestamp:
@@ -46,6 +50,43 @@ def record_events(change_set: ChangeSet, events: Iterable[ClusterEvent]) -> None
     change_set.events.extend(event.SerializeToString() for event in events)
     change_set.max_events = EVENTS
     change_set.max_events_size_bytes = EVENTS_SIZE_BYTES
+
+
+def payload_of(change_set: ChangeSet, view: View) -> bytes:
+    """The entry as the log keeps it; BadRequestError when it adds too much to the state `view`.
+
+    Tasks and services whose specs are stored already do not count: one that just fitted must not hold up the reports
+    and plans that it shares entries with. Raft's own limit has room for them.
+    """
+    for change in change_set.changes:
+        if change.kind == SERVICE.number and not change.delete:
+            _leave_out_revisions(change_set, change, view)
+    payload = change_set.SerializeToString()
+    limit = MAX_OBJECT_SIZE_BYTES + _ENVELOPE_BYTES
+    known_sizes = (change.ByteSize() for change in change_set.changes if _is_known(change, view))
+    if len(payload) > limit and len(payload) - sum(known_sizes) > limit:
+        raise BadRequestError(
+            f"The change is {len(payload) // 1024} KiB large; at most {limit // 1024} KiB fit in one commit; split "
+            "it, for example into fewer services or smaller configs a request."
+        )
+    return payload
+
+
+def _leave_out_revisions(change_set: ChangeSet, change: Change, view: View) -> None:
+    """The state machine takes a service's earlier specs from the state. It keeps fewer of large ones."""
+    service = change.object.service
+    service.ClearField("previous_spec")
+    service.ClearField("history")
+    if not _is_known(change, view):
+        fitting = MAX_OBJECT_SIZE_BYTES // max(1, service.spec.ByteSize())
+        change_set.max_revisions = min(change_set.max_revisions, max(1, fitting))
+
+
+def _is_known(change: Change, view: View) -> bool:
+    """Whether the change is of a task or a service that the state has, with the same spec."""
+    if change.kind == SERVICE.number and (old := view.services.get(change.id)) is not None:
+        return old.spec == change.object.service.spec
+    return change.kind == TASK.number and change.id in view.tasks
 
 
 def split_changes(changes: Iterable[Change], max_size_bytes: int) -> Iterator[list[Change]]:

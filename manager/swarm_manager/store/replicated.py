@@ -18,7 +18,6 @@ from typing import TypeVar
 
 import structlog
 from google.protobuf.message import DecodeError
-from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES
 from swarm_api.kinds import Stored
 from swarm_api.latencies import Latencies
 from swarm_api.store_pb2 import ChangeSet
@@ -42,7 +41,7 @@ from swarm_manager.errors import (
 from swarm_manager.raft import errors as raft_errors
 from swarm_manager.raft.consensus.replica import RaftStatus, Replica
 from swarm_manager.store import gc_tuning
-from swarm_manager.store.change_sets import record_events
+from swarm_manager.store.change_sets import payload_of, record_events
 from swarm_manager.store.cluster_clock import ClusterClock
 from swarm_manager.store.event_log import Batch, EventRing
 from swarm_manager.store.interface import MemberStatus, RaftView
@@ -57,7 +56,6 @@ READ_TIMEOUT_S = 2.0
 # old leader's name until another is elected.
 LEADER_SILENT_AFTER_S = 1.5
 _STATUS_TRIES = 500
-_ENVELOPE_BYTES = 16 * 1024  # what an entry holds in addition to its largest object
 
 
 class NewerEntry(BaseException):
@@ -229,13 +227,7 @@ class ReplicatedStore:
         change_set.wall_ahead_ns = time.wall_ahead_ns
         change_set.schema_version = max(change_set.schema_version, codec.schema_of(self.snapshot.cluster))
         self._record_events(change_set)
-        payload = change_set.SerializeToString()
-        limit = MAX_OBJECT_SIZE_BYTES + _ENVELOPE_BYTES
-        if len(payload) > limit:
-            raise BadRequestError(
-                f"The change is {len(payload) // 1024} KiB large; at most {limit // 1024} KiB fit in one commit; split "
-                "it, for example into fewer services or smaller configs a request."
-            )
+        payload = payload_of(change_set, self.snapshot)
         began = self._loop.time()
         outcome = await _outcome(self._raft.propose(payload, term=term, timeout_s=PROPOSE_TIMEOUT_S))
         self.commits.add(self._loop.time() - began)

@@ -18,7 +18,7 @@ from swarm_manager.core.state.machine import Committed, Outcome
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import ManagerError, NotLeaderError
 from swarm_manager.rpc.auth import Caller
-from swarm_manager.store.change_sets import ChangeSetBuilder, record_events
+from swarm_manager.store.change_sets import ChangeSetBuilder, payload_of, record_events
 from swarm_manager.store.cluster_clock import ClusterClock
 from swarm_manager.store.event_log import Batch, EventRing
 from swarm_manager.store.interface import MemberStatus, RaftView
@@ -65,7 +65,7 @@ class MemoryStore:
             raise NotLeaderError(f"This manager does not lead in term {term} any more.")
         hook, self.before_propose = self.before_propose, lambda: None
         hook()
-        outcome = self.apply(change_set)
+        outcome = self.apply(ChangeSet.FromString(payload_of(change_set, self._snapshot)))
         if self.failures:
             raise self.failures.pop(0)
         return outcome

@@ -78,6 +78,15 @@ def test_a_volume_does_not_grow_with_its_users_without_end(store: MemoryStore, m
     assert len(found.data[0].users) == 3
 
 
+async def test_earlier_specs_keep_no_service_from_being_updated_or_removed(ask: Ask, store: MemoryStore) -> None:
+    store.put(Service(id="x", spec=service()))
+    for number in range(12):
+        request = api.UpdateServiceRequest(id="x", spec=service(env=[f"V{number}={'a' * 100_000}"]))
+        assert isinstance(await ask("bob", "UpdateService", request), api.UpdateServiceResponse)
+    assert len(store.snapshot.services["x"].history) == 5
+    assert isinstance(await ask("alice", "RemoveService", api.RemoveRequest(id="x")), api.RemoveResponse)
+
+
 async def test_a_dry_run_plans_no_more_than_a_manager_can_in_a_moment(ask: Ask) -> None:
     request = api.DeployStackRequest(name="shop", services=[service(replicas=5001)], dry_run=True)
     assert "5000 new tasks" in refused(await ask("bob", "DeployStack", request), grpc.StatusCode.FAILED_PRECONDITION)

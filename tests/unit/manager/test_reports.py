@@ -71,6 +71,20 @@ async def test_reports_about_more_than_an_entry_holds_are_committed_in_several(
     assert states == {TaskState.TASK_STATE_RUNNING}
 
 
+async def test_a_task_that_fills_an_entry_holds_up_no_report(store: MemoryStore, reports: Reports) -> None:
+    task = Task(id="large", service_id="s1", node_id="n0", slot=9, status={"state": TaskState.TASK_STATE_ASSIGNED})
+    task.spec.container.env.append("x" * (MAX_OBJECT_SIZE_BYTES + 15 * 1024))
+    store.put(task)
+    failed = report("large", TaskState.TASK_STATE_FAILED)
+    failed.status.err = "e" * 4096
+    await asyncio.gather(
+        reports.submit("n0", [failed, report("t0", TaskState.TASK_STATE_RUNNING)]),
+        reports.submit("n1", [report("t1", TaskState.TASK_STATE_RUNNING)]),
+    )
+    assert store.snapshot.tasks["large"].status.state == TaskState.TASK_STATE_FAILED
+    assert {store.snapshot.tasks[one].status.state for one in ("t0", "t1")} == {TaskState.TASK_STATE_RUNNING}
+
+
 async def test_a_node_reports_only_of_its_own_tasks(store: MemoryStore, reports: Reports) -> None:
     await reports.submit("n1", [report("t0", TaskState.TASK_STATE_FAILED)])
     assert store.snapshot.tasks["t0"].status.state == TaskState.TASK_STATE_ASSIGNED
