@@ -1148,11 +1148,14 @@ class Service(_message.Message):
     REBALANCE_ASKED_AT_FIELD_NUMBER: _builtins.int
     RESTART_ASKED_AT_FIELD_NUMBER: _builtins.int
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
+    PLANNING_ERROR_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
     spec_changed_by: _builtins.str
     """who set the current spec: a user, a node, or "automatic rollback" """
+    planning_error: _builtins.str
+    """Why the leader cannot plan the service, as a sentence; empty: it can. Its tasks stay as they are meanwhile."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1210,10 +1213,11 @@ class Service(_message.Message):
         rebalance_asked_at: _timestamp_pb2.Timestamp | None = ...,
         restart_asked_at: _timestamp_pb2.Timestamp | None = ...,
         stop_grace_period: _duration_pb2.Duration | None = ...,
+        planning_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "history", b"history", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "history", b"history", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -12,7 +12,7 @@ Theory of operation
     The caller commits.  After a version conflict it plans again, on the new snapshot with the same dirty set.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -43,6 +43,8 @@ class All:
 
 ALL = All()
 Dirty = Collection[str] | All
+#: Whether a plan may decide about the service or network of this id.
+Covers = Callable[[str], bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +93,7 @@ class _Scope:
     nodes: set[str]
     networks: set[str]
     retry_waiting: bool  # place the waiting tasks of all services: there may be room for them now
+    covers: Covers
 
 
 def plan(
@@ -100,13 +103,16 @@ def plan(
     ids: Iterator[str],
     zone_of: Zones = only_utc,
     wall_ahead_ns: int = 0,
+    covers: Covers = lambda _: True,
 ) -> Plan:
     """The changes that `snapshot` needs because of `dirty`: ids of services, nodes and networks, `FREED`, or ALL.
 
     `now` is the cluster clock; the leader's wall clock, which schedules follow, is `wall_ahead_ns` ahead of it.
+    Services and networks that `covers` leaves out are not planned, dirty or not.
     """
     txn = PlanningTransaction(snapshot, now, ids, zone_of, wall_ahead_ns)
-    scope = _everything(snapshot) if isinstance(dirty, All) else _scope_of(snapshot, dirty)
+    scope = _everything(snapshot, covers) if isinstance(dirty, All) else _scope_of(snapshot, dirty, covers)
+    scope.services, scope.networks = set(filter(covers, scope.services)), set(filter(covers, scope.networks))
     for network_id in sorted(scope.networks):
         if (network := txn.networks.get(network_id)) is not None:
             allocate_network(txn, network)
@@ -115,9 +121,10 @@ def plan(
     rebalance(txn, scope.services)
     assigned = place(txn, _ready_to_place(txn, _waiting(txn, scope)))
     _allocate_gateways(txn, scope, assigned)
-    reap_networks(txn)
+    leaving = set(filter(covers, snapshot.leaving_networks))
+    reap_networks(txn, leaving)
     wakes = {object_id: timestamp(at_ns) for object_id, at_ns in txn.wakes_ns.items()}
-    planned = frozenset(scope.services | scope.networks | snapshot.leaving_networks)
+    planned = frozenset(scope.services | scope.networks | leaving)
     return Plan(txn.changes(), min(wakes.values(), key=ns, default=None), wakes, planned)
 
 
@@ -133,13 +140,13 @@ def split_dirty(view: View, dirty: set[str], max_tasks: int) -> tuple[set[str], 
     return now, set()
 
 
-def _everything(view: View) -> _Scope:
+def _everything(view: View, covers: Covers) -> _Scope:
     services = set(view.services) | set(view.tasks_by_service)
-    return _Scope(services, set(view.nodes), set(view.networks), retry_waiting=True)
+    return _Scope(services, set(view.nodes), set(view.networks), retry_waiting=True, covers=covers)
 
 
-def _scope_of(view: View, dirty: Collection[str]) -> _Scope:
-    scope = _Scope(set(), set(), set(), retry_waiting=FREED in dirty)
+def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
+    scope = _Scope(set(), set(), set(), retry_waiting=FREED in dirty, covers=covers)
     for object_id in dirty:
         if object_id in view.services or object_id in view.tasks_by_service:
             scope.services |= {object_id} | _dependents(view, object_id)
@@ -155,7 +162,8 @@ def _scope_of(view: View, dirty: Collection[str]) -> _Scope:
         scope.services |= {task.service_id for task in view.tasks_on_node(node_id).values()}
     scope.retry_waiting |= bool(scope.nodes)
     if scope.retry_waiting:  # tasks may also move to where there is room now
-        scope.services |= {s.id for s in view.services.values() if wants_moves(view, s)} | services_at_faults(view)
+        scope.services |= {s.id for s in view.services.values() if covers(s.id) and wants_moves(view, s)}
+        scope.services |= services_at_faults(view)
     elif view.unassigned:  # with affinities, any task that is placed or replaced may make a node fit
         scope.retry_waiting = any(service.spec.task.placement.affinities for service in view.services.values())
     return scope
@@ -173,7 +181,8 @@ def _waiting(txn: PlanningTransaction, scope: _Scope) -> list[Task]:
     waiting = [
         (task.meta.created_at.seconds, task.slot, task_id, task)
         for task_id, task in txn.unassigned.items()
-        if task.desired_state <= TASK_STATE_RUNNING and (scope.retry_waiting or task.service_id in scope.services)
+        if task.desired_state <= TASK_STATE_RUNNING
+        and (task.service_id in scope.services or (scope.retry_waiting and scope.covers(task.service_id)))
     ]
     waiting.sort()
     return [task for *_, task in waiting]
@@ -206,11 +215,13 @@ def _allocate_gateways(txn: PlanningTransaction, scope: _Scope, assigned: Iterab
             needed.setdefault(attachment.network_id, set()).add(task.node_id)
     removed = {node_id for node_id in scope.nodes if node_id not in txn.nodes}
     stale = {n.id for n in txn.networks.values() if any(i in n.gateways for i in removed)} if removed else set()
-    for network_id in scope.networks | stale:
+    for network_id in filter(scope.covers, scope.networks | stale):
         users = txn.tasks_in_network(network_id).values()
         needed.setdefault(network_id, set()).update(t.node_id for t in users if is_live(t) and is_assigned(t))
     for network in networks_on_every_node(txn):
         is_new = network.id not in txn.base.networks
+        if not is_new and not scope.covers(network.id):
+            continue
         candidates = txn.nodes if is_new or network.id in scope.networks else scope.nodes
         needed.setdefault(network.id, set()).update(
             node_id
@@ -221,4 +232,4 @@ def _allocate_gateways(txn: PlanningTransaction, scope: _Scope, assigned: Iterab
         allocate_gateways(txn, network_id, needed[network_id])
 
 
-__all__ = ["ALL", "FREED", "Dirty", "Plan", "Timers", "plan", "split_dirty"]
+__all__ = ["ALL", "FREED", "Covers", "Dirty", "Plan", "Timers", "plan", "split_dirty"]

@@ -8,23 +8,28 @@ Theory of operation
 
     A plan blocks the event loop: no heartbeat is answered meanwhile.  So many dirty services are split over several
     plans, and between two plans the loop gets as much time for everything else as the plan took.
+
+    A plan fails if the planner raises, an entry is too large, or the state refuses it.  Then the loop plans halves of
+    the services and networks until it has found those that fail alone, and sets them aside: other plans leave them out,
+    and a service says why in `planning_error`.  Each gets a plan of its own when it is dirty, and every few seconds.
 """
 
 import asyncio
 import contextlib
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import structlog
 from swarm_api.ids import new_id
 from swarm_api.latencies import Latencies
 
 from swarm_manager.core.orchestrate.dirty import dirty_ids, scheduled
-from swarm_manager.core.planner import ALL, All, Dirty, Plan, Timers, plan, split_dirty
-from swarm_manager.core.state.times import SECOND_NS, ns
-from swarm_manager.errors import OutcomeUnknownError, TooOldError
+from swarm_manager.core.planner import ALL, All, Covers, Dirty, Plan, Timers, plan, split_dirty
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
+from swarm_manager.errors import BadRequestError, OutcomeUnknownError, RefusedError, TooOldError
 from swarm_manager.pace import until_next
-from swarm_manager.store.change_sets import change_set, split_changes
+from swarm_manager.store.change_sets import ChangeSetBuilder, change_set, split_changes
 from swarm_manager.store.interface import Committed, Store
 from swarm_manager.time_zones import zone_of
 
@@ -32,7 +37,12 @@ _log = structlog.get_logger("planner")
 ENTRY_SIZE_BYTES = 256 * 1024
 TASKS_AT_ONCE = 5_000  # of dirty services in one plan, about 50 ms
 _WALL_CLOCK_POLL_S = 1.0
-_RETRY_S = 0.5  # after the state machine refused a plan, which is a bug and not a race
+_RETRY_AFTER_NS = 10 * SECOND_NS  # for what was set aside
+_REPORT = "report this bug with the log of the leading manager"
+
+
+class _PlanError(Exception):
+    """A plan could not be made or committed, and would fail again; the text is for the users of a service."""
 
 
 class PlannerLoop:
@@ -44,12 +54,14 @@ class PlannerLoop:
         self._durations = durations or Latencies()
         self._dirty: set[str] | All = ALL
         self._timers = Timers()
+        self._aside: dict[str, str] = {}  # why each cannot be planned, by id
         self._woken = asyncio.Event()
         self._ids: Iterator[str] = iter(new_id, "")
 
     async def run(self, term: int) -> None:
         """Plan until cancelled."""
         self._dirty, self._timers = ALL, Timers()
+        self._aside = {s.id: s.planning_error for s in self._store.snapshot.services.values() if s.planning_error}
         self._woken.set()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._listen())
@@ -114,16 +126,72 @@ class PlannerLoop:
         return now
 
     async def _plan(self, dirty: Dirty, term: int) -> None:
+        aside = frozenset(self._aside)
+        try:
+            await self._attempt(dirty, lambda one: one not in aside, term)
+        except _PlanError:
+            await self._attempt(dirty, lambda _: False, term)  # no object is to blame if this fails, too
+            view = self._store.snapshot
+            await self._isolate(dirty, sorted({*view.services, *view.tasks_by_service, *view.networks} - aside), term)
+        for object_id in sorted(aside if isinstance(dirty, All) else aside.intersection(dirty)):
+            self._timers.update(Plan(planned=frozenset([object_id])))  # no plan covers one that was deleted
+            await self._isolate({object_id}, [object_id], term)
+
+    async def _isolate(self, dirty: Dirty, ids: Sequence[str], term: int) -> None:
+        """Plan these services and networks, in halves if that fails, and set aside each that fails alone."""
+        try:
+            is_committed = await self._attempt(dirty, frozenset(ids).__contains__, term)
+        except _PlanError as error:
+            if len(ids) == 1:
+                await self._set_aside(ids[0], error, term)
+            elif ids:
+                await self._isolate(dirty, ids[: len(ids) // 2], term)
+                await self._isolate(dirty, ids[len(ids) // 2 :], term)
+            return
+        for object_id in self._aside.keys() & ids if is_committed else ():
+            if await self._show(object_id, "", term):
+                del self._aside[object_id]
+
+    async def _set_aside(self, object_id: str, error: _PlanError, term: int) -> None:
+        if self._aside.get(object_id) != str(error):
+            _log.error("a service or network cannot be planned", id=object_id, exc_info=error)
+        self._aside[object_id] = str(error)
+        self._timers.update(Plan(wakes={object_id: timestamp(self._store.clock.read().now_ns + _RETRY_AFTER_NS)}))
+        await self._show(object_id, str(error), term)
+
+    async def _show(self, object_id: str, error: str, term: int) -> bool:
+        """Write the error into the service, if the object is one; False if that has to be done again."""
+        service = self._store.snapshot.services.get(object_id)
+        if service is None or service.planning_error == error:
+            return True
+        changed, changes = copy_of(service), ChangeSetBuilder()
+        changed.planning_error = error
+        changes.update(changed)
+        if isinstance(await self._store.propose(changes.change_set, term), Committed):
+            return True
+        self._mark({object_id})
+        return False
+
+    async def _attempt(self, dirty: Dirty, covers: Covers, term: int) -> bool:
+        """Whether one plan was made and committed; if not, `dirty` stays dirty. _PlanError if that would not help."""
         began = time.monotonic()
-        time_now = self._store.clock.read()
-        decided = plan(self._store.snapshot, time_now.now, dirty, self._ids, zone_of, time_now.wall_ahead_ns)
+        now = self._store.clock.read()
+        try:
+            decided = plan(self._store.snapshot, now.now, dirty, self._ids, zone_of, now.wall_ahead_ns, covers)
+        except Exception as error:
+            await asyncio.sleep(time.monotonic() - began)
+            raise _PlanError(f"The leader failed to plan it ({type(error).__name__}); {_REPORT}.") from error
         took_s = time.monotonic() - began
         self._durations.add(took_s)
-        if await self._commit(decided, term):
+        try:
+            is_committed = await self._commit(decided, term)
+        finally:
+            await asyncio.sleep(took_s)
+        if is_committed:
             self._timers.update(decided)
         else:
             self._mark(dirty)
-        await asyncio.sleep(took_s)
+        return is_committed
 
     async def _commit(self, decided: Plan, term: int) -> bool:
         """Whether the whole plan was committed; the rest was based on stale state."""
@@ -132,9 +200,11 @@ class PlannerLoop:
                 outcome = await self._store.propose(change_set(changes), term)
             except OutcomeUnknownError:
                 return False
+            except BadRequestError as error:
+                raise _PlanError("Its tasks are too large for the managers' log; make its spec smaller.") from error
             if not isinstance(outcome, Committed):
-                if not outcome.stale:
-                    _log.error("the state refused a plan", reason=outcome.reason)
-                    await asyncio.sleep(_RETRY_S)
-                return False
+                if outcome.stale:
+                    return False
+                # The reason may name objects that the service's users may not see.
+                raise _PlanError(f"The state refused its plan; {_REPORT}.") from RefusedError(outcome.reason)
         return True

@@ -5,16 +5,20 @@ import random
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
-from swarm_api.objects_pb2 import ObjectKind, Service, Task
+from swarm_api.objects_pb2 import Network, ObjectKind, Service, Task
 from swarm_api.types_pb2 import NodeRole, NodeState, TaskState
+from swarm_manager.core import planner
+from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import NotLeaderError, OutcomeUnknownError, RefusedError
 from swarm_manager.leader import loops as leader_loops
 from swarm_manager.leader import node_monitor as nodes_loop
+from swarm_manager.leader import planner_loop
 from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.loops import LeaderLoops, LoopBrokenError
 from swarm_manager.leader.node_monitor import NodeMonitor
@@ -52,6 +56,12 @@ def web(replicas: int) -> Service:
     service.spec.annotations.name = "web"
     service.spec.task.container.image = "busybox"
     service.spec.replicated.replicas = replicas
+    return service
+
+
+def other_than_web() -> Service:
+    service = web(1)
+    service.id, service.spec.annotations.name = "s0", "other"
     return service
 
 
@@ -183,6 +193,59 @@ class TestPlanning:
         store.put(web(1))
         store.ring.reset(store.snapshot.index)
         await until(lambda: len(running(store)) == 1)
+
+    @pytest.mark.usefixtures("planning")
+    async def test_a_service_whose_tasks_fit_into_no_entry_stops_no_other(self, store: MemoryStore) -> None:
+        large = other_than_web()
+        large.spec.task.container.env.append("x" * 600_000)
+        store.put(large, web(3))
+        await until(lambda: len(running(store)) == 3 and "too large" in progress(store.snapshot, large.id).waiting_for)
+        store.put(web(4))
+        await until(lambda: len(running(store)) == 4)
+        store.put(other_than_web())
+        await until(lambda: len(running(store)) == 5 and not store.snapshot.services[large.id].planning_error)
+
+    @pytest.mark.parametrize("step", ["orchestrate", "wants_moves", "allocate_task", "allocate_network"])
+    async def test_a_fault_with_one_object_stops_no_other_and_is_tried_again(
+        self, store: MemoryStore, monkeypatch: pytest.MonkeyPatch, step: str
+    ) -> None:
+        real, is_broken = getattr(planner, step), True
+
+        def broken(view: Any, subject: Any, *more: Any) -> Any:
+            if is_broken and getattr(subject, "service_id", getattr(subject, "id", subject)) in ("s0", "net"):
+                raise KeyError("a bug")
+            return real(view, subject, *more)
+
+        monkeypatch.setattr(planner, step, broken)
+        monkeypatch.setattr(planner_loop, "_RETRY_AFTER_NS", 10_000_000, raising=False)
+        loop = asyncio.ensure_future(PlannerLoop(store).run(store.term))
+        store.put(other_than_web(), web(3), Network(id="net", spec={"annotations": {"name": "net"}}))
+        await until(lambda: len(running(store)) >= 3)
+        store.put(node("n1"), web(4))
+        await until(lambda: sum(task.service_id == "s1" for task in running(store)) == 4)
+        if step in ("orchestrate", "allocate_task"):
+            await until(lambda: "KeyError" in progress(store.snapshot, "s0").waiting_for)
+        is_broken = False
+        await until(lambda: len(running(store)) == 5 and store.snapshot.networks["net"].subnet)
+        await until(lambda: not store.snapshot.services["s0"].planning_error)
+        loop.cancel()
+
+    async def test_a_new_leader_takes_back_an_error_that_it_does_not_have(self, store: MemoryStore) -> None:
+        service = web(1)
+        service.planning_error = "The last leader failed."
+        store.put(service)
+        loop = asyncio.ensure_future(PlannerLoop(store).run(store.term))
+        await until(lambda: running(store) and not store.snapshot.services["s1"].planning_error)
+        loop.cancel()
+
+    async def test_a_fault_with_everything_ends_the_loop(
+        self, store: MemoryStore, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        monkeypatch.setattr(planner, "place", None)
+        store.put(web(1))
+        with pytest.raises(ExceptionGroup):
+            await asyncio.wait_for(PlannerLoop(store).run(store.term), 5)
+        assert not store.snapshot.services["s1"].planning_error
 
 
 async def test_sessions_are_woken_by_what_concerns_their_node(store: MemoryStore) -> None:

@@ -39,7 +39,7 @@ def progress(view: View, service_id: str) -> ServiceProgress:
             running=job.running,
             completed=job.completed,
             failed=job.failed,
-            waiting_for=_waiting_for(view, current),
+            waiting_for=service.planning_error or _waiting_for(view, current),
         )
     running = [_is_running(view, t) for t in wanted]
     slots = len({t.node_id for t in wanted}) if service.spec.HasField("global") else replicas_of(service)
@@ -49,7 +49,8 @@ def progress(view: View, service_id: str) -> ServiceProgress:
         completed=sum(1 for t in wanted if t.status.state == TASK_STATE_COMPLETE),
         failed=0 if all(running) else sum(1 for t in wanted if _is_given_up(view, service, t)),
         misplaced=_misplaced(view, service, wanted),
-        waiting_for=_before_update(view, service) if all(running) else _waiting_for(view, wanted),
+        waiting_for=service.planning_error
+        or (_before_update(view, service) if all(running) else _waiting_for(view, wanted)),
     )
 
 

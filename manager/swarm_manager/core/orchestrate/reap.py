@@ -87,13 +87,13 @@ def _with_grace(txn: PlanningTransaction, task: Task, service: Service | None) -
     return changed
 
 
-def reap_networks(txn: PlanningTransaction) -> None:
-    """Delete the removed networks that no task, no service and no node has any more.
+def reap_networks(txn: PlanningTransaction, leaving: Collection[str]) -> None:
+    """Delete those of the removed networks `leaving` that no task, no service and no node has any more.
 
     From then on other networks may get the subnet and the VXLAN id.
     """
     is_subnet_free = False
-    for network_id in sorted(txn.leaving_networks):
+    for network_id in sorted(leaving):
         network = txn.networks[network_id]
         if txn.tasks_in_network(network_id) or txn.services_in_network(network_id):
             continue
