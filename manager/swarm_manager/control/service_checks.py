@@ -5,7 +5,7 @@ from shlex import quote
 
 from swarm_api.enums import label
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE
-from swarm_api.objects_pb2 import Service
+from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.host_paths import folder_of, trespass
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.network_modes import is_network, shared_service
@@ -20,14 +20,16 @@ from swarm_manager.control.volumes import take_volume_options
 from swarm_manager.control.writes import check_spec
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
+from swarm_manager.core.orchestrate.spec_changes import spec_before_update
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import NotFoundError, RefusedError
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.time_zones import zone_of
 
 _SHOWN = 60  # characters of a value: a security profile may have thousands
+_UPDATED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
 
 
 def resolve_spec(view: View, spec: ServiceSpec, existing: Service | None = None) -> ServiceSpec:
@@ -135,14 +137,15 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
     """
     name = spec.annotations.name
     policy, bind_roots = policy_of(view.cluster, name)
-    macvlans = macvlans_of(view, spec.task)
-    before = TaskSpec() if existing is None else existing.spec.task
+    task = _with_networks_of_partner(view, spec.task)
+    macvlans = macvlans_of(view, task)
+    before = TaskSpec() if existing is None else _with_networks_of_partner(view, existing.spec.task)
     is_same = existing is not None and _what_runs_where(existing.spec) == _what_runs_where(spec)
     keeps = is_same or grants(view).may("update", "policy", "")
 
     def asked(policy: PrivilegePolicy.ValueType, roots: Sequence[str] = bind_roots) -> list[str]:
         had = privileges(before, policy, roots, macvlans) if keeps else []
-        return [text for text in privileges(spec.task, policy, roots, macvlans) if text not in had]
+        return [text for text in privileges(task, policy, roots, macvlans) if text not in had]
 
     if refused := asked(policy):
         shown = ", ".join(text if len(text) <= _SHOWN else f"{text[:_SHOWN]}..." for text in refused)
@@ -156,6 +159,20 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
             f"'swarm-cli cluster update --policy {enough} --namespace {deciding_namespace(view.cluster, name)}' allows "
             "it."
         )
+
+
+def _with_networks_of_partner(view: View, task: TaskSpec) -> TaskSpec:
+    """The task; of a sidecar, with the networks that its partner is in or returns to if its update fails."""
+    partner = view.named(SERVICE, name) if (name := shared_service(task)) else None
+    if partner is None or not sees(view)(partner):  # `refuse_unfit_partners` says so
+        return task
+    specs = [partner.spec.task, *(one.spec for one in view.tasks_of_service(partner.id).values() if is_live(one))]
+    if partner.update_status.state not in _UPDATED and (earlier := spec_before_update(partner)) is not None:
+        specs.append(earlier.task)
+    joined = copy_of(task)
+    for target in sorted({attachment.target for spec in specs for attachment in cluster_attachments(spec)}):
+        joined.networks.add(target=target)
+    return joined
 
 
 def _what_runs_where(spec: ServiceSpec) -> tuple[object, ...]:

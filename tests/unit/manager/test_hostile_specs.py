@@ -6,7 +6,7 @@ import grpc
 import pytest
 from swarm_api import control_pb2 as api
 from swarm_api.ids import new_id
-from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.objects_pb2 import Network, Service, Task, UpdateStatus, Volume
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, ServiceSpec
 from swarm_api.types_pb2 import NODE_STATE_READY, Mount
 from swarm_manager.core.planner import plan
@@ -125,3 +125,45 @@ async def test_privileges_from_before_the_policy_get_into_no_other_network(ask: 
     store.put(strict, Service(id="x", spec=spec))
     spec.task.networks.add(target="shop_network")
     assert "does not allow" in str(await ask("bob", "UpdateService", api.UpdateServiceRequest(id="x", spec=spec)))
+
+
+def in_networks(name: str, *targets: str, **container: Any) -> ServiceSpec:
+    spec = service(**container)
+    spec.annotations.name = name
+    for target in targets:
+        spec.task.networks.add(target=target)
+    return spec
+
+
+def put_partner_in_macvlan(store: MemoryStore) -> None:
+    lan = Network(id="lan", spec={"annotations": {"name": "shop_lan"}, "driver": "macvlan"})
+    store.put(lan, Service(id="partner", spec=in_networks("shop_partner", "lan")))
+
+
+@pytest.mark.parametrize("kept_by", ["spec", "task", "rollback", ""])
+async def test_no_new_sidecar_gets_into_a_macvlan_network_from_before_the_policy(
+    ask: Ask, store: MemoryStore, kept_by: str
+) -> None:
+    put_partner_in_macvlan(store)
+    if kept_by == "task":
+        store.put(Task(id="old", service_id="partner", slot=1, spec=store.snapshot.services["partner"].spec.task))
+    if kept_by != "spec":
+        state = UpdateStatus.STATE_UPDATING if kept_by == "rollback" else UpdateStatus.STATE_COMPLETED
+        store.put(Service(id="partner", spec=in_networks("shop_partner"), update_status={"state": state}))
+    answer = await ask(
+        "bob", "CreateService", api.CreateServiceRequest(spec=in_networks("shop_x", "service:shop_partner"))
+    )
+    if kept_by:
+        assert "shop_lan (macvlan), which the policy baseline" in refused(answer, grpc.StatusCode.FAILED_PRECONDITION)
+    else:
+        assert answer.service.id
+
+
+@pytest.mark.parametrize(("change", "is_refused"), [({"replicas": 2}, False), ({"env": ["A=b"]}, True)])
+async def test_a_sidecar_from_before_the_policy_runs_nothing_else_in_a_macvlan_network(
+    ask: Ask, store: MemoryStore, change: dict[str, Any], is_refused: bool
+) -> None:
+    put_partner_in_macvlan(store)
+    store.put(Service(id="x", spec=in_networks("shop_x", "service:shop_partner")))
+    request = api.UpdateServiceRequest(id="x", spec=in_networks("shop_x", "service:shop_partner", **change))
+    assert ("(macvlan)" in str(await ask("bob", "UpdateService", request))) == is_refused
