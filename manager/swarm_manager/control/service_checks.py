@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from shlex import quote
 
+from swarm_api.defaults import MAX_TASKS_SIZE_BYTES
 from swarm_api.enums import label
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE
 from swarm_api.objects_pb2 import Service, UpdateStatus
@@ -47,6 +48,7 @@ def resolve_spec(view: View, spec: ServiceSpec, existing: Service | None = None)
         _refuse_other_name_or_mode(existing.spec, spec)
     _resolve_references(view, resolved, existing)
     take_volume_options(view, resolved)
+    _refuse_too_many_copies(resolved)
     refuse_taken_ports(view, resolved, existing)
     _refuse_privileges(view, resolved, existing)
     zone = resolved.schedule.time_zone
@@ -113,6 +115,17 @@ def _refuse_other_name_or_mode(old: ServiceSpec, new: ServiceSpec) -> None:
     if before != after:
         raise RefusedError(
             f"The mode of service {name} cannot change from {before} to {after}; remove it and create it again."
+        )
+
+
+def _refuse_too_many_copies(spec: ServiceSpec) -> None:
+    """Each task has a copy of the spec, and one plan makes all of them: every leader would run out of memory."""
+    count = spec.replicated.replicas or spec.replicated_job.total_completions or spec.replicated_job.max_concurrent
+    if (size_bytes := count * spec.ByteSize()) > MAX_TASKS_SIZE_BYTES:
+        raise RefusedError(
+            f"The {count} tasks of service {spec.annotations.name} would take {size_bytes >> 20} MiB of each manager's "
+            f"memory, and a service gets at most {MAX_TASKS_SIZE_BYTES >> 20} MiB; use fewer, or move long values into "
+            "configs."
         )
 
 

@@ -87,6 +87,16 @@ async def test_earlier_specs_keep_no_service_from_being_updated_or_removed(ask: 
     assert isinstance(await ask("alice", "RemoveService", api.RemoveRequest(id="x")), api.RemoveResponse)
 
 
+@pytest.mark.parametrize("is_job", [False, True])
+async def test_the_tasks_of_one_service_do_not_fill_a_managers_memory(ask: Ask, is_job: bool) -> None:
+    spec = service(replicas=100_000, env=["A=" + "a" * 100_000])
+    if is_job:
+        spec.replicated_job.total_completions = 100_000
+    answer = await ask("bob", "CreateService", api.CreateServiceRequest(spec=spec))
+    assert "at most 256 MiB" in refused(answer, grpc.StatusCode.FAILED_PRECONDITION)
+    assert (await ask("bob", "CreateService", api.CreateServiceRequest(spec=service(replicas=100_000)))).service.id
+
+
 async def test_a_dry_run_plans_no_more_than_a_manager_can_in_a_moment(ask: Ask) -> None:
     request = api.DeployStackRequest(name="shop", services=[service(replicas=5001)], dry_run=True)
     assert "5000 new tasks" in refused(await ask("bob", "DeployStack", request), grpc.StatusCode.FAILED_PRECONDITION)
