@@ -2,7 +2,7 @@
 
 The managers allowed the path as it is written.  A template in it may stand for anything, and a container that may write
 to a folder can make a symbolic link there for the next one to follow.  A link that is made between this check and the
-engine's mount is not noticed.
+container's start is not noticed: the engine takes only a path for a bind (docs/security.md).
 """
 
 from collections.abc import Iterable
