@@ -137,7 +137,7 @@ def _lock(settings: Config) -> int:
     try:
         settings.state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         settings.run_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
-        handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)  # whoever can read it can take the lock
+        handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)  # anyone who can read it can take the lock
         os.fchmod(handle, 0o600)
     except OSError as error:
         raise StateError(

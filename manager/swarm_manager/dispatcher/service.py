@@ -180,13 +180,13 @@ class DispatcherRpcs:
         self._refuse_unless_leading()
         self._sessions.heard(caller().id, request.session_id)
 
-        def patience_s(node_id: str) -> float:
+        def max_lag_s(node_id: str) -> float:
             node = self._store.snapshot.nodes.get(node_id)
             if node is None or node.status.state != NODE_STATE_READY:
                 return 0.0
             return MAX_DRAIN_S if is_restarting(node) else MAX_LAG_S
 
-        await self._sessions.wait_applied(set(self._store.snapshot.nodes) - {caller().id}, patience_s)
+        await self._sessions.wait_applied(set(self._store.snapshot.nodes) - {caller().id}, max_lag_s)
         return WaitAppliedResponse()
 
     async def DialNode(self, request: DialNodeRequest) -> DialNodeResponse:

@@ -194,14 +194,14 @@ class Sessions:
             session.unapplied.append((session.sequence + 1, min(session.unsent_since, self._steady_s())))
         session.unsent_since = inf
 
-    async def wait_applied(self, node_ids: Iterable[str], patience_s: Callable[[str], float]) -> None:
-        """Return when each node has applied all changes so far, or has been behind for its `patience_s`.
+    async def wait_applied(self, node_ids: Iterable[str], max_lag_s: Callable[[str], float]) -> None:
+        """Return when each node has applied all changes so far, or has been behind for its `max_lag_s`.
 
         That time begins again when its daemon is back from a restart. Raises NotLeaderError when the leadership ends.
         """
         term, asked_at = self.term, self._steady_s()
         for node_id in node_ids:
-            while self._behind_since(node_id) <= asked_at and self._lag_s(node_id) < patience_s(node_id):
+            while self._behind_since(node_id) <= asked_at and self._lag_s(node_id) < max_lag_s(node_id):
                 await asyncio.sleep(_POLL_INTERVAL_S)
                 if self.term != term:
                     raise NotLeaderError("This manager does not lead any more.")
