@@ -10,6 +10,7 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.references import with_names
 from swarm_manager.core.forecast import forecast
+from swarm_manager.core.orchestrate.jobs import tasks_at_once
 from swarm_manager.core.state.machine import Conflict, apply
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import RefusedError
@@ -46,7 +47,6 @@ def add_details(response: DeployStackResponse, before: Snapshot, change_set: Cha
 
 
 def _new_tasks(view: Snapshot, service: Service) -> int:
-    spec, job = service.spec, service.spec.replicated_job
-    at_once = spec.replicated.replicas or min(job.max_concurrent or job.total_completions, job.total_completions)
-    wanted = len(view.nodes) if is_on_every_node(spec) else at_once
+    spec = service.spec
+    wanted = len(view.nodes) if is_on_every_node(spec) else spec.replicated.replicas or tasks_at_once(spec)
     return max(0, wanted - len(view.tasks_of_service(service.id)))

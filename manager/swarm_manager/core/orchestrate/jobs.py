@@ -47,6 +47,12 @@ def allows_concurrent_runs(spec: ServiceSpec) -> bool:
     return spec.HasField("schedule") and spec.schedule.concurrency == CronSchedule.CONCURRENCY_ALLOW
 
 
+def tasks_at_once(spec: ServiceSpec) -> int:
+    """How many tasks of one iteration of a replicated job may run together; 0 for other modes."""
+    job = spec.replicated_job
+    return min(job.max_concurrent or job.total_completions, job.total_completions)
+
+
 def _has_started(service: Service) -> bool:
     """Whether the job runs at all: with a schedule it waits for the first time."""
     return service.job_iteration.index > 0 or not service.spec.HasField("schedule")
@@ -162,15 +168,15 @@ def _cover_nodes(reconciler: ServiceReconciler, rules: NodeRules, iteration: int
 
 def _fill(reconciler: ServiceReconciler, iteration: int) -> None:
     """Start as many missing tasks of the iteration as may run at once, or remove surplus ones."""
-    spec = reconciler.service.spec.replicated_job
+    spec = reconciler.service.spec
     own = [
         slot
         for slot in reconciler.in_order()
         if _is_done(slot, iteration) or any(task.job_iteration.index == iteration for task in slot.wanted())
     ]
-    missing = int(spec.total_completions) - len(own)
+    missing = int(spec.replicated_job.total_completions) - len(own)
     busy = sum(1 for slot in own if any(is_live(task) for task in slot.wanted()))
-    for _ in range(min(missing, (spec.max_concurrent or spec.total_completions) - busy)):
+    for _ in range(min(missing, tasks_at_once(spec) - busy)):
         reconciler.create(_free_slot(reconciler, iteration), iteration=iteration)
     for slot in sorted(own, key=lambda slot: (_is_done(slot, iteration), -slot.key[0]))[: max(0, -missing)]:
         for task in list(slot.tasks.values()):
