@@ -2,12 +2,11 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import partial, wraps
-from pathlib import Path
+from functools import wraps
 from typing import Any, TypeVar
 
 import click
-from swarm_api.compose.load import Project, load, load_found
+from swarm_api.compose.load import Project, load
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -26,8 +25,8 @@ class ProjectChoice:
 
         With `is_for_convert`, some of the problems are left for `convert` to report.
         """
-        read = partial(load, self.files) if self.files else partial(load_found, Path())
-        return read(
+        return load(
+            self.files,
             name=self.name,
             profiles=self.profiles,
             env_files=self.env_files,

@@ -103,19 +103,21 @@ class Project:
         return {key: value for key, value in self.section(name).items() if key in sources}
 
 
-def load_found(
-    folder: Path, *, env_files: Sequence[str] = (), environ: Mapping[str, str] = os.environ, **options: Any
-) -> Project:
-    """As `load`, for the files that `find_files` finds from a working folder.
+def _files_and_variables(
+    paths: Sequence[str], env_files: Sequence[str], environ: Mapping[str, str]
+) -> tuple[Sequence[str], Lookup]:
+    """The named files, or those found from the working folder, whose `.env` goes before the one next to them."""
+    named = env_files or [path for path in environ.get("COMPOSE_ENV_FILES", "").split(",") if path]
+    start = _folder_of(paths)
+    variables = layered(environ.get, start, named)
+    paths = paths or find_files(Path(), variables)
+    if not named and _folder_of(paths) != start:
+        variables = layered(variables, _folder_of(paths), ())
+    return paths, variables
 
-    That folder's `.env` goes before the one next to the files.
-    """
-    variables = layered(environ.get, folder, _env_files(env_files, environ))
-    return load(find_files(folder, variables), env_files=env_files, environ=environ, outer=variables, **options)
 
-
-def _env_files(named: Sequence[str], environ: Mapping[str, str]) -> Sequence[str]:
-    return named or [path for path in environ.get("COMPOSE_ENV_FILES", "").split(",") if path]
+def _folder_of(paths: Sequence[str]) -> Path:
+    return Path(paths[0]).absolute().parent if paths and paths[0] != "-" else Path.cwd()
 
 
 def find_files(folder: Path, lookup: Lookup) -> list[str]:
@@ -123,9 +125,9 @@ def find_files(folder: Path, lookup: Lookup) -> list[str]:
 
     ComposeError when there is none.
     """
-    if chosen := lookup("COMPOSE_FILE"):
-        separator = lookup("COMPOSE_PATH_SEPARATOR") or os.pathsep
-        return [path if path == "-" else str(folder / path) for path in chosen.split(separator) if path]
+    separator = lookup("COMPOSE_PATH_SEPARATOR") or os.pathsep
+    if chosen := list(filter(None, (lookup("COMPOSE_FILE") or "").split(separator))):
+        return [path if path == "-" else str(folder / path) for path in chosen]
     for place in (folder, *folder.absolute().parents):
         for name in DEFAULT_FILES:
             if (place / name).is_file():
@@ -144,18 +146,17 @@ def load(
     env_files: Sequence[str] = (),
     enabled: Sequence[str] = (),
     environ: Mapping[str, str] = os.environ,
-    outer: Lookup | None = None,
     is_for_convert: bool = False,
 ) -> Project:
     """The project that these files describe, later ones overriding earlier ones; ComposeError when they are invalid.
 
+    Without `paths`, the files are those that `find_files` finds from the working folder.
     `name` overrides COMPOSE_PROJECT_NAME, which overrides the files' `name:`, which overrides the folder's name.
     `enabled`: services that count whatever their profiles are.
-    `outer`: variables that go before those of the env files; by default `environ`.
     `is_for_convert`: leave what is wrong with services to `convert`, which reports it along with all other problems.
     """
-    folder = Path.cwd() if paths[0] == "-" else Path(paths[0]).absolute().parent
-    variables = layered(outer or environ.get, folder, _env_files(env_files, environ))
+    paths, variables = _files_and_variables(paths, env_files, environ)
+    folder = _folder_of(paths)
     reading = _Reading()
     unset, malformed = reading.unset, reading.malformed
     read = [read_file(path) for path in paths]

@@ -7,7 +7,7 @@ import pytest
 from swarm_api.compose import ComposeError
 from swarm_api.compose.canonical import canonical
 from swarm_api.compose.convert import Conversion, convert
-from swarm_api.compose.load import Project, load_found
+from swarm_api.compose.load import Project, load
 
 OVERRIDE, INCLUDE = "compose.override.yaml", "include: [sub/compose.yaml]\n"
 
@@ -25,7 +25,7 @@ def project(text: str, files: dict[str, str], environ: dict[str, str] | None = N
     for name, content in {"compose.yaml": text, **files}.items():
         Path(name).parent.mkdir(parents=True, exist_ok=True)
         Path(name).write_text(content)
-    return load_found(Path(), environ=environ or {}, **options)
+    return load((), environ=environ or {}, **options)
 
 
 def converted(text: str, files: dict[str, str]) -> Conversion:
