@@ -61,7 +61,7 @@ def _create(kind: _Kind) -> click.Command:
     @click.argument("file", metavar="FILE|-")
     @click.option("--label", "-l", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Add a label.")
     def command(name: str, file: str, label: tuple[tuple[str, str], ...]) -> None:
-        spec = kind.spec_type(data=read_data(file))
+        spec = kind.spec_type(data=_needed_data(file, kind))
         spec.annotations.name = name
         spec.annotations.labels.update(label)
         echo(kind.requests.create(spec).id)
@@ -92,9 +92,7 @@ def _update(kind: _Kind) -> click.Command:
         quiet: bool,
         timeout_s: float,
     ) -> None:
-        data = read_data(file) if file else b""
-        if file and not data:
-            raise InputError(f"The file {file} is empty; a {kind.noun} needs data.")
+        data = _needed_data(file, kind) if file else b""
         labels = dict(kind.requests.get(name).spec.annotations.labels) | dict(label_add)
         spec = kind.spec_type(data=data)
         spec.annotations.labels.update({key: value for key, value in labels.items() if key not in label_rm})
@@ -103,6 +101,14 @@ def _update(kind: _Kind) -> click.Command:
         wait_for(current(), updated.service_ids, Wait(detach, quiet, timeout_s))
 
     return command
+
+
+def _needed_data(path: str, kind: _Kind) -> bytes:
+    """As `read_data`, but not empty: that is what a failed command before a pipe gives."""
+    data = read_data(path)
+    if not data:
+        raise InputError(f"The file {path} is empty; a {kind.noun} needs data.")
+    return data
 
 
 def read_data(path: str) -> bytes:

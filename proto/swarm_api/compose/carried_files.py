@@ -57,7 +57,7 @@ class CarriedFiles:
 
     def _reference(self, path: Path, target: str, project: Path) -> ConfigReference:
         if path not in self.configs:
-            spec = self.configs[path] = ConfigSpec(data=path.read_bytes() or b"\n")  # a config cannot be empty
+            spec = self.configs[path] = ConfigSpec(data=path.read_bytes() or b"\n")  # 0.1 refuses an empty config
             spec.annotations.name = self._unique_name(path, project)
             spec.annotations.labels[STACK_LABEL] = self.names.stack
         mode = path.stat().st_mode & 0o777

@@ -210,8 +210,6 @@ def _network(spec: NetworkSpec) -> Iterator[str]:
 def _secret_or_config(spec: SecretSpec | ConfigSpec) -> Iterator[str]:
     what = "secret" if isinstance(spec, SecretSpec) else "config"
     yield from _named(spec.annotations, what)
-    if not spec.data:
-        yield f"data is empty; a {what} needs data."
     if len(spec.data) > MAX_SECRET_SIZE_BYTES:
         yield f"data has {len(spec.data)} bytes; a {what} has at most {MAX_SECRET_SIZE_BYTES}."
     if spec.templating:

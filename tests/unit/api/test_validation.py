@@ -242,11 +242,9 @@ def test_bad_networks(change: str, words: str) -> None:
     assert any(words in problem for problem in problems(spec)), problems(spec)
 
 
-def test_secrets_and_configs_need_data_of_a_fair_size() -> None:
+def test_secrets_and_configs_have_a_bounded_size() -> None:
     for spec, what in ((SecretSpec(), "secret"), (ConfigSpec(), "config")):
         spec.annotations.name = "x"
-        assert problems(spec) == [f"data is empty; a {what} needs data."]
-        spec.data = b"x"
         assert problems(spec) == []
         spec.data = b"x" * 600_000
         assert f"a {what} has at most" in problems(spec)[0]

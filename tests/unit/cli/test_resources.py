@@ -396,6 +396,7 @@ def test_labels_alone_can_be_updated(cluster: ServedCluster, swarm: Run, tmp_pat
     assert (done.code, done.out, done.err) == (0, made, "")
     file.write_bytes(b"")
     assert "is empty" in swarm("secret", "update", "key", str(file)).err
+    assert "is empty" in swarm("secret", "create", "other", str(file)).err
 
 
 def test_the_cluster_s_settings_change_one_by_one(cluster: ServedCluster, swarm: Run) -> None:

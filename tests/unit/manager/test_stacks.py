@@ -370,3 +370,11 @@ async def test_of_two_stacks_that_clash_one_leaves_nothing(
     _, refusal = await asyncio.gather(deploy(control, first), deploy(control, second), return_exceptions=True)
     assert isinstance(refusal, ManagerError) and "shop_" in str(refusal), refusal
     assert [name for name in store.snapshot.names if "blog" in name] == []
+
+
+async def test_a_secret_of_a_stack_may_be_empty(control: ControlRpcs, store: MemoryStore) -> None:
+    request = shop()
+    for data, action in ((b"", CREATED), (b"", UNCHANGED), (b"x", UPDATED), (b"", UPDATED)):
+        request.secrets[0].data = data
+        assert (await deploy(control, request))["shop_key"] == action
+        assert [one.spec.data for one in store.snapshot.secrets.values() if not one.replaced_by] == [data]
