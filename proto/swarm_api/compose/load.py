@@ -209,18 +209,21 @@ def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading
         included.data, included.lookup = without_tags(included.data), own
         return included
 
+    merged = documents[0]
     for document in documents:
+        earlier = None if document is merged else merged.data
+        if earlier is not None and document.data is None:
+            continue
         malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault)))
         document.data = in_mergeable_form(document.data)
-        malformed.extend(remove_malformed(document, without_tags(document.data)))
+        malformed.extend(remove_malformed(document, without_tags(document.data), earlier))
         if failed := add_included(document, folder, read_project, depth):
             malformed.extend(map(Problem, failed))
             reading.is_whole = False
         malformed.extend(map(Problem, resolve_extends(document, _reader_of_others(lookup, reading))))
-    merged, *others = documents
-    for document in others:
-        merged.data = merge(merged.data, document.data)
-        merged.included.update(document.included)
+        if earlier is not None:
+            merged.data = merge(earlier, document.data)
+            merged.included.update(document.included)
     return merged
 
 

@@ -55,6 +55,11 @@ def kind_of(value: Any) -> str:
     return _WORDS[_type_of(value)]
 
 
+def lacks(key: str) -> str:
+    """The words of the violation that a required key is missing."""
+    return f"lacks the key {key!r}."
+
+
 def _check(value: Any, rules: _Schema, position: Position) -> _Violations:
     rules = _resolved(rules)
     options = [_resolved(option) for option in rules["oneOf"]] if "oneOf" in rules else [rules]
@@ -74,7 +79,7 @@ def _check_mapping(mapping: dict[str, Any], rules: _Schema, position: Position) 
     known, patterns = rules.get("properties", {}), rules.get("patternProperties", {})
     for key in rules.get("required", ()):
         if key not in mapping:
-            yield position, f"lacks the key {key!r}."
+            yield position, lacks(key)
     for key, value in mapping.items():
         applying = [known[key]] if key in known else [one for text, one in patterns.items() if re.search(text, key)]
         for inner in applying:

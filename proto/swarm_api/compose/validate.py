@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from swarm_api.compose import MAX_PROBLEMS, ComposeError
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.reader import Document, Position
-from swarm_api.compose.schema import kind_of, violations
+from swarm_api.compose.schema import kind_of, lacks, violations
 from swarm_api.similar_names import did_you_mean
 from swarm_api.spec.validation_common import find_cycle
 from swarm_api.syntax.mounts import parse_short_volume
@@ -45,18 +45,35 @@ class _Hints:
         return (did_you_mean(written, known) if self._left >= 0 else "") or "."
 
 
-def remove_malformed(document: Document, data: Any) -> list[Problem]:
-    """Remove what breaks the schema, as `remove_wrong` does; `data` is the document's, without tags."""
+def remove_malformed(document: Document, data: Any, earlier: Any = None) -> list[Problem]:
+    """Remove what breaks the schema, as `remove_wrong` does; `data` is the document's, without tags.
+
+    `earlier` are the data of the files that this one overrides: it need not repeat them.
+    """
     if not isinstance(data, dict):
         what = "empty" if data is None else f"{kind_of(data)}, not a mapping"
         raise ComposeError(f"{document.path} is not a compose file: it is {what}; it must have 'services:' at its top.")
-    if not any(key in data for key in _SECTIONS):
+    if earlier is None and not any(key in data for key in _SECTIONS):
         is_v1 = any(isinstance(value, dict) and ("image" in value or "build" in value) for value in data.values())
         hint = "; a file of version 1 must put its services below 'services:'" if is_v1 else ""
         raise ComposeError(f"{document.path} is not a compose file: it has no 'services:'{hint}.")
-    wrong = sorted(islice(violations(data), MAX_PROBLEMS + 1), key=lambda one: document.line(one[0]))
+    broken = (one for one in violations(data) if not _is_said_elsewhere(*one, document.data, earlier))
+    wrong = sorted(islice(broken, MAX_PROBLEMS + 1), key=lambda one: document.line(one[0]))
     found = {f"{document.where(place)}: {path_text(place)} {words}": place for place, words in wrong}
     return remove_wrong(document, found)
+
+
+def _is_said_elsewhere(place: Position, words: str, data: Any, earlier: Any) -> bool:
+    """Whether the schema only misses something that an earlier file or a default gives."""
+    if words == lacks("condition"):  # of `depends_on`; `extends` and `include` may give it, too
+        return True
+    for key in place:
+        if not (isinstance(data, dict) and isinstance(earlier, dict)):
+            return False
+        data, earlier = data.get(key), earlier.get(key)
+    if data is None:
+        return earlier is not None
+    return isinstance(data, dict) and isinstance(earlier, dict) and words in map(lacks, earlier)
 
 
 def remove_wrong(document: Document, found: Mapping[str, Position]) -> list[Problem]:

@@ -219,3 +219,20 @@ def test_what_a_mount_hides_does_not_keep_a_folder_from_being_sent() -> None:
 
 def test_a_template_may_use_the_label_that_the_deploy_adds() -> None:
     assert converted(service("""hostname: '{{index .Service.Labels "com.docker.stack.namespace"}}-x'"""), {})
+
+
+@pytest.mark.parametrize(
+    "override",
+    [
+        service("depends_on: {b: {required: true}}"),
+        service("ulimits: {nofile: {soft: 1}}"),
+        service("ports: , ulimits: "),
+        "services: {a: }",
+        "version: '3'",
+        "# nothing yet",
+    ],
+)
+def test_an_override_need_not_repeat_what_the_file_says(override: str) -> None:
+    text = service("depends_on: [b], ports: [80], ulimits: {nofile: {soft: 1, hard: 9}}") + "  b: {image: i}"
+    alone = converted(text, {}).request.services
+    assert converted(text, {OVERRIDE: override}).request.services == alone
