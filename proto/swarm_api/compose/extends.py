@@ -14,6 +14,7 @@ from swarm_api.compose.merge import merge
 from swarm_api.compose.paths import additional_context, build_context
 from swarm_api.compose.reader import MAX_PARTS, Document, Override, untagged, without_tags
 from swarm_api.compose.section import texts_by_key
+from swarm_api.spec.privileges import split_option
 
 #: Reads another file: its document, with all variables substituted.
 ReadOther = Callable[[Path], Document]
@@ -135,7 +136,16 @@ def rebased(service: dict[str, Any], inner: Path, outer: Path) -> dict[str, Any]
         if files := service.get(key):
             listed = files if isinstance(files, list) else [files]
             moved_service[key] = [_moved_env_file(file, inner) for file in listed]
+    if isinstance(options := service.get("security_opt"), list):
+        moved_service["security_opt"] = [_moved_profile(option, inner) for option in options]
     return moved_service
+
+
+def _moved_profile(option: Any, inner: Path) -> Any:
+    """A seccomp profile next to the file that names it wins; compose looks only in the outer folder."""
+    name, value = split_option(str(option))
+    is_there = name == "seccomp" and os.path.isfile(inner / value)  # noqa: PTH113 - never raises
+    return f"seccomp={inner / value}" if is_there else option
 
 
 def _moved_volume(volume: Any, moved: Callable[[str], str]) -> Any:

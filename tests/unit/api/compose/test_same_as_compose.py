@@ -236,3 +236,10 @@ def test_an_override_need_not_repeat_what_the_file_says(override: str) -> None:
     text = service("depends_on: [b], ports: [80], ulimits: {nofile: {soft: 1, hard: 9}}") + "  b: {image: i}"
     alone = converted(text, {}).request.services
     assert converted(text, {OVERRIDE: override}).request.services == alone
+
+
+def test_an_included_project_has_its_own_seccomp_profile() -> None:
+    keys = "security_opt: ['seccomp:p.json', 'seccomp=outer.json', 'seccomp=unconfined']"
+    files = {"sub/compose.yaml": service(keys), "sub/p.json": "[1]", "p.json": "[2]", "outer.json": "[3]"}
+    container = converted(INCLUDE, files).request.services[0].task.container
+    assert container.security_opt == ["seccomp=[1]", "seccomp=[3]", "seccomp=unconfined"]
