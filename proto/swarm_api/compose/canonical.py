@@ -8,6 +8,7 @@ from decimal import Decimal
 from functools import partial
 from typing import Any
 
+from swarm_api.compose import ComposeError
 from swarm_api.compose.convert_build import ssh_agents
 from swarm_api.compose.convert_mounts import FOLDER_KEY, driver_options, folder_of
 from swarm_api.compose.convert_networks import used_networks
@@ -49,6 +50,8 @@ def canonical(project: Project) -> dict[str, Any]:
         short: _service(project, Section(service, ("services", short), warnings), service)
         for short, service in project.services.items()
     }
+    if warnings.problems:
+        raise ComposeError(*warnings.problems)
     found: dict[str, Any] = {"name": project.name, **project.data} | {"name": project.name, "services": services}
     used = {
         "networks": used_networks(project),

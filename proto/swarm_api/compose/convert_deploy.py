@@ -112,8 +112,7 @@ def _placement(placement: Placement, section: Section, service: Section) -> None
     )
     strategy = section.parse("x-strategy", _choice(Placement.Strategy, "strategy"))
     placement.strategy = strategy or Placement.STRATEGY_CLUSTER_DEFAULT
-    for item, position in section.items("x-affinities"):
-        placement.affinities.append(section.parsed(str(item), affinity_from_text, position))
+    placement.affinities.extend(section.parse_each("x-affinities", lambda item: affinity_from_text(str(item))))
     section.finish()
     platform = service.take("platform")
     if platform:

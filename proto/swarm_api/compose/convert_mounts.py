@@ -1,5 +1,6 @@
 """Volumes and tmpfs of a service as mounts."""
 
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -32,12 +33,18 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
     for key in ("volumes", "volumes_from"):
         section.take(key)
     volumes = list(volumes_of(project, short, section.warnings))
-    scratch = [_tmpfs(str(item), Section({}, position, section.warnings)) for item, position in section.items("tmpfs")]
+    scratch = list(
+        section.warnings.each(
+            section.items("tmpfs"), lambda item, at: _tmpfs(str(item), Section({}, at, section.warnings))
+        )
+    )
     mounted = [*(str(volume.keys.get("target")) for volume in volumes), *(mount.target for mount in scratch)]
     for volume in volumes:
         place = Section(volume.keys, volume.position, section.warnings)
         folder = folder_of(project, place)
-        mount = _mount(project, carried.names, place)
+        mount = section.warnings.attempt(partial(_mount, project, carried.names, place))
+        if mount is None:
+            continue
         if volume.kept_as:
             mount.source = carried.volume_for(project.folder / volume.kept_as, project.folder) + volume.suffix
             mount.volume_labels[STACK_LABEL] = carried.names.stack

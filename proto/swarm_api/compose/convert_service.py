@@ -4,7 +4,7 @@ import ipaddress
 import os
 from collections.abc import Callable, Iterator
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -86,8 +86,7 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
         lambda: _health(container.healthcheck, section),
         lambda: _isolation(container, section),
         lambda: container.security_opt.extend(
-            section.parsed(str(item), partial(parse_security_option, folder=project.folder), position)
-            for item, position in section.items("security_opt")
+            section.parse_each("security_opt", partial(parse_security_option, folder=project.folder))
         ),
         lambda: add_mounts(spec, project, carried, short, section),
         lambda: container.secrets.extend(secret_references(names, section)),
@@ -211,11 +210,15 @@ def _read(
     *,
     is_raw: bool = False,
 ) -> Variables:
-    """The variables of an env file; ComposeError also says where the compose file names it."""
-    try:
-        return project.env_files.read(Path(absolute(project.folder, path)), lookup, earlier, is_raw=is_raw)
-    except ComposeError as error:
-        raise section.error(str(error), position, kind=type(error)) from error
+    """The variables of an env file; none when it is wrong, which joins the problems with the line that names it."""
+
+    def read() -> Variables:
+        try:
+            return project.env_files.read(Path(absolute(project.folder, path)), lookup, earlier, is_raw=is_raw)
+        except ComposeError as error:
+            raise section.error(str(error), position, kind=type(error)) from error
+
+    return section.warnings.attempt(read) or {}
 
 
 def _health(check: HealthConfig, section: Section) -> None:
@@ -275,7 +278,9 @@ def _isolation(container: ContainerSpec, section: Section) -> None:
     container.storage_opt.update({key: scalar_text(value) for key, value in section.take("storage_opt", {}).items()})
     container.annotations.update(texts_by_key(section.take("annotations")))
     container.devices.extend(
-        _device(item, Section({}, position, section.warnings)) for item, position in section.items("devices")
+        section.warnings.each(
+            section.items("devices"), lambda item, at: _device(item, Section({}, at, section.warnings))
+        )
     )
     container.ulimits.extend(_ulimits(section.section("ulimits")))
 
@@ -286,7 +291,9 @@ def _hosts(section: Section) -> list[str]:
         name, sign, address = item.partition("=")
         if not sign or not name or not address:
             place = (*section.position, "extra_hosts", number)
-            raise section.error(f"{item!r} is not an extra host: write NAME=ADDRESS", place)
+            section.warnings.problems += section.error(
+                f"{item!r} is not an extra host: write NAME=ADDRESS", place
+            ).problems
         found.append(f"{name}:{address}")
     return sorted(found)
 
@@ -306,14 +313,13 @@ def _device(item: Any, place: Section) -> Device:
 
 
 def _ulimits(section: Section) -> list[Ulimit]:
-    found = []
-    for name in section.remaining_keys():
+    def read(name: str, place: Position) -> Ulimit:
         limit = section.take(name)
         both = limit if isinstance(limit, dict) else {"soft": limit, "hard": limit}
-        place = (*section.position, name)
         soft, hard = (section.parsed(both.get(key), _ulimit, place) for key in ("soft", "hard"))
-        found.append(Ulimit(name=name, soft=soft, hard=hard))
-    return found
+        return Ulimit(name=name, soft=soft, hard=hard)
+
+    return list(section.warnings.each(((name, (*section.position, name)) for name in section.remaining_keys()), read))
 
 
 def _ulimit(value: Any) -> int:
@@ -325,18 +331,21 @@ def _ulimit(value: Any) -> int:
 
 def ports(section: Section) -> list[PortConfig]:
     """The published ports; one that the file has in two forms, or for IPv4 and IPv6, counts once."""
-    found = (port for item, place in long_ports(section) for port in _long_port(Section(item, place, section.warnings)))
+    ranges = section.warnings.each(
+        long_ports(section), lambda item, at: _long_port(Section(item, at, section.warnings))
+    )
+    found = chain.from_iterable(ranges)
     return list({port.SerializeToString(): port for port in _bounded(found, section)}.values())
 
 
 def long_ports(section: Section) -> list[tuple[dict[str, Any], Position]]:
     """Take `ports`: each in its long form, with its position."""
-    found = (
-        (long, position)
-        for item, position in section.items("ports")
-        for long in ([item] if isinstance(item, dict) else section.parsed(scalar_text(item), _written_out, position))
-    )
-    return _bounded(found, section)
+
+    def written_out(item: Any, position: Position) -> list[tuple[dict[str, Any], Position]]:
+        forms = [item] if isinstance(item, dict) else section.parsed(scalar_text(item), _written_out, position)
+        return [(long, position) for long in forms]
+
+    return _bounded(chain.from_iterable(section.warnings.each(section.items("ports"), written_out)), section)
 
 
 def _bounded(ports: Iterator[_Port], section: Section) -> list[_Port]:

@@ -3,11 +3,12 @@
 Converters take the keys they know; `finish` warns about the rest.  So no key is ignored silently.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, TypeVar
 
-from swarm_api.compose import ComposeError, TooLargeError
+from swarm_api.compose import MAX_PROBLEMS, ComposeError, TooLargeError
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.reader import Document, Position
 
@@ -36,6 +37,16 @@ class Warnings:
         except ComposeError as error:
             self.problems.extend(error.problems)
             return None
+
+    def each(
+        self, items: Iterable[tuple[Any, Position]], work: Callable[[Any, Position], _Result]
+    ) -> Iterator[_Result]:
+        """The results for the items of a list; a wrong one joins the problems, and does not hide the next."""
+        for item, position in items:
+            if len(self.problems) > MAX_PROBLEMS:
+                return
+            if (result := self.attempt(partial(work, item, position))) is not None:
+                yield result
 
 
 def _integer(value: Any) -> int:
@@ -94,6 +105,10 @@ class Section:
         if value is None:
             return None
         return self.warnings.attempt(lambda: self.parsed(value, parser, (*self.position, key)))
+
+    def parse_each(self, key: str, parser: Callable[[Any], _Result]) -> list[_Result]:
+        """Take a list, and parse its items as `parse` does."""
+        return list(self.warnings.each(self.items(key), lambda item, position: self.parsed(item, parser, position)))
 
     def parsed(self, value: Any, parser: Callable[[Any], _Result], position: Position) -> _Result:
         """Parse a value at a position; ComposeError when the parser raises ValueError."""

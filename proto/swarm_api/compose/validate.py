@@ -142,12 +142,15 @@ def _service_problems(
     """Each wrong key, with the words that follow the service's name."""
     if not says_what_to_run(service):
         yield "image", " has neither an image nor a build."
-    try:
-        references = list(_references(service))
-    except ValueError as error:
-        yield "volumes", f".volumes: {error}"
-        references = list(_references({**service, "volumes": []}))
-    for key, section, target in references:
+    readable = []
+    for volume in service.get("volumes") or ():
+        try:
+            named_volumes({"volumes": [volume]})
+        except ValueError as error:
+            yield "volumes", f".volumes: {error}"
+        else:
+            readable.append(volume)
+    for key, section, target in _references({**service, "volumes": readable}):
         known = data.get(section) or {}
         if target not in known and (section, target) != ("networks", "default"):
             text = f".{key} names the {section[:-1]} {target!r}, which the file does not define"

@@ -88,7 +88,13 @@ def long_volumes(section: Section) -> list[Volume]:
         raise section.error(f"it has more than {_MAX_ENTRIES} volumes; mount fewer", kind=TooLargeError)
     for item, position in items:
         parse = partial(_long_form, warn=partial(section.warnings.add, position))
-        keys = dict(item) if isinstance(item, dict) else section.parsed(item, parse, position)
+        keys = (
+            dict(item)
+            if isinstance(item, dict)
+            else section.warnings.attempt(partial(section.parsed, item, parse, position))
+        )
+        if keys is None:
+            continue
         if keys.get("target"):
             keys["target"] = posixpath.normpath(keys["target"]).replace("//", "/")  # POSIX keeps two at the start
         found.append(Volume(keys, position))

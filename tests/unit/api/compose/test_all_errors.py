@@ -69,3 +69,27 @@ def test_each_is_reported_once(tmp_path: Path, text: str, lines: list[int]) -> N
     with pytest.raises(ComposeError) as caught:
         convert(load([str(tmp_path / "compose.yaml")], environ={}, is_for_convert=True), "shop")
     assert sorted(int(problem.split(":")[1]) for problem in caught.value.problems) == lines
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        "ports: [x, y]",
+        "ports: [x, {target: y}]",
+        "volumes: ['a::b', 'c:/d:']",
+        "volumes: ['/a:/b:x', '/c:d']",
+        "tmpfs: [a, b]",
+        "devices: [a, b]",
+        "extra_hosts: [a, b]",
+        "env_file: [a, b]",
+        "label_file: [a, b]",
+        "security_opt: [seccomp=a, seccomp=b]",
+        "ulimits: {core: x, nproc: y}",
+        "deploy: {placement: {x-affinities: [a, b]}}",
+    ],
+)
+def test_each_item_of_a_list_is_reported(tmp_path: Path, keys: str) -> None:
+    (tmp_path / "compose.yaml").write_text(f"services: {{web: {{image: x, {keys}}}}}")
+    with pytest.raises(ComposeError) as caught:
+        convert(load([str(tmp_path / "compose.yaml")], environ={}, is_for_convert=True), "shop")
+    assert len(caught.value.problems) == 2
