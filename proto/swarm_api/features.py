@@ -37,6 +37,7 @@ NEW_FEATURES = {
     "ExecStart.detach": "A detached command",
     "GlobalService.stopped": "Stopping a global service",
     "ListVolumeSizesRequest": "Measuring volumes",
+    "Mount.tmpfs_options": "A tmpfs with exec, uid, gid, nr_inodes or a size in percent",
     "MoveVolumesRequest": "Moving a volume",
     "NodeAvailability.NODE_AVAILABILITY_MAINTENANCE": "The availability 'maintenance'",
     "PauseTaskRequest": "Pausing a task",

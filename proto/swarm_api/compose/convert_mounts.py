@@ -13,6 +13,7 @@ from swarm_api.compose.volumes import volumes_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.spec.modes import is_on_every_node
+from swarm_api.spec.validation_container import TMPFS_OPTION
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.mounts import check_mount, parse_type
 from swarm_api.syntax.quantities import parse_mode, parse_size
@@ -164,7 +165,9 @@ def _tmpfs(text: str, place: Section) -> Mount:
     mount = Mount(type=Mount.TYPE_TMPFS, target=target)
     for option in filter(None, options.split(",")):
         key, _, value = option.partition("=")
-        if key == "size":
+        if TMPFS_OPTION.fullmatch(option):
+            mount.tmpfs_options.append(option)
+        elif key == "size":
             mount.tmpfs_size_bytes = place.parsed(value, parse_size, place.position)
         elif key == "mode":
             mount.tmpfs_mode = place.parsed(value, parse_mode, place.position)

@@ -22,6 +22,7 @@ _IMAGE = re.compile(
 )
 _VARIABLE = re.compile(r"[^\s\0]+")
 VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
+TMPFS_OPTION = re.compile(r"exec|[ug]id=[0-9]{1,10}|nr_inodes=[0-9]{1,10}[kmg]?|size=[0-9]{1,3}%")
 _NUMBER = re.compile(r"[0-9]{1,10}")
 _HOSTNAME = re.compile(rf"{_LABEL}(?:\.{_LABEL})*")
 _SHORTEST_HEALTH_NS = 10**6
@@ -116,6 +117,12 @@ def _mounts(spec: ContainerSpec) -> Iterator[str]:
             yield f"task.container.mounts gives the tmpfs at {mount.target} a source; it has none."
         if mount.tmpfs_size_bytes < 0:
             yield f"task.container.mounts gives the tmpfs at {mount.target} a negative size."
+        for option in mount.tmpfs_options:
+            if mount.type != Mount.TYPE_TMPFS or not TMPFS_OPTION.fullmatch(option):
+                yield (
+                    f"task.container.mounts has the option {option!r} at {mount.target}; only a tmpfs has options: "
+                    "exec, uid=N, gid=N, nr_inodes=N and size=N%."
+                )
     for target, count in Counter(mount.target.rstrip("/") for mount in spec.mounts).items():
         if count > 1 and target:
             yield f"task.container.mounts mounts {count} things at {target}."

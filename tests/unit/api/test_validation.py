@@ -140,6 +140,7 @@ def edit(text: str) -> Callable[[ServiceSpec], None]:
         ("s.task.container.mounts.add(target='x', type=Mount.TYPE_TMPFS)", "target 'x'"),
         ("s.task.container.mounts.add(target='/x', source='rel', type=Mount.TYPE_BIND)", "binds 'rel'"),
         ("s.task.container.mounts.add(target='/x', source='/a', type=Mount.TYPE_VOLUME)", "names the volume '/a'"),
+        ("s.task.container.mounts.add(target='/x', type=Mount.TYPE_TMPFS, tmpfs_options=['exec,dev'])", "the option"),
         ("s.task.container.mounts.add(target='/x', source='a', type=Mount.TYPE_TMPFS)", "has none"),
         ("s.task.container.mounts.add(target='/x', type=Mount.TYPE_TMPFS, tmpfs_size_bytes=-1)", "negative size"),
         ("[s.task.container.mounts.add(target='/x', type=Mount.TYPE_TMPFS) for _ in '12']", "mounts 2 things at /x"),

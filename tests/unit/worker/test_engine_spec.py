@@ -266,3 +266,8 @@ def test_every_feature_can_be_reached_by_the_api_versions_that_are_spoken() -> N
 )
 def test_a_name_of_hexadecimal_digits_is_not_taken_for_the_start_of_an_id(image: str, sent: str) -> None:
     assert body(f'spec {{ container {{ image: "{image}" }} }}')["Image"] == sent
+
+
+def test_a_tmpfs_with_options_is_sent_as_text() -> None:
+    config = host('container { mounts { type: TYPE_TMPFS target: "/t" tmpfs_mode: 448 tmpfs_options: "size=10%" } }')
+    assert (config["Mounts"], config["Tmpfs"]) == ([], {"/t": "mode=700,size=10%"})

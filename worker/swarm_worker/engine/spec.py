@@ -118,7 +118,7 @@ def _host_config(order: CreateOrder, network_mode: str, version: ApiVersion) -> 
         "NetworkMode": network_mode,
         "PortBindings": _port_bindings(task),
         "Mounts": [
-            *(_mount(mount, version) for mount in spec.mounts),
+            *(_mount(mount, version) for mount in spec.mounts if not mount.tmpfs_options),
             *(
                 {"Type": "bind", "Source": str(file.source), "Target": file.target, "ReadOnly": True}
                 for file in order.files
@@ -128,6 +128,7 @@ def _host_config(order: CreateOrder, network_mode: str, version: ApiVersion) -> 
         "ReadonlyRootfs": spec.read_only,
         "OomKillDisable": spec.oom_kill_disable,
     }
+    config |= _without_empty(Tmpfs={one.target: _tmpfs_options(one) for one in spec.mounts if one.tmpfs_options})
     return config | _isolation(spec) | _name_resolution(order) | _resources(task.spec) | _devices(spec)
 
 
@@ -258,6 +259,13 @@ def _mount(mount: Mount, version: ApiVersion) -> Json:
         body["TmpfsOptions"] = _without_empty(SizeBytes=mount.tmpfs_size_bytes, Mode=mount.tmpfs_mode)
         del body["Source"]
     return body
+
+
+def _tmpfs_options(mount: Mount) -> str:
+    """The options as `docker run --tmpfs` takes them; the engine's `Mounts` know only size and mode."""
+    size = f"size={mount.tmpfs_size_bytes}" if mount.tmpfs_size_bytes else ""
+    mode = f"mode={mount.tmpfs_mode:o}" if mount.tmpfs_mode else ""
+    return ",".join(filter(None, ("ro" if mount.read_only else "", size, mode, *mount.tmpfs_options)))
 
 
 def _volume_options(mount: Mount) -> Json:

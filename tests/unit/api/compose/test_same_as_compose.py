@@ -243,3 +243,9 @@ def test_an_included_project_has_its_own_seccomp_profile() -> None:
     files = {"sub/compose.yaml": service(keys), "sub/p.json": "[1]", "p.json": "[2]", "outer.json": "[3]"}
     container = converted(INCLUDE, files).request.services[0].task.container
     assert container.security_opt == ["seccomp=[1]", "seccomp=[3]", "seccomp=unconfined"]
+
+
+def test_tmpfs_has_the_options_of_mount() -> None:
+    conversion = converted(service("tmpfs: ['/t:exec,uid=7,size=10%,mode=700']"), {})
+    (mount,) = conversion.request.services[0].task.container.mounts
+    assert (mount.tmpfs_options, mount.tmpfs_mode, conversion.warnings) == (["exec", "uid=7", "size=10%"], 0o700, [])
