@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import yaml
+from yaml.composer import Composer
 
 from swarm_api.bounded_file import read_bounded
 from swarm_api.compose import ComposeError, TooLargeError
@@ -25,6 +26,7 @@ _BOOLEANS = {
 _INTEGER = re.compile(r"[-+]?(?:0b[01_]+|0o[0-7_]+|0x[0-9a-fA-F_]+|[0-9][0-9_]*)")
 _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _SPECIAL = {".inf": "inf", "+.inf": "inf", "-.inf": "-inf", ".nan": "nan"}
+_ANCHOR = re.compile(r"&[\w-]+")
 _MERGE_TAG = "tag:yaml.org,2002:merge"
 _NO_TAG = "?"
 _PLAIN_TAGS = frozenset(
@@ -43,6 +45,21 @@ class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mi
 
     def resolve(self, _kind: object, value: str | None, implicit: Any) -> str:
         return _MERGE_TAG if value == "<<" and implicit[0] else _NO_TAG
+
+
+class _RedefiningLoader(_Loader, Composer):
+    """Lets a later anchor replace an earlier one of its name, as YAML says. libyaml's quicker composer refuses that."""
+
+    check_node, get_node = Composer.check_node, Composer.get_node
+
+    def __init__(self, text: str) -> None:
+        super().__init__(text)
+        Composer.__init__(self)
+
+    def compose_node(self, parent: Any, index: Any) -> Any:
+        if not self.check_event(yaml.AliasEvent):
+            self.anchors.pop(self.peek_event().anchor, None)
+        return Composer.compose_node(self, parent, index)
 
 
 class Reset:
@@ -116,10 +133,11 @@ def read_file(path: str) -> tuple[str, str]:
 
 def parse(text: str, name: str) -> list[Document]:
     """The documents in `text`, at least one; ComposeError says at which line and column it is not YAML."""
-    documents = []
+    documents, anchors = [], _ANCHOR.findall(text)
+    loader = _Loader if len(set(anchors)) == len(anchors) else _RedefiningLoader
     try:
         _refuse_many_parts(text, name)
-        for node in yaml.compose_all(text, Loader=_Loader):
+        for node in yaml.compose_all(text, Loader=loader):
             _refuse_bomb(node, name)
             document = Document(name, None)
             data = _Builder(document).build(node, ())

@@ -249,3 +249,9 @@ def test_tmpfs_has_the_options_of_mount() -> None:
     conversion = converted(service("tmpfs: ['/t:exec,uid=7,size=10%,mode=700']"), {})
     (mount,) = conversion.request.services[0].task.container.mounts
     assert (mount.tmpfs_options, mount.tmpfs_mode, conversion.warnings) == (["exec", "uid=7", "size=10%"], 0o700, [])
+
+
+def test_an_anchor_may_be_defined_again() -> None:
+    text = "x-a: &a {image: i}\nservices:\n  a: *a\n  b: &a {image: j, user: '1'}\n  c: {<<: *a, scale: 2}"
+    found = project(text, {}).services
+    assert (found["a"], found["c"]) == ({"image": "i"}, {"image": "j", "user": "1", "scale": 2})
