@@ -99,7 +99,7 @@ def attachments(project: Project, names: Names, short: str, section: Section) ->
     """The networks a service attaches to; its short name is an alias in each, as in Docker."""
     partner = partner_of(project, project.services[short])
     mode = section.take("network_mode") or None
-    if mode is not None and "networks" in section:
+    if mode is not None and section.get("networks"):
         raise section.error("'network_mode' and 'networks' cannot go together")
     if mode in ENGINE_NETWORKS:
         return [NetworkAttachmentConfig(target=mode)]

@@ -37,6 +37,8 @@ def _mergeable(key: str, value: Any) -> Any:
         return [value]
     if isinstance(value, str) and key == "build":
         return {"context": value}
+    if isinstance(value, dict) and key in ("build", "deploy"):
+        return {name: _mergeable(name, inner) if name in _PAIRS else inner for name, inner in value.items()}
     if isinstance(value, dict) and key == "extra_hosts":
         return host_entries(value)
     if isinstance(value, list) and key not in (*_REPLACED, "post_start", "pre_stop") and not key.startswith("x-"):

@@ -108,7 +108,7 @@ def _long_form(text: str, warn: Callable[[str], None]) -> dict[str, Any]:
     if short.source:
         found["source"] = short.source
     found[found["type"]] = {}
-    for option in short.options:
+    for option in filter(None, short.options):
         if option in ("ro", "rw"):
             found["read_only"] = option == "ro"
         elif option == "nocopy":

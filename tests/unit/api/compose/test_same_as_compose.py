@@ -255,3 +255,17 @@ def test_an_anchor_may_be_defined_again() -> None:
     text = "x-a: &a {image: i}\nservices:\n  a: *a\n  b: &a {image: j, user: '1'}\n  c: {<<: *a, scale: 2}"
     found = project(text, {}).services
     assert (found["a"], found["c"]) == ({"image": "i"}, {"image": "j", "user": "1", "scale": 2})
+
+
+@pytest.mark.parametrize(
+    ("keys", "same"),
+    [
+        ("deploy: {labels: [a=1, a=1]}", "deploy: {labels: [a=1]}"),
+        ("build: {args: [A=1, A=1]}", "build: {args: [A=1]}"),
+        ("network_mode: host, networks: []", "network_mode: host"),
+        ("mem_limit: .5g, stop_grace_period: .5s", "mem_limit: 512m, stop_grace_period: 500ms"),
+        ("volumes: ['/a:/b:ro,']", "volumes: ['/a:/b:ro']"),
+    ],
+)
+def test_other_spellings(keys: str, same: str) -> None:
+    assert converted(service(keys), {}).request.services == converted(service(same), {}).request.services
