@@ -73,7 +73,7 @@ services:
       - HERE_ON_THE_NODE:/bound:ro
       - {type: volume, source: data, target: /data, volume: {nocopy: true}}
       - {type: tmpfs, target: /scratch, tmpfs: {size: 4m, mode: 0o1770}}
-    tmpfs: /run:size=2m
+    tmpfs: ["/run:size=2m", "/own:exec,uid=7,size=1%"]
     ports:
       - {target: 80, published: 8188, mode: host, host_ip: 127.0.0.1}
     deploy:
@@ -206,6 +206,7 @@ def _check_inside(host: Host, container: str) -> None:
     # Of its first process: what `docker exec` starts now and then gets the hard limit for both from runc.
     assert shell("grep 'open files' /proc/1/limits").split()[3:5] == ["1024", "2048"]
     assert shell("mount | grep ' /data ' | cut -d' ' -f5") == "tmpfs"
+    assert shell("stat -c %u /own; grep ' /own tmpfs ' /proc/mounts | grep -vc noexec").split() == ["7", "1"]
     assert shell("touch /x 2>/dev/null || echo refused") == "refused"
     assert "db" in shell("cat /etc/hosts")
 

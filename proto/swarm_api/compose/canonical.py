@@ -12,7 +12,7 @@ from swarm_api.compose import ComposeError
 from swarm_api.compose.convert_build import ssh_agents
 from swarm_api.compose.convert_mounts import FOLDER_KEY, driver_options, folder_of
 from swarm_api.compose.convert_networks import used_networks
-from swarm_api.compose.convert_service import environment, labels_of, long_ports
+from swarm_api.compose.convert_service import device_of, environment, labels_of, long_ports
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, names_of
 from swarm_api.compose.paths import SECRETS_FOLDER, absolute, additional_context, build_context
@@ -22,7 +22,6 @@ from swarm_api.compose.validate import dependencies, named_volumes
 from swarm_api.compose.variables import filled
 from swarm_api.compose.volumes import Volume, long_volumes
 from swarm_api.compose.words import words
-from swarm_api.syntax.container_options import parse_device
 from swarm_api.syntax.quantities import parse_duration_ns, parse_mode, parse_size
 
 _SECTIONS = ("networks", "volumes", "secrets", "configs")
@@ -235,7 +234,7 @@ def _secrets(value: list[Any]) -> list[dict[str, Any]]:
 
 
 def _devices(value: list[Any]) -> list[Any]:
-    parsed = [item if isinstance(item, dict) else parse_device(str(item)) for item in value]
+    parsed = [item if isinstance(item, dict) else device_of(str(item)) for item in value]
     return [
         item
         if isinstance(item, dict)

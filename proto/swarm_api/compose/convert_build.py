@@ -82,6 +82,7 @@ def _local_flags(project: Project, build: Section) -> Iterator[str]:
     for name, context in texts_by_key(build.take("additional_contexts")).items():
         yield f"--build-context={name}={additional_context(project.folder, context)}"
     yield from (f"--cache-to={text}" for text in texts(build.take("cache_to")))
+    yield from (f"--no-cache-filter={stage}" for stage in texts(build.take("no_cache_filter")))
     if (isolation := build.take("isolation")) is not None:
         yield f"--isolation={isolation}"
 

@@ -2,6 +2,7 @@
 
 import ipaddress
 import os
+import re
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import chain, islice
@@ -55,6 +56,8 @@ _PULL = {
     "build": ContainerSpec.PULL_POLICY_MISSING,  # see `Build.is_forced`
     "if_not_present": ContainerSpec.PULL_POLICY_MISSING,
 }
+#: `VENDOR/CLASS=NAME`, of the Container Device Interface.
+_CDI_NAME = re.compile(r"[A-Za-z][\w.-]*/[A-Za-z][\w.-]*=[A-Za-z0-9][\w.:-]*")
 #: Keys that need no warning, because a cluster behaves as they say anyway.
 _WITHOUT_EFFECT = ("profiles", "expose")
 _REASONS = {
@@ -169,6 +172,12 @@ def _hooks(container: ContainerSpec, project: Project, section: Section) -> None
                 privileged=written.take("privileged"),
             )
             getattr(container, key).append(hook)
+    if section.take("pre_start"):  # a warning would start the service without, say, its migration
+        raise section.error(
+            'the cluster has no init containers; make each step a service with restart: "no", and depend on it with '
+            "the condition service_completed_successfully",
+            (*section.position, "pre_start"),
+        )
 
 
 def labels_of(project: Project, section: Section) -> dict[str, str]:
@@ -277,11 +286,13 @@ def _isolation(container: ContainerSpec, section: Section) -> None:
         container.memory_swappiness = section.integer("mem_swappiness")
     container.storage_opt.update({key: scalar_text(value) for key, value in section.take("storage_opt", {}).items()})
     container.annotations.update(texts_by_key(section.take("annotations")))
-    container.devices.extend(
-        section.warnings.each(
-            section.items("devices"), lambda item, at: _device(item, Section({}, at, section.warnings))
-        )
-    )
+    for device in section.warnings.each(
+        section.items("devices"), lambda item, at: _device(item, Section({}, at, section.warnings))
+    ):
+        if _CDI_NAME.fullmatch(device.host_path):
+            container.device_requests.add(driver="cdi", device_ids=[device.host_path])
+        else:
+            container.devices.append(device)
     container.ulimits.extend(_ulimits(section.section("ulimits")))
 
 
@@ -309,7 +320,14 @@ def _device(item: Any, place: Section) -> Device:
         )
         section.finish()
         return device
-    return place.parsed(str(item), parse_device, place.position)
+    return place.parsed(str(item), device_of, place.position)
+
+
+def device_of(text: str) -> Device:
+    """A device in its short form: as `--device` takes it, or by its CDI name."""
+    if _CDI_NAME.fullmatch(text):
+        return Device(host_path=text, container_path=text, permissions="rwm")
+    return parse_device(text)
 
 
 def _ulimits(section: Section) -> list[Ulimit]:

@@ -53,7 +53,7 @@ class _RedefiningLoader(_Loader, Composer):
     check_node, get_node = Composer.check_node, Composer.get_node
 
     def __init__(self, text: str) -> None:
-        super().__init__(text)
+        _Loader.__init__(self, text)
         Composer.__init__(self)
 
     def compose_node(self, parent: Any, index: Any) -> Any:

@@ -1,8 +1,8 @@
 """Where data break the compose-spec's schema, in words for people.
 
-`schema.json` is the specification's own file.  It needs a dozen keywords of JSON Schema (draft 7), and the options of
-each `oneOf` differ in their types.  A general validator takes longer to import than this one takes for a large file;
-a test holds the two against each other.
+`schema.json` is the specification's own file, as compose 5.5 has it.  It needs a dozen keywords of JSON Schema, and the
+options of each `oneOf` differ in their types.  A general validator takes longer to import than this one takes for a
+large file; a test holds the two against each other.
 """
 
 import json
@@ -110,7 +110,7 @@ def _complaint(scalar: Any, rules: _Schema) -> str:
 
 
 def _resolved(rules: _Schema) -> _Schema:
-    return schema()["definitions"][rules["$ref"].rpartition("/")[2]] if "$ref" in rules else rules
+    return schema()["$defs"][rules["$ref"].rpartition("/")[2]] if "$ref" in rules else rules
 
 
 def _types(rules: _Schema) -> list[str]:

@@ -95,6 +95,7 @@ services:
       labels: {a: b}
       cache_from: [x]
       cache_to: [x]
+      no_cache_filter: [x]
       no_cache: true
       additional_contexts: {a: b}
       network: host

@@ -13,6 +13,7 @@ import yaml
 from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.load import load
+from swarm_api.specs_pb2 import DeviceRequest
 
 PAGE = Path(__file__).parents[4] / "docs" / "compose.md"
 ROW = re.compile(r"^\| ([a-z_., ]*)\| ((?:`[a-z\d_]+` ?)+) \| (.+) \|$", re.MULTILINE)
@@ -30,12 +31,12 @@ Key = tuple[str, ...]
 def keys_of(schema: dict[str, Any], values: list[Any], parent: Key = ()) -> Iterator[tuple[Key, list[dict[str, Any]]]]:
     """Each key of the schema, with the mappings among `values` that have it; not those inside a key without effect."""
     if "$ref" in schema:
-        schema = SCHEMA["definitions"][schema["$ref"].rpartition("/")[2]]
+        schema = SCHEMA["$defs"][schema["$ref"].rpartition("/")[2]]
     mappings = [value for value in values if isinstance(value, dict)]
     for key, inner in schema.get("properties", {}).items():
         owners = [mapping for mapping in mappings if key in mapping]
         yield (*parent, key), owners
-        if not DESCRIBED.get((*parent, key), "").startswith("no effect"):
+        if not DESCRIBED.get((*parent, key), "").startswith(("no effect", "refused")):
             yield from keys_of(inner, [owner[key] for owner in owners], (*parent, key))
     for inner in schema.get("oneOf", ()):
         yield from keys_of(inner, values, parent)
@@ -78,7 +79,7 @@ def test_every_key_has_a_row() -> None:
 @pytest.mark.long
 def test_every_row_is_true(tmp_path: Path) -> None:
     whole = converted(FILE, tmp_path)
-    found = {key: verdict(key, whole, tmp_path) for key in DESCRIBED}
+    found = {key: verdict(key, whole, tmp_path) for key, text in DESCRIBED.items() if not text.startswith("refused")}
     assert {key: what for key, what in found.items() if not DESCRIBED[key].startswith(what)} == {}
 
 
@@ -86,7 +87,7 @@ def test_every_row_is_true(tmp_path: Path) -> None:
 @pytest.mark.parametrize("wrong", [-1, 2**70, "x"])
 def test_no_number_causes_a_traceback(tmp_path: Path, wrong: int | str) -> None:
     file = json.loads(json.dumps(FILE))
-    for key, (owner, *_) in keys_of(SCHEMA, [file]):
+    for key, owner in [(key, owners[0]) for key, owners in keys_of(SCHEMA, [file]) if owners]:
         if type(right := owner[key[-1]]) in (int, float):
             owner[key[-1]] = wrong
             with contextlib.suppress(ComposeError):
@@ -118,3 +119,16 @@ def test_paths_of_a_build_begin_in_the_folder_of_the_file(tmp_path: Path) -> Non
     (made,) = converted({"services": {"web": {"build": build}}}, tmp_path).builds
     assert made.dockerfile == "/etc/D"
     assert made.local_flags == (f"--build-context=a={tmp_path}/lib", "--build-context=b=docker-image://x")
+
+
+def test_steps_before_the_start_are_not_skipped(tmp_path: Path) -> None:
+    with pytest.raises(ComposeError, match=r"services\.web\.pre_start: .*service_completed_successfully"):
+        converted({"services": {"web": {"image": "x", "pre_start": [{"command": "migrate"}]}}}, tmp_path)
+
+
+@pytest.mark.parametrize("device", ["nvidia.com/gpu=all", {"source": "nvidia.com/gpu=all"}])
+def test_a_cdi_name_requests_a_device(tmp_path: Path, device: str | dict[str, str]) -> None:
+    made = converted({"services": {"web": {"image": "x", "devices": [device, "/dev/fuse"]}}}, tmp_path)
+    container = made.request.services[0].task.container
+    assert list(container.device_requests) == [DeviceRequest(driver="cdi", device_ids=["nvidia.com/gpu=all"])]
+    assert [one.host_path for one in container.devices] == ["/dev/fuse"]

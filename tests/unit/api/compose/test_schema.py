@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from jsonschema import Draft7Validator
+from jsonschema import Draft202012Validator
 from swarm_api.compose.reader import Octal, Position, parse
 from swarm_api.compose.schema import schema, violations
 
@@ -12,13 +12,13 @@ KEYWORDS = {
     *("$ref", "oneOf", "type", "enum", "pattern", "minimum", "maximum", "items", "uniqueItems"),
     *("properties", "patternProperties", "additionalProperties", "required"),
 }
-NOTES = {"$schema", "$id", "title", "description", "default", "deprecated", "definitions"}
+NOTES = {"$schema", "$id", "title", "description", "default", "deprecated", "$defs"}
 VALUES: list[Any] = [None, True, -2000, 2000, Octal(8), 2.0, 0.5, "", "x", [], ["a", "a"], [[]], {}, {"? ": {}}]
 
 
 def all_rules(rules: dict[str, Any]) -> Iterator[dict[str, Any]]:
     yield rules
-    named = (one for key in ("properties", "patternProperties", "definitions") for one in rules.get(key, {}).values())
+    named = (one for key in ("properties", "patternProperties", "$defs") for one in rules.get(key, {}).values())
     for inner in (*named, *rules.get("oneOf", ()), *([rules["items"]] if "items" in rules else ())):
         yield from all_rules(inner)
 
@@ -50,16 +50,14 @@ def test_the_schema_needs_only_what_we_implement() -> None:
             assert rules["type"] == "string"
         if rules.keys() & {"minimum", "maximum"}:
             assert rules["type"] == "integer"
-        options = [
-            schema()["definitions"].get(one.get("$ref", "").split("/")[-1], one) for one in rules.get("oneOf", ())
-        ]
+        options = [schema()["$defs"].get(one.get("$ref", "").split("/")[-1], one) for one in rules.get("oneOf", ())]
         types = [name for one in options for name in (one["type"] if isinstance(one["type"], list) else [one["type"]])]
         assert len({name.replace("integer", "number") for name in types}) == len(types)
 
 
 def test_any_value_at_any_key_gets_the_same_verdict() -> None:
     (document,) = parse(Path(__file__).with_name("every_key.yaml").read_text(), "every_key.yaml")
-    general, verdicts = Draft7Validator(schema()), []
+    general, verdicts = Draft202012Validator(schema()), []
     for position in places(document.data):
         for value in VALUES:
             data = alone(document.data, position, value)
