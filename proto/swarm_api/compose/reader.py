@@ -53,7 +53,7 @@ class _RedefiningLoader(_Loader, Composer):
     check_node, get_node = Composer.check_node, Composer.get_node
 
     def __init__(self, text: str) -> None:
-        _Loader.__init__(self, text)
+        super().__init__(text)  # type: ignore[call-arg]  # of _Loader, whose base mypy does not know
         Composer.__init__(self)
 
     def compose_node(self, parent: Any, index: Any) -> Any:
