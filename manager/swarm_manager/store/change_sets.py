@@ -55,12 +55,14 @@ def record_events(change_set: ChangeSet, events: Iterable[ClusterEvent]) -> None
 def payload_of(change_set: ChangeSet, view: View) -> bytes:
     """The entry as the log keeps it; BadRequestError when it adds too much to the state `view`.
 
-    Tasks and services whose specs are stored already do not count: one that just fitted must not hold up the reports
-    and plans that it shares entries with. Raft's own limit has room for them.
+    It clears the earlier specs of services in `change_set`, because the state machine takes them from the state. Tasks
+    and services whose specs are stored already count only for Raft's own, higher limit: one that just fitted must not
+    hold up the reports and plans that it shares entries with.
     """
     for change in change_set.changes:
         if change.kind == SERVICE.number and not change.delete:
-            _leave_out_revisions(change_set, change, view)
+            change.object.service.ClearField("previous_spec")
+            change.object.service.ClearField("history")
     payload = change_set.SerializeToString()
     limit = MAX_OBJECT_SIZE_BYTES + _ENVELOPE_BYTES
     known_sizes = (change.ByteSize() for change in change_set.changes if _is_known(change, view))
@@ -70,16 +72,6 @@ def payload_of(change_set: ChangeSet, view: View) -> bytes:
             "it, for example into fewer services or smaller configs a request."
         )
     return payload
-
-
-def _leave_out_revisions(change_set: ChangeSet, change: Change, view: View) -> None:
-    """The state machine takes a service's earlier specs from the state. It keeps fewer of large ones."""
-    service = change.object.service
-    service.ClearField("previous_spec")
-    service.ClearField("history")
-    if not _is_known(change, view):
-        fitting = MAX_OBJECT_SIZE_BYTES // max(1, service.spec.ByteSize())
-        change_set.max_revisions = min(change_set.max_revisions, max(1, fitting))
 
 
 def _is_known(change: Change, view: View) -> bool:

@@ -83,7 +83,7 @@ async def test_earlier_specs_keep_no_service_from_being_updated_or_removed(ask: 
     for number in range(12):
         request = api.UpdateServiceRequest(id="x", spec=service(env=[f"V{number}={'a' * 100_000}"]))
         assert isinstance(await ask("bob", "UpdateService", request), api.UpdateServiceResponse)
-    assert len(store.snapshot.services["x"].history) == 5
+    assert len(store.snapshot.services["x"].history) == 10
     assert isinstance(await ask("alice", "RemoveService", api.RemoveRequest(id="x")), api.RemoveResponse)
 
 
