@@ -377,5 +377,5 @@ async def test_what_a_node_has_confirmed_survives_a_crash(tmp_path: Path, monkey
     async with at_work(tmp_path) as worker:
         worker.agent.apply(SessionMessage(session_id="s1", sequence=1, full=True, set=[serving]))
         worker.agent.apply(SessionMessage(session_id="s1", sequence=2, set=[leaving]))
-        await until(lambda: worker.agent.assignments.programmed_in("s1") == 2)
+        await until(lambda: worker.agent.assignments.applied_in("s1") == 2)
         assert list(file.load().set) == [leaving]

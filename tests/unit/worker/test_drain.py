@@ -20,3 +20,11 @@ async def test_a_task_outwaits_a_restart_but_not_a_lost_leader(
         for _ in range(10):
             await asyncio.sleep(0)
         assert waiting.cancel() == waits
+
+
+async def test_a_node_that_leaves_waits_for_no_leader() -> None:
+    barrier = DrainBarrier()
+    waiting = asyncio.create_task(barrier.wait())
+    await asyncio.sleep(0)
+    barrier.release()
+    await asyncio.wait_for(waiting, MAX_LAG_S)

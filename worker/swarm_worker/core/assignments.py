@@ -72,7 +72,7 @@ class AssignmentSet:
         message.set.extend(kept)
         return message
 
-    def programmed_in(self, session_id: str) -> int:
+    def applied_in(self, session_id: str) -> int:
         """The number of the session's last message that the networking has applied, and a crash cannot undo; or 0."""
         return min(one.sequence if one.session_id == session_id else 0 for one in (self.programmed, self.stored))
 

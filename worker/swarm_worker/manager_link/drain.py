@@ -29,6 +29,11 @@ class DrainBarrier:
         finally:
             self._waiting.discard(applied)
 
+    def release(self) -> None:
+        """End the present waits: this node leaves, perhaps without a leader."""
+        for applied in self._waiting:
+            applied.set()
+
     async def serve(self, ask_leader: Callable[[], Awaitable[None]]) -> None:
         """Release the waiting tasks whenever `ask_leader` returns. When it raises, they wait for the next session."""
         while True:

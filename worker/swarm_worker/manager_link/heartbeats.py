@@ -83,7 +83,7 @@ class Heartbeats:
         try:
             with closed_calls_as_session_errors(self._address):
                 heartbeat = HeartbeatRequest(session_id=self._session_id)
-                heartbeat.applied_sequence = self._assignments.programmed_in(self._session_id)
+                heartbeat.applied_sequence = self._assignments.applied_in(self._session_id)
                 heartbeat.sent_at.FromNanoseconds(time.time_ns())
                 await call.write(heartbeat)
                 answer = await call.read()

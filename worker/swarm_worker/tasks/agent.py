@@ -168,6 +168,7 @@ class Agent:
     async def drain(self, timeout_s: float) -> bool:
         """Stop, report and remove all tasks of this node and accept no new ones; whether all were gone in time."""
         self._draining = True
+        self.drain_barrier.release()
         removed = {}
         for task_id, record in self._machine.records.items():
             removed[task_id] = Task()
