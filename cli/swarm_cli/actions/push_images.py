@@ -39,7 +39,7 @@ def _push(session: Session, name: str) -> str:
         raise CliError(f"This machine has no image {name}, or you cannot use its Docker; see 'docker image ls'.")
     try:
         spread_image(session, name, image_id, from_manager=True)  # a worker could claim it, and never deliver
-    except NotFoundError:
+    except (NotFoundError, CliError):  # no manager has it, or none that delivers it
         image_id = _upload(session, name)
         spread_image(session, name, image_id)
     return image_id
