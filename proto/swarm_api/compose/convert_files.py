@@ -61,6 +61,8 @@ def _data(project: Project, section: Section, what: str) -> bytes:
         found = project.lookup_at(section.position)(value)
         if found is None:
             raise section.error(f"the variable {value} is not set", (*section.position, source))
+        if not found:
+            section.warnings.add(section.position, f"is empty, because the variable {value} is empty.")
         data = found.encode()
     if len(data) > defaults.MAX_SECRET_SIZE_BYTES:
         raise section.error(f"the {what} has {len(data)} bytes; at most {defaults.MAX_SECRET_SIZE_BYTES} are allowed")

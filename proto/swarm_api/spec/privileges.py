@@ -61,8 +61,11 @@ def privileges(
 def _settings_of_node(task: TaskSpec) -> Iterator[str]:
     """What the engine and its runtime carry out as root on the node, outside the container."""
     spec = task.container
-    if spec.device_requests:
+    if any(request.driver != "cdi" for request in spec.device_requests):
         yield "gpus"
+    for request in spec.device_requests:
+        if request.driver == "cdi":
+            yield f"devices {','.join(request.device_ids)}"
     if spec.runtime not in _RESTRICTED_RUNTIMES:
         yield f"runtime {spec.runtime}"
     if spec.cgroup_parent:

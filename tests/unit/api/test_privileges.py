@@ -157,7 +157,7 @@ def test_what_only_looks_like_a_bind_mounts_no_other_file_system(flags: str) -> 
 @pytest.mark.parametrize(
     ("task", "named"),
     [
-        ({"container": {"device_requests": [{"driver": "cdi"}]}}, "gpus"),
+        ({"container": {"device_requests": [{"driver": "cdi", "device_ids": ["a.com/b=c"]}]}}, "devices a.com/b=c"),
         ({"container": {"runtime": "nvidia"}}, "runtime nvidia"),
         ({"container": {"cgroup_parent": "system.slice"}}, "cgroup_parent system.slice"),
         ({"container": {"annotations": {"org.systemd.property.X": "1"}}}, "annotations org.systemd.property.X"),

@@ -132,3 +132,10 @@ def test_a_cdi_name_requests_a_device(tmp_path: Path, device: str | dict[str, st
     container = made.request.services[0].task.container
     assert list(container.device_requests) == [DeviceRequest(driver="cdi", device_ids=["nvidia.com/gpu=all"])]
     assert [one.host_path for one in container.devices] == ["/dev/fuse"]
+
+
+def test_a_secret_from_an_empty_variable_gets_a_warning(tmp_path: Path) -> None:
+    (tmp_path / ".env").write_text("KEY=")
+    file = {"services": {"web": {"image": "x", "secrets": ["key"]}}, "secrets": {"key": {"environment": "KEY"}}}
+    (warning,) = converted(file, tmp_path).warnings
+    assert "the variable KEY is empty" in warning
