@@ -149,7 +149,7 @@ class PlannerLoop:
                 await self._isolate(dirty, ids[len(ids) // 2 :], term)
             return
         for object_id in self._aside.keys() & ids if is_committed else ():
-            if await self._show(object_id, "", term):
+            if await self._write_error(object_id, "", term):
                 del self._aside[object_id]
 
     async def _set_aside(self, object_id: str, error: _PlanError, term: int) -> None:
@@ -157,9 +157,9 @@ class PlannerLoop:
             _log.error("a service or network cannot be planned", id=object_id, exc_info=error)
         self._aside[object_id] = str(error)
         self._timers.update(Plan(wakes={object_id: timestamp(self._store.clock.read().now_ns + _RETRY_AFTER_NS)}))
-        await self._show(object_id, str(error), term)
+        await self._write_error(object_id, str(error), term)
 
-    async def _show(self, object_id: str, error: str, term: int) -> bool:
+    async def _write_error(self, object_id: str, error: str, term: int) -> bool:
         """Write the error into the service, if the object is one; False if that has to be done again."""
         service = self._store.snapshot.services.get(object_id)
         if service is None or service.planning_error == error:

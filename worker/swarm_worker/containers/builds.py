@@ -36,13 +36,13 @@ class BuildRpcs(ContainerRpcs):
     async def BuildImage(self, requests: AsyncIterator[BuildImageRequest]) -> AsyncIterator[BuildImageResponse]:
         """Build an image; it ends with its caller, with its time, and before the disk is full."""
         start = (await anext(requests)).start
-        with self._place_for(start.service):
+        with self._build_slot(start.service):
             async with contextlib.aclosing(self._build(start, requests)) as answers:
                 async for answer in answers:
                     yield answer
 
     @contextlib.contextmanager
-    def _place_for(self, service: str) -> Iterator[None]:
+    def _build_slot(self, service: str) -> Iterator[None]:
         """Count a build meanwhile. One too many is refused: while it waited, its context would take memory."""
         namespace, remedy = service.partition("_")[0], "try again later, or use 'swarm-cli build --node NODE'"
         if self._builds.count(namespace) >= MAX_BUILDS_OF_NAMESPACE:
