@@ -16,6 +16,7 @@ from testbed.registry import Registry
 from testbed.swarm import Swarm
 from tests.e2e.test_builds import (  # noqa: F401 - run here too
     Project,
+    forget,
     test_a_build_that_fails_or_hangs_says_so,
     test_a_node_builds_what_all_nodes_run,
     test_a_task_that_moves_pulls_its_digest_with_the_latest_login,
@@ -52,14 +53,21 @@ def test_a_local_build(swarm: Swarm, tmp_path: Path) -> None:
     project.cli("down")
 
 
-def test_a_private_base_image_and_a_remote_context(swarm: Swarm, tmp_path: Path) -> None:
-    host, project = swarm.hosts[0], Project(swarm, tmp_path / "derived")
-    registry = Registry(host, 5003, tmp_path)
+def registry_for_builds(project: Project, port: int) -> Registry:
+    """A registry with a password and TLS, which builds on the first node can use."""
+    swarm, host = project.swarm, project.swarm.hosts[0]
+    registry = Registry(host, port, project.folder.parent)
     registry.start("word", tls=True)
     registry.be_trusted_by(swarm.hosts)
     host.engine.configure(environment=[f"SSL_CERT_DIR=/etc/docker/certs.d/{registry.address}"])  # for Docker 20.10
     restart_engine(host)
     swarm.wait(lambda: project.login(registry, "word").returncode == 0, "the engine", 60)
+    return registry
+
+
+def test_a_private_base_image_and_a_remote_context(swarm: Swarm, tmp_path: Path) -> None:
+    host, project = swarm.hosts[0], Project(swarm, tmp_path / "derived")
+    registry = registry_for_builds(project, 5003)
     project.release(f"{registry.address}/base:1", "4321")
     project.write(build={"dockerfile_inline": f"FROM {registry.address}/base:1\nRUN cat /version"})
     assert "4321" in project.cli("build --pull --no-cache --node n1").stderr
@@ -67,6 +75,22 @@ def test_a_private_base_image_and_a_remote_context(swarm: Swarm, tmp_path: Path)
     host.run(["tar", "-C", tmp_path, "-cf", tmp_path / "context.tar", "Dockerfile"])
     project.write(build=f"{serve(swarm, tmp_path, 5004)}/context.tar")
     assert "8765" in project.cli("build").stderr
+
+
+def test_a_build_takes_steps_from_another_image(swarm: Swarm, tmp_path: Path) -> None:
+    host, project = swarm.hosts[0], Project(swarm, tmp_path / "cached")
+    build = {"dockerfile_inline": f"{BASE}RUN cat /proc/sys/kernel/random/uuid >/id"}
+    image = f"{registry_for_builds(project, 5009).address}/cache:1"
+    project.write("n1", build=build | {"args": {"BUILDKIT_INLINE_CACHE": "1"}}, image=image)
+    project.cli("build --push --node n1")
+    first = host.run(["docker", "run", "--rm", "--network", "none", image, "cat", "/id"]).stdout.strip()
+    forget(swarm, image.rpartition(":")[0])
+    host.run(["docker", "builder", "prune", "-af"])
+    project.write("n1", build=build | {"cache_from": [image]})
+    project.cli("build --node n1")
+    project.cli("up")
+    assert project.read("/id") == {"n1": first}
+    project.cli("down")
 
 
 def serve(swarm: Swarm, folder: Path, port: int) -> str:

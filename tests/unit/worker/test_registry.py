@@ -87,6 +87,6 @@ def test_the_progress_of_a_pull_is_the_sum_of_its_layers_at_most_once_a_second()
 
     assert list(reported(lines(), texts.append, lambda: now_s[0])) == [line for _, line in lines_at]
     assert texts == [
-        "34 of 300 MB from its registry, 0 of 2 layers done",
-        "130 of 300 MB from its registry, 1 of 2 layers done",
+        "34 of 300 MB from its registry, 0 of 2 layers done (a 4%, b 15%)",
+        "130 of 300 MB from its registry, 1 of 2 layers done (b 15%)",
     ]

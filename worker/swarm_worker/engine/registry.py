@@ -21,7 +21,14 @@ from swarm_api.image_names import parse_image
 from swarm_api.types_pb2 import RegistrySource
 
 from swarm_worker.engine.api import LONG_TIMEOUT_S, PULL_IDLE_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
-from swarm_worker.tasks.runtime import PROGRESS_INTERVAL_S, EngineError, NotFoundError, RefusedError, UnavailableError
+from swarm_worker.tasks.runtime import (
+    PROGRESS_INTERVAL_S,
+    EngineError,
+    NotFoundError,
+    RefusedError,
+    UnavailableError,
+    layers_progress,
+)
 
 _PART_SIZE_BYTES = 256 * 1024
 _POLL_INTERVAL_S = 0.05
@@ -141,7 +148,8 @@ def reported(
         if sizes and clock() - reported_at >= PROGRESS_INTERVAL_S:
             reported_at = clock()
             amount = f"{sum(have.values()) / 1e6:.0f} of {sum(sizes.values()) / 1e6:.0f} MB"
-            progress(f"{amount} from its registry, {sum(is_done.values())} of {len(is_done)} layers done")
+            each = ((name, have[name], size) for name, size in sizes.items())
+            progress(f"{amount} from its registry, {layers_progress(each, sum(is_done.values()), len(is_done))}")
 
 
 def _follow(lines: Iterable[dict[str, Any]]) -> None:

@@ -17,7 +17,7 @@ from swarm_api.transfers_pb2 import TransferSource
 
 from swarm_worker.errors import CallError
 from swarm_worker.images.store import MANIFEST, in_thread
-from swarm_worker.tasks.runtime import PROGRESS_INTERVAL_S, RefusedError
+from swarm_worker.tasks.runtime import PROGRESS_INTERVAL_S, RefusedError, layers_progress
 from swarm_worker.transfers.sender import MAX_STREAMS_OF_READER
 
 #: `transfers.service.Transfers.read`
@@ -148,7 +148,8 @@ class Download:
             while pending:
                 done, pending = await asyncio.wait(pending, timeout=PROGRESS_INTERVAL_S)
                 await asyncio.gather(*done)
-                progress(f"{self._amount()}, {len(tasks) - len(pending)} of {len(tasks)} layers done")
+                each = ((one.digest[7:19], one.offset, one.size_bytes) for one in self._layers)
+                progress(f"{self._amount()}, {layers_progress(each, len(tasks) - len(pending), len(tasks))}")
         finally:
             for task in pending:
                 task.cancel()

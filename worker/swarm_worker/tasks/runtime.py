@@ -11,7 +11,7 @@ pools.  Every failure is one of these exceptions:
       NotFoundError       the container or network does not exist (any more)
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -127,3 +127,9 @@ class Runtime(Protocol):
 
     def close(self) -> None:
         """Stop watching. Containers keep running."""
+
+
+def layers_progress(layers: Iterable[tuple[str, int, int]], done: int, count: int) -> str:
+    """`1 of 4 layers done (3f2a9c01b2d4 34%)`, of each layer's short id, the bytes that have come, and its size."""
+    begun = [f"{name} {100 * have // size}%" for name, have, size in layers if 0 < have < size]
+    return f"{done} of {count} layers done" + (f" ({', '.join(begun)})" if begun else "")
