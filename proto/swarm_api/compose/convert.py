@@ -65,7 +65,9 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
         nonlocal size_bytes
         if "build" in section:
             image, is_named = str(deployable[short]["image"]), bool(project.services[short].get("image"))
-            builds.append(build_of(project, section, names.service(short), image, is_named=is_named))
+            read = partial(build_of, project, section, names.service(short), image, is_named=is_named)
+            if (build := warnings.attempt(read)) is not None:
+                builds.append(build)
         spec = service_spec(project, carried, short, section)
         size_bytes += spec.ByteSize()
         if size_bytes > MAX_OBJECT_SIZE_BYTES:  # env files and ranges of ports make much of a few words

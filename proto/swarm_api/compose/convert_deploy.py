@@ -20,8 +20,9 @@ _MODES = ("replicated", "global", "replicated-job", "global-job")
 def apply_deploy(spec: ServiceSpec, service: Section) -> None:
     """Apply mode, placement, resources, restart and update settings to the spec."""
     deploy = service.section("deploy")
-    _mode(spec, service, deploy)
-    _schedule(spec, deploy)
+    deploy.warnings.attempt(lambda: _mode(spec, service, deploy))
+    if spec.WhichOneof("mode"):  # else it would only complain about the mode again
+        deploy.warnings.attempt(lambda: _schedule(spec, deploy))
     spec.annotations.labels.update(texts_by_key(deploy.take("labels")))
     mode = deploy.parse("endpoint_mode", _choice(EndpointSpec.ResolutionMode, "endpoint mode"))
     spec.endpoint.mode = mode or EndpointSpec.RESOLUTION_MODE_VIP
