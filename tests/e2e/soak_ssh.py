@@ -16,6 +16,7 @@ from testbed.load import Load
 from testbed.machine import Machine
 from testbed.process import wait_until
 from testbed.swarm import Swarm
+from tests.e2e import lossy_relay
 from tests.e2e.installing import documented, load_example_base
 from tests.e2e.laptop import HANG_UP, Laptop, before_next, containers, relabelled_package, replaced
 from tests.e2e.terminal import on_terminal
@@ -152,6 +153,23 @@ def test_the_connection_breaks_in_the_engine_s_start_and_in_a_drain(boot: Boot) 
         assert terminal.process.wait(60) == 0
     assert laptop.nodes() == ["n1 manager"]
     assert (len(containers([n1])), containers([n2])) == (2, [])
+
+
+def test_the_connection_breaks_in_a_promotion_a_demotion_and_a_revocation(boot: Boot) -> None:
+    laptop, (n1, *_) = boot(["bookworm"] * 3)
+    laptop.run(f"swarm-cli cluster up --managers 1 {THREE}")
+    (folder := n1.path("/run/lossy")).mkdir()
+    (folder / "hang-up").write_text(HANG_UP)
+    (folder / "text").write_text(laptop.run("swarm-cli node ls -q --filter name=n3").stdout.strip())
+    shim = n1.path("/usr/local/bin/python3")
+    shim.write_text(f"#!{lossy_relay.PYTHON}\n{Path(lossy_relay.__file__).read_text()}")
+    shim.chmod(0o755)
+    laptop.run(f"swarm-cli cluster up --managers 3 {THREE}")
+    assert laptop.nodes() == ["n1 manager", "n2 manager", "n3 manager"]
+    assert (lost := len(list(folder.glob("lost-*"))))
+    laptop.run("swarm-cli cluster remove --yes admin@n3")
+    assert laptop.nodes() == ["n1 manager", "n2 manager"]
+    assert len(list(folder.glob("lost-*"))) >= lost + 3, "drain, demotion and revocation"
 
 
 def test_an_upgrade_of_five_locked_nodes_under_load(boot: Boot) -> None:
