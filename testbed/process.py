@@ -132,12 +132,21 @@ class ProcessRef:
 
 
 def send_signal(pid: int, number: int) -> bool:
-    """Signal a pid; False when nothing has that pid any more."""
+    """Signal a pid; False when nothing has that pid any more. After SIGSTOP, none of its threads runs."""
     try:
         os.kill(pid, number)
     except ProcessLookupError:
         return False
+    if number == signal.SIGSTOP:
+        # The kernel gives the signal to one thread. The others go on answering until that thread gets a processor.
+        wait_until(lambda: not _can_run(pid), f"the stop of process {pid}", timeout_s=30, period_s=0.001)
     return True
+
+
+def _can_run(pid: int) -> bool:
+    """Whether a thread of the process runs, or sleeps until something wakes it."""
+    threads = (_stat_fields(int(task.name)) for task in Path(f"/proc/{pid}/task").glob("*"))
+    return any(fields is not None and fields[0] in "RS" for fields in threads)
 
 
 def command_line(pid: int) -> list[str]:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import select
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,7 +16,7 @@ from testbed import cgroup, faults
 from testbed.cluster import Testbed, all_names
 from testbed.errors import CommandFailed, HostUnavailable, NotReached, TestbedError
 from testbed.host import Host
-from testbed.process import ProcessRef, wait_until
+from testbed.process import ProcessRef, send_signal, wait_until
 
 NAME = f"it{os.getpid()}"
 # Connects to a port nothing listens on: "refused" proves that packets go there and back.
@@ -217,3 +219,27 @@ def test_names_that_would_not_do() -> None:
 def test_waiting_has_an_end() -> None:
     with pytest.raises(NotReached, match=r"pigs flying did not happen within 0\.02 s"):
         wait_until(lambda: False, "pigs flying", timeout_s=0.02)
+
+
+ECHO_IN_A_THREAD = """
+import os, threading
+threading.Thread(target=lambda: [os.write(1, byte) for byte in iter(lambda: os.read(0, 1), b"")]).start()
+os.nice(19)  # the thread that takes signals runs last
+threading.Event().wait()
+"""
+
+
+def test_no_thread_of_a_stopped_process_answers() -> None:
+    argv = [sys.executable, "-c", ECHO_IN_A_THREAD]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as echo:
+        assert echo.stdin is not None and echo.stdout is not None
+        os.sched_setaffinity(echo.pid, {min(os.sched_getaffinity(0))})
+        try:
+            for _ in range(30):
+                send_signal(echo.pid, signal.SIGSTOP)
+                echo.stdin.write(b"x")
+                assert not select.select([echo.stdout], [], [], 0.01)[0]
+                send_signal(echo.pid, signal.SIGCONT)
+                assert echo.stdout.read(1) == b"x"
+        finally:
+            echo.kill()

@@ -33,6 +33,7 @@ from swarm_api.security.join_token import JoinToken
 from swarm_api.types_pb2 import NodeState
 from swarm_manager.ca import pki
 
+from testbed.process import send_signal
 from tests.integration.manager.processes import FakeWorker, ManagerProcess, api_ports, service, wait_for
 
 pytestmark = pytest.mark.integration
@@ -128,7 +129,7 @@ def test_a_frozen_leader_does_not_declare_its_nodes_down(manager: ManagerProcess
     worker.open(manager)
     assert manager.process is not None
     before = state_of(manager, worker).meta.version.index
-    manager.process.send_signal(signal.SIGSTOP)
+    send_signal(manager.process.pid, signal.SIGSTOP)
     frozen = time.monotonic()
     wait_for("longer than a node may be silent", lambda: time.monotonic() > frozen + 8)
     manager.process.send_signal(signal.SIGCONT)

@@ -9,6 +9,7 @@ import pytest
 from swarm_api.control_pb2 import CreateServiceRequest, ListRequest
 from swarm_api.control_pb2_grpc import ControlStub
 
+from testbed.process import send_signal
 from tests.integration.manager.processes import ManagerProcess, service, wait_for
 from tests.integration.manager.test_three_managers import leader_of
 
@@ -66,7 +67,7 @@ def test_writes_through_a_freeze_and_a_death_end_in_time_and_are_done_once(manag
     try:
         more(10)
         assert leader.process is not None
-        leader.process.send_signal(signal.SIGSTOP)  # it holds writes whose outcome is unknown
+        send_signal(leader.process.pid, signal.SIGSTOP)  # it holds writes whose outcome is unknown
         more(10)
         leader.process.send_signal(signal.SIGCONT)
         more(5)

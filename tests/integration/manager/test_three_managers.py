@@ -29,6 +29,7 @@ from swarm_manager.config import Settings
 from swarm_manager.offline import raft_folder
 from swarm_manager.store.offline import read_offline
 
+from testbed.process import send_signal
 from tests.integration.manager.processes import FakeWorker, ManagerProcess, api_ports, service, wait_for
 
 pytestmark = pytest.mark.integration
@@ -105,7 +106,7 @@ def test_a_frozen_leader_is_replaced_and_rejoins(managers: list[ManagerProcess])
     leader = leader_of(managers)
     follower = next(m for m in managers if m is not leader)
     assert leader.process is not None
-    leader.process.send_signal(signal.SIGSTOP)
+    send_signal(leader.process.pid, signal.SIGSTOP)
     create(follower, "web")
     leader.process.send_signal(signal.SIGCONT)
     wait_for("the old leader to follow", lambda: leader.info().services == 1)

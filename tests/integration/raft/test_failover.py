@@ -1,7 +1,9 @@
 """Real managers, really killed: what was acknowledged is still there, and nothing is there twice."""
 
+import signal
 from pathlib import Path
 
+from testbed.process import send_signal
 from tests.integration.raft.cluster import MemberProcess, running, wait_for
 
 
@@ -73,11 +75,9 @@ def test_a_machine_that_raises_is_an_outcome_everywhere_alike(tmp_path: Path) ->
 
 
 def test_a_frozen_leader_is_replaced_and_follows_when_it_thaws(tmp_path: Path) -> None:
-    import signal
-
     with running(tmp_path) as cluster:
         old = cluster.leader()
-        old.process.send_signal(signal.SIGSTOP)
+        send_signal(old.process.pid, signal.SIGSTOP)
         others = [member for member in cluster.living() if member is not old]
         new = wait_for("another leader", lambda: next((m for m in others if m.ask("status")["ready"]), None))
         term = new.ask("status")["term"]

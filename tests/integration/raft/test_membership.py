@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from testbed.process import send_signal
 from tests.integration.raft.cluster import Cluster, MemberProcess, running, wait_for
 from tests.ports import free_port
 
@@ -74,7 +75,7 @@ def test_a_change_is_refused_while_another_one_is_under_way(tmp_path: Path) -> N
         leader = cluster.complete()
         followers = others(cluster)
         for member in followers:
-            member.process.send_signal(signal.SIGSTOP)
+            send_signal(member.process.pid, signal.SIGSTOP)
         first, second = "x" * 25, "y" * 25
         addresses = {new: f"127.0.0.1:{free_port()}" for new in (first, second)}
         unknown = leader.ask("add", node_id=first, address=addresses[first], timeout_s=0.2)
