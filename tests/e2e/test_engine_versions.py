@@ -30,7 +30,9 @@ from tests.engines import OTHERS, fetched
 from tests.network_faults.stage import SHORT, Stage
 
 
-@pytest.fixture(scope="module", params=OTHERS)
+@pytest.fixture(
+    scope="module", params=[pytest.param(version, marks=pytest.mark.soak) for version in OTHERS[:-1]] + [OTHERS[-1]]
+)
 def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
     first, second, third = hosts = testbed.renew(3, ALL_IMAGES, engine=fetched(request.param))
     first.run(["ln", "-sf", "/usr/sbin/iptables-legacy", "/etc/alternatives/iptables"])
@@ -59,6 +61,7 @@ def test_the_settings_are_in_force(hosts: list[Host]) -> None:
         third.engine.request("GET", "/v1.43/info")
 
 
+@pytest.mark.soak
 @pytest.mark.timeout(600)
 def test_answers_follow_the_faults_in_which_the_engine_has_a_part(testbed: Testbed, swarm: Swarm) -> None:
     if stacks := swarm.cli("stack", "ls", "-q").stdout.split():  # of the tests before

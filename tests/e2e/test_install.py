@@ -14,7 +14,7 @@ from tests.e2e.checkup import doctor, failures
 from tests.e2e.installing import Node, documented, run_the_example
 from tests.volume_files import described, fill
 
-pytestmark = pytest.mark.timeout(900)  # the first test may have to make roots, package and image
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]  # the first test may have to make roots, package and image
 WAIT_S = 120
 
 

@@ -50,7 +50,8 @@ def ipv6_of(host: Host) -> str:
     return f"fd00:5::{host.index}"
 
 
-@pytest.fixture(scope="module", params=["installed", max(OTHERS)])  # TESTBED_ENGINE chooses those between
+# TESTBED_ENGINE chooses the versions between these.
+@pytest.fixture(scope="module", params=["installed", pytest.param(max(OTHERS), marks=pytest.mark.soak)])
 def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
     hosts = testbed.renew(3, [IMAGE], engine=fetched(request.param) if request.param in OTHERS else None)
     for host in hosts:

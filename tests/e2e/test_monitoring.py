@@ -67,6 +67,7 @@ class Prometheus:
         }
 
 
+@pytest.mark.soak
 def test_the_example_shows_the_cluster_it_runs_on(swarm: Swarm, hosts: list[Host]) -> None:
     address = hosts[0].address
     variables = ("env", f"MANAGER={address}", f"PROMETHEUS={PROMETHEUS_IMAGE}")

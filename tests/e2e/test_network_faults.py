@@ -15,7 +15,8 @@ from tests.network_faults.faults import FAULTS, NEWEST_ENGINE
 from tests.network_faults.judge import Way
 from tests.network_faults.stage import CLIENT, IMAGES, NETWORK, SHORT, WEB, WEB_PORT, Stage
 
-TOO_LONG = {"many", "all-clocks", "freeze", "full-subnet", "clock", "floods"}  # left to the soak
+TOO_LONG = {"many", "all-clocks", "freeze", "full-subnet", "clock", "floods"}  # left to `scripts/soak network`
+SLOW = {"late-worker", "hung-engine", "mtu", "affinity", "upgrade"}
 
 
 @pytest.fixture(scope="module")
@@ -69,7 +70,10 @@ def test_the_checker_notices_sabotage(stage: Stage) -> None:
     host.run(["ip", "neigh", "delete", *entry], check=False)
 
 
-@pytest.mark.parametrize("fault", [name for name in FAULTS if name not in TOO_LONG])
+@pytest.mark.parametrize(
+    "fault",
+    [pytest.param(name, marks=pytest.mark.soak) if name in SLOW else name for name in FAULTS if name not in TOO_LONG],
+)
 def test_answers_follow(stage: Stage, swarm: Swarm, fault: str) -> None:
     if fault == "upgrade":
         fetched(NEWEST_ENGINE)

@@ -35,7 +35,9 @@ def swarm(hosts: list[Host]) -> Swarm:
     return cluster
 
 
-@pytest.mark.parametrize("ipam", ["{}", '{ipam: {config: [{subnet: "10.200.0.0/24"}]}}'])
+@pytest.mark.parametrize(
+    "ipam", [pytest.param("{}", marks=pytest.mark.soak), '{ipam: {config: [{subnet: "10.200.0.0/24"}]}}']
+)
 def test_a_stack_comes_back_while_its_old_containers_still_stop(swarm: Swarm, tmp_path: Path, ipam: str) -> None:
     bad, good = tmp_path / "bad.yml", tmp_path / "good.yml"
     bad.write_text(LOOP.format(check="false", ipam=ipam))
