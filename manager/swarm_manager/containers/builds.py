@@ -16,6 +16,7 @@ from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildSta
 from swarm_api.defaults import BUILD_TIMEOUT_S
 from swarm_api.image_names import digest_in, listed_name
 from swarm_api.kinds import NODE
+from swarm_api.namespaces import namespace_of
 from swarm_api.naming import BUILDER_LABEL, node_name
 from swarm_api.objects_pb2 import Node
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
@@ -25,7 +26,6 @@ from swarm_manager.containers.registries import require_image_for, working_nodes
 from swarm_manager.containers.use_audit import Record, UseAudit
 from swarm_manager.control.permitted import find, may_be_privileged, may_change, require
 from swarm_manager.core.access.changes import permission_name
-from swarm_manager.core.access.namespaces import namespace_of
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.access.registries import is_labelled_builder, login_of, source_of
 from swarm_manager.core.schedule.filters import platform_fits

@@ -3,10 +3,10 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from swarm_api.namespaces import is_in
 from swarm_api.spec.permissions import KINDS, VERBS, PermissionTextError, parse_permission, permission_text
 from swarm_api.specs_pb2 import RoleBinding
 from swarm_manager.core.access.grants import Grants
-from swarm_manager.core.access.namespaces import is_in
 from swarm_manager.core.access.refusals import refusal
 from swarm_manager.core.access.roles import BUILT_IN
 

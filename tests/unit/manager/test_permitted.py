@@ -21,6 +21,7 @@ from swarm_api.ca_pb2 import (
 )
 from swarm_api.events_pb2 import ReadEventsRequest, ReadEventsResponse
 from swarm_api.kinds import CONFIG, KINDS, NETWORK, SECRET, SERVICE, USER
+from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import (
     Config,
     Group,
@@ -41,7 +42,6 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import Mount, NodeRole, TaskState
 from swarm_manager.control.references import references
 from swarm_manager.core.access.changes import permission_name
-from swarm_manager.core.access.namespaces import is_in
 from swarm_manager.core.state.machine import Outcome
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View

@@ -46,7 +46,7 @@ class Node:
         engine: FakeEngine,
         network: FakeNetwork,
         provide: ProvideImage = only_pull,
-        provide_latest: ProvideImage = only_pull,
+        provide_by_pull: ProvideImage = only_pull,
     ) -> None:
         self.engine, self.network = engine, network
         self.agent = Agent(
@@ -57,7 +57,7 @@ class Node:
             node_id="n1",
             cluster_id="cl",
             provide_image=provide,
-            provide_latest=provide_latest,
+            provide_by_pull=provide_by_pull,
         )
         self.sequence = 0
 
@@ -79,9 +79,9 @@ async def at_work(
     folder: Path,
     engine: FakeEngine | None = None,
     provide: ProvideImage = only_pull,
-    provide_latest: ProvideImage = only_pull,
+    provide_by_pull: ProvideImage = only_pull,
 ) -> AsyncIterator[Node]:
-    worker = Node(folder, engine or FakeEngine(), FakeNetwork(), provide, provide_latest)
+    worker = Node(folder, engine or FakeEngine(), FakeNetwork(), provide, provide_by_pull)
     running = asyncio.create_task(worker.agent.run())
     await asyncio.wait_for(worker.agent.described.wait(), 10)
     try:

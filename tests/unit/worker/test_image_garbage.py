@@ -97,18 +97,18 @@ def test_garbage_is_too_old_or_too_much_but_never_new(limit_bytes: int, removed:
 async def test_what_is_pulled_for_each_task_goes_unless_it_was_here_before(tmp_path: Path) -> None:
     """A pull that finds the user's own image up to date does not make it the cluster's."""
 
-    async def provide_latest(name: str, pull: Callable[[], Awaitable[None]], progress: Callable[[str], None]) -> None:
+    async def provide_by_pull(name: str, pull: Callable[[], Awaitable[None]], progress: Callable[[str], None]) -> None:
         async def pull_into_engine() -> None:
             await pull()
             engine.put(registry[name], name)
 
-        await images.provide_latest(name, pull_into_engine, progress)
+        await images.provide_by_pull(name, pull_into_engine, progress)
 
     images = Images(Config(), cast("Any", None), cast("Any", None), cast("Any", None))
     images.service = service_of(engine := MemoryEngine(), tmp_path)
     registry = {"remote/web": WEB, "remote/own": OTHER}
     engine.put(OTHER, "remote/own")
-    async with at_work(tmp_path, provide_latest=provide_latest) as worker:
+    async with at_work(tmp_path, provide_by_pull=provide_by_pull) as worker:
         tasks = [make_task("t1"), make_task("t2")]
         for task, name in zip(tasks, registry, strict=True):
             task.spec.container.image, task.spec.container.pull_policy = name, ContainerSpec.PULL_POLICY_ALWAYS

@@ -15,6 +15,7 @@ from swarm_api.builds_pb2 import AgentRequest, BuildImageRequest, BuildImageResp
 from swarm_api.defaults import BUILD_CACHE_BYTES, BUILD_DISK_RESERVE_BYTES, BUILD_TIMEOUT_S
 from swarm_api.image_names import pinned_name
 from swarm_api.machine_files import on_machine
+from swarm_api.namespaces import namespace_of
 
 from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.engine.api import LONG_TIMEOUT_S
@@ -44,7 +45,7 @@ class BuildRpcs(ContainerRpcs):
     @contextlib.contextmanager
     def _build_slot(self, service: str) -> Iterator[None]:
         """Count a build meanwhile. One too many is refused: while it waited, its context would take memory."""
-        namespace, remedy = service.partition("_")[0], "try again later, or use 'swarm-cli build --node NODE'"
+        namespace, remedy = namespace_of(service), "try again later, or use 'swarm-cli build --node NODE'"
         if self._builds.count(namespace) >= MAX_BUILDS_OF_NAMESPACE:
             raise RefusedError(f"The node runs {MAX_BUILDS_OF_NAMESPACE} builds of {namespace} already; {remedy}.")
         if len(self._builds) >= MAX_BUILDS:

@@ -69,7 +69,7 @@ class Images:
         await Supply(self.service, self._leader, name, progress).run(pull, trusts_workers=trusts_workers)
         await self._describe()
 
-    async def provide_latest(
+    async def provide_by_pull(
         self, name: str, pull: Callable[[], Awaitable[None]], _progress: Callable[[str], None]
     ) -> None:
         """The same, but always by the pull."""

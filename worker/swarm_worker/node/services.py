@@ -80,7 +80,7 @@ class NodeServices:
             node_id=node.node_id,
             cluster_id=node.cluster_id,
             provide_image=self._images.provide,
-            provide_latest=self._images.provide_latest,
+            provide_by_pull=self._images.provide_by_pull,
             identify_images=self._images.identify,
         )
         self._containers: ContainerService | None = None

@@ -52,7 +52,7 @@ class Agent:
         cluster_id: str,
         clock: Callable[[], float] = time.time,
         provide_image: ProvideImage = only_pull,
-        provide_latest: ProvideImage = only_pull,
+        provide_by_pull: ProvideImage = only_pull,
         identify_images: Callable[[Iterable[ReportedImage]], None] = lambda _: None,
     ) -> None:
         self.assignments = AssignmentSet()
@@ -80,7 +80,7 @@ class Agent:
             node_id=node_id,
             cluster_id=cluster_id,
             provide_image=provide_image,
-            provide_latest=provide_latest,
+            provide_by_pull=provide_by_pull,
         )
         self._timers: dict[str, asyncio.Task[None]] = {}
         self._background: set[asyncio.Task[None]] = set()

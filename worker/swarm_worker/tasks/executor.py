@@ -96,7 +96,7 @@ class TaskExecutor:
         node_id: str,
         cluster_id: str,
         provide_image: ProvideImage,
-        provide_latest: ProvideImage,
+        provide_by_pull: ProvideImage,
     ) -> None:
         """`content` returns a secret or config by its key, `node` this node's description; `post` takes progress."""
         self._runtime = runtime
@@ -113,7 +113,7 @@ class TaskExecutor:
         self._pulling: SharedTasks[None] = SharedTasks()  # by image and logins
         self._pull_turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by image
         self._provide_image = provide_image
-        self._provide_latest = provide_latest  # always pulls
+        self._provide_by_pull = provide_by_pull  # always pulls
         self._providing: dict[tuple[str, str], tuple[asyncio.Future[None], list[str]]] = {}  # with the tasks that wait
 
     async def run(self, effect: effects.EngineEffect) -> Event:
@@ -174,14 +174,14 @@ class TaskExecutor:
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS and local_name(spec) == spec.image:  # not pinned
             pull = functools.partial(self._pull, [task.id], spec.image)
-            await self._provide_latest(spec.image, pull, functools.partial(self._report_fetch, [task.id]))
+            await self._provide_by_pull(spec.image, pull, functools.partial(self._report_fetch, [task.id]))
         try:
             return await self._run_in(self._starts, self._create, task, values)
         except ImageMissingError:
             for image in needed_images(spec):
                 if not await self._run_in(self._starts, self._runtime.has_image, image):
                     is_known = image in needed_images(assigned.spec.container)  # managers expand no template
-                    await self._provide(task, image, self._provide_image if is_known else self._provide_latest)
+                    await self._provide(task, image, self._provide_image if is_known else self._provide_by_pull)
         return await self._run_in(self._starts, self._create, task, values)
 
     async def _provide(self, task: Task, image: str, provide: ProvideImage) -> None:

@@ -13,11 +13,10 @@ Theory of operation
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
+from swarm_api.namespaces import is_in, local_name
 from swarm_api.spec.patterns import parse_pattern
 from swarm_api.spec.permissions import ALL, KINDS, NAMESPACED, SHARED, VERBS
 from swarm_api.specs_pb2 import Permission, RoleBinding
-
-from swarm_manager.core.access.namespaces import is_in, local_name
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,9 @@
 
 from collections.abc import Sequence
 
+from swarm_api.namespaces import is_in, namespace_of
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.specs_pb2 import NamespacePolicy, PrivilegePolicy
-
-from swarm_manager.core.access.namespaces import is_in, namespace_of
 
 
 def policy_of(cluster: Cluster | None, name: str) -> tuple[PrivilegePolicy.ValueType, Sequence[str]]:

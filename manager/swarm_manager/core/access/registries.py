@@ -2,12 +2,12 @@
 
 from swarm_api.image_names import parse_image
 from swarm_api.kinds import SECRET
+from swarm_api.namespaces import namespaces_of
 from swarm_api.naming import BUILDER_LABEL
 from swarm_api.objects_pb2 import Node, Secret
 from swarm_api.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name
 from swarm_api.types_pb2 import RegistrySource, RegistrySources
 
-from swarm_manager.core.access.namespaces import namespaces_of
 from swarm_manager.core.state.snapshot import View
 
 
