@@ -27,6 +27,17 @@ class BackgroundTasks:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
+def connection_handler(
+    serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[Any, Any, None]],
+) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], None]:
+    """The callback for `asyncio.start_server` that serves each connection in a task.
+
+    asyncio can start these tasks itself, but Python 3.11.7 then logs a traceback for each that is cancelled.
+    """
+    connections = BackgroundTasks()
+    return lambda reader, writer: connections.start(serve(reader, writer))
+
+
 class SharedTasks(Generic[T]):
     """One task at a time for each key, which all who need it share. It continues when they are cancelled."""
 

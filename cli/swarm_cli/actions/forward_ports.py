@@ -4,7 +4,9 @@ import asyncio
 import errno
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
+from functools import partial
 
+from swarm_api.background_tasks import connection_handler
 from swarm_api.client.port_forwarder import CHUNK_BYTES, Find, PortForwarder
 from swarm_api.naming import task_name
 
@@ -26,9 +28,7 @@ async def forward_ports(find: Find, address: str, ports: Sequence[tuple[int, int
 
 
 async def _listen(forwarder: PortForwarder, address: str, local: int, remote: int) -> asyncio.Server:
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await forwarder.serve(remote, reader, writer)
-
+    serve = connection_handler(partial(forwarder.serve, remote))
     try:
         return await asyncio.start_server(serve, address, local, limit=CHUNK_BYTES)
     except OSError as error:

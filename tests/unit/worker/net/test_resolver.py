@@ -195,3 +195,19 @@ def test_resolv_conf_is_read_again_when_it_changed(tmp_path: Path) -> None:
     now[0] = 2
     assert upstream.servers(()) == ["192.0.2.1"]
     assert upstream.servers(("192.0.2.1",)) == []
+
+
+def test_an_open_connection_leaves_no_traceback_at_exit(
+    tmp_path: Path, port: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def stop_with_a_client(client: socket.socket) -> None:
+        responder = Responder(Upstream(tmp_path / "resolv.conf", port))
+        listener = Listener(responder, Datagrams(responder), GATEWAY, port)
+        await listener.open()
+        client.connect((GATEWAY, port))
+        await ask(port, "web", tcp=True)  # so the first connection is accepted too
+        listener.close()
+
+    with socket.socket() as client:
+        asyncio.run(stop_with_a_client(client))
+    assert "Traceback" not in caplog.text

@@ -12,6 +12,8 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
+from swarm_api.background_tasks import connection_handler
+
 from swarm_worker.net.dns import wire
 from swarm_worker.net.dns.fair_queue import FairQueue
 from swarm_worker.net.dns.responder import Responder
@@ -94,7 +96,7 @@ class Listener:
             self._closers.append(bound.close)
             loop.add_reader(bound, self._datagrams.read, bound, self._gateway)
             self._closers.append(partial(loop.remove_reader, bound))
-            server = await asyncio.start_server(self._serve, sock=self._socket(socket.SOCK_STREAM))
+            server = await asyncio.start_server(connection_handler(self._serve), sock=self._socket(socket.SOCK_STREAM))
             self._closers.append(server.close)
         except OSError:
             self.close()

@@ -27,6 +27,8 @@ import zlib
 from pathlib import Path
 from typing import Any
 
+from swarm_api.background_tasks import connection_handler
+
 from swarm_worker.net.dns.listeners import Datagrams, Listener
 from swarm_worker.net.dns.responder import Responder
 from swarm_worker.net.dns.upstream import Upstream
@@ -189,7 +191,7 @@ async def _control_server(run_dir: Path, control: Control) -> asyncio.Server:
     """Bind a temporary name and rename it: a client always finds a resolver, the old one or this one."""
     own = run_dir / f"{CONTROL_SOCKET}.{os.getpid()}"
     own.unlink(missing_ok=True)
-    server = await asyncio.start_unix_server(control.serve, own)
+    server = await asyncio.start_unix_server(connection_handler(control.serve), own)
     own.chmod(0o600)
     own.rename(run_dir / CONTROL_SOCKET)
     return server
