@@ -11,19 +11,37 @@ import zlib
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, cast
+from typing import IO, NamedTuple, cast
 
-from swarm_api.image_names import is_digest
+from swarm_api.image_names import digest_of, is_digest
 from swarm_api.images_pb2 import ImageManifest
 
 PIECE_BYTES = 192 * 1024  # each stream has several copies of one in memory
 MAX_MANIFEST_BYTES = 1000 * 1000
 _MAX_LAYERS = 500
 _GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+_OCI = "application/vnd.oci.image"  # the media types of the OCI Image Format Specification begin so
 
 
 class BadImageError(OSError):
     """An archive or a config is not that of an image; the text is a part of a sentence."""
+
+
+class Blob(NamedTuple):
+    """A file in the containerd store. A compressed layer has the digest and size of its compressed form."""
+
+    media_type: str
+    digest: str
+    size_bytes: int
+
+    @classmethod
+    def of_layer(cls, path: Path) -> "Blob":
+        """Of an uncompressed layer, in a file that is named by its digest."""
+        return cls(f"{_OCI}.layer.v1.tar", path.name, path.stat().st_size)
+
+    def descriptor(self) -> dict[str, str | int]:
+        """How a manifest or an index refers to it."""
+        return {"mediaType": self.media_type, "digest": self.digest, "size": self.size_bytes}
 
 
 def layers_of(config: bytes) -> list[str]:
@@ -70,16 +88,31 @@ class SavedImage:
             file.seek(offset)
             yield from pieces_of(file)
 
+    def blobs(self) -> dict[str, Blob]:
+        """How the containerd store that wrote the file keeps each layer, by the layer's digest."""
+        found = {}
+        for digest, name in self._members.items():
+            with self._stored(name) as (file, compression):
+                stored_as = name.removeprefix("blobs/").replace("/", ":")
+                found[digest] = Blob(f"{_OCI}.layer.v1.tar{compression}", stored_as, file.seek(0, io.SEEK_END))
+        return found
+
     @contextmanager
     def _member(self, name: str) -> Iterator[IO[bytes]]:
+        with self._stored(name) as (file, compression):
+            if compression == "+zstd":
+                raise BadImageError("the image has layers in the format zstd, which only a registry can deliver")
+            yield cast("IO[bytes]", gzip.GzipFile(fileobj=file, mode="rb")) if compression else file
+
+    @contextmanager
+    def _stored(self, name: str) -> Iterator[tuple[IO[bytes], str]]:
+        """A file of the archive, and its compression as the end of a media type."""
         try:
             with tarfile.open(self._path, "r:") as archive:
                 file = archive.extractfile(name) or io.BytesIO()
                 start = file.read(len(_ZSTD))
-                if start == _ZSTD:
-                    raise BadImageError("the image has layers in the format zstd, which only a registry can deliver")
                 file.seek(0)
-                yield cast("IO[bytes]", gzip.GzipFile(fileobj=file, mode="rb")) if start.startswith(_GZIP) else file
+                yield file, "+zstd" if start == _ZSTD else "+gzip" if start.startswith(_GZIP) else ""
         except (tarfile.TarError, zlib.error, EOFError, ValueError, LookupError, TypeError) as error:
             raise BadImageError(f"what 'docker save' wrote is not a whole image ({error})") from error
 
@@ -95,9 +128,33 @@ def loadable(config: bytes, files: Mapping[str, Path]) -> Iterator[bytes]:
     index = json.dumps([{"Config": "config.json", "RepoTags": None, "Layers": layers}]).encode()
     yield from _entry("manifest.json", len(index), [index])
     yield from _entry("config.json", len(config), [config])
-    for digest, path in files.items():
+    yield from _last_entries({digest.removeprefix("sha256:"): path for digest, path in files.items()})
+
+
+def loadable_layout(config: bytes, files: Mapping[str, Path], blobs: Mapping[str, Blob]) -> Iterator[bytes]:
+    """The same as an OCI image layout: the only form in which the containerd store accepts that layers are left out.
+
+    `blobs` describes every layer, by its digest.
+    """
+    layers = [blobs[digest].descriptor() for digest in layers_of(config)]
+    described = Blob(f"{_OCI}.config.v1+json", digest_of(config), len(config)).descriptor()
+    kind = f"{_OCI}.manifest.v1+json"
+    manifest = json.dumps({"schemaVersion": 2, "mediaType": kind, "config": described, "layers": layers}).encode()
+    index = {"schemaVersion": 2, "manifests": [Blob(kind, digest_of(manifest), len(manifest)).descriptor()]}
+    documents = {"oci-layout": b'{"imageLayoutVersion": "1.0.0"}', "index.json": json.dumps(index).encode()}
+    for name, document in (documents | {_blob_name(digest_of(one)): one for one in (manifest, config)}).items():
+        yield from _entry(name, len(document), [document])
+    yield from _last_entries({_blob_name(digest): path for digest, path in files.items()})
+
+
+def _blob_name(digest: str) -> str:
+    return f"blobs/{digest.replace(':', '/')}"
+
+
+def _last_entries(files: Mapping[str, Path]) -> Iterator[bytes]:
+    for name, path in files.items():
         with path.open("rb") as file:
-            yield from _entry(digest.removeprefix("sha256:"), path.stat().st_size, pieces_of(file))
+            yield from _entry(name, path.stat().st_size, pieces_of(file))
     yield bytes(2 * tarfile.BLOCKSIZE)
 
 

@@ -164,8 +164,8 @@ class ImageService:
                 if await in_thread(self.store.find, image_id):
                     yield []
                     return
-                missing = await in_thread(self.store.prepare, manifest.config, sizes, folder)
-                yield [await in_thread(Layer, folder / digest, sizes[digest]) for digest in missing]
-                await self._loads.result(image_id, lambda: in_thread(self.store.load, manifest.config, folder, missing))
+                ready = await in_thread(self.store.prepare, manifest.config, sizes, folder)
+                yield [await in_thread(Layer, path, sizes[digest]) for digest, path in ready.missing.items()]
+                await self._loads.result(image_id, lambda: in_thread(self.store.load, manifest.config, folder, ready))
         finally:
             self._arriving -= Counter([image_id])

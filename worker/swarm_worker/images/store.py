@@ -11,17 +11,18 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
 from itertools import takewhile
 from pathlib import Path
-from typing import Protocol, TypeVar, TypeVarTuple
+from typing import NamedTuple, Protocol, TypeVar, TypeVarTuple
 
 import structlog
 from swarm_api.atomic_file import write_private
 from swarm_api.ids import new_id
-from swarm_api.image_archive import SavedImage, layers_of, loadable
+from swarm_api.image_archive import Blob, SavedImage, layers_of, loadable, loadable_layout
 from swarm_api.image_names import digest_in, digest_of, listed_name
 from swarm_api.images_pb2 import Image, ImageManifest
 
 from swarm_worker.engine.images import Inspected, Storage
 from swarm_worker.engine.overlay2 import Overlay2Image
+from swarm_worker.errors import CallError
 from swarm_worker.tasks.runtime import EngineError, NotFoundError
 from swarm_worker.transfers.disk import require_room
 
@@ -57,6 +58,13 @@ class _Note:
     names: list[str] = field(default_factory=list)  # that the cluster added; any other name makes it a user's image
 
 
+class Prepared(NamedTuple):
+    """Where the layers of an image that is on its way come from; all by their digests."""
+
+    missing: dict[str, Path]  # the files that must be filled from elsewhere
+    present: dict[str, Blob]  # in the containerd store; the classic one finds its own by their digests
+
+
 class ImageStore:
     """Its methods block, may be called from any thread, and raise EngineError, OSError, and CallError without room."""
 
@@ -67,6 +75,7 @@ class ImageStore:
         self._file = folder / "notes.json"
         self._lock = threading.Lock()
         self._notes: dict[str, _Note] = {}  # by engine id
+        self._blobs: dict[str, dict[str, Blob]] = {}  # by engine id; the containerd store tells them only in an export
         shutil.rmtree(self._exports, ignore_errors=True)
         with contextlib.suppress(OSError, ValueError, TypeError):  # without notes, nothing counts as garbage
             self._notes = {key: _Note(**note) for key, note in json.loads(self._file.read_bytes()).items()}
@@ -142,26 +151,35 @@ class ImageStore:
 
     def forget_removed(self) -> None:
         """Drop the notes of images that are gone; the file follows with the next change."""
-        for engine_id in list(self._notes):
+        for engine_id in {*self._notes.copy(), *self._blobs.copy()}:
             if self.engine.inspect(engine_id) is None:
                 with self._lock:
                     self._notes.pop(engine_id, None)
+                    self._blobs.pop(engine_id, None)
 
-    def prepare(self, config: bytes, sizes: Mapping[str, int], folder: Path) -> list[str]:
-        """Make a folder for the layers that `load` needs; the digests of those that must come from elsewhere."""
-        layers, storage = layers_of(config), self.engine.storage()
+    def prepare(self, config: bytes, sizes: Mapping[str, int], folder: Path) -> Prepared:
+        """Make a folder for the layers that `load` needs."""
+        layers = layers_of(config)
         images = filter(None, (self.engine.inspect(one.engine_id) for one in self.engine.all()))
         base = max(images, key=lambda one: _in_common(one.layers, layers), default=None)
         shared = _in_common(base.layers, layers) if base else 0
-        needed = list(dict.fromkeys(layers if storage.is_containerd else layers[shared:]))
+        needed, present = layers[shared:], {}
+        if base and shared and self.engine.storage().is_containerd:
+            present = self._blobs_of(base)
+            needed = [digest for digest in layers if digest not in present]
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self.require_room_for(sum(sizes[digest] for digest in needed))
-        if storage.is_containerd and base and shared:  # this store loads only archives with all layers
-            with contextlib.suppress(EngineError, OSError), self._saved(base) as saved:  # else they are fetched, too
-                for digest in layers[:shared]:
-                    _write(folder / digest, saved.layer(digest))
-                    needed = [other for other in needed if other != digest]
-        return needed
+        self.require_room_for(sum(sizes[digest] for digest in set(needed)))
+        return Prepared({digest: folder / digest for digest in needed}, present)
+
+    def _blobs_of(self, image: Inspected) -> dict[str, Blob]:
+        """Its layers in the containerd store; none if it cannot be exported."""
+        if image.engine_id not in self._blobs:
+            try:
+                with self._saved(image) as saved:
+                    self._blobs[image.engine_id] = saved.blobs()
+            except (CallError, EngineError, OSError) as error:
+                log.info("the layers of an image cannot be reused", image=image.engine_id, error=str(error))
+        return self._blobs.get(image.engine_id, {})
 
     def require_room_for(self, size_bytes: int) -> None:
         """Raise CallError unless layers of this size can be received and loaded."""
@@ -170,10 +188,14 @@ class ImageStore:
             is_same_disk = folder.stat().st_dev == self.incoming.stat().st_dev
             require_room(folder, size_bytes * (3 if is_same_disk else 2))
 
-    def load(self, config: bytes, folder: Path, missing: Sequence[str]) -> None:
+    def load(self, config: bytes, folder: Path, prepared: Prepared) -> None:
         """Load an image from a folder that `prepare` made, and that now has the missing layers; then remove that."""
-        layers = layers_of(config) if self.engine.storage().is_containerd else missing
-        engine_id = self.engine.load(loadable(config, {digest: folder / digest for digest in layers}))
+        if self.engine.storage().is_containerd:
+            blobs = prepared.present | {digest: Blob.of_layer(path) for digest, path in prepared.missing.items()}
+            engine_id = self.engine.load(loadable_layout(config, prepared.missing, blobs))
+            self._blobs[engine_id] = {digest: blobs[digest] for digest in layers_of(config)}
+        else:
+            engine_id = self.engine.load(loadable(config, prepared.missing))
         shutil.rmtree(folder, ignore_errors=True)
         with self._changing(engine_id) as note:
             note.id, note.used_at_s = digest_of(config), time.time()
@@ -197,7 +219,8 @@ class ImageStore:
         require_room(self._exports, image.size_bytes)
         path = self._exports / new_id()
         try:
-            _write(path, self.engine.save(image.engine_id))
+            with path.open("wb") as file:
+                file.writelines(self.engine.save(image.engine_id))
             yield SavedImage(path)
         finally:
             path.unlink(missing_ok=True)
@@ -244,8 +267,3 @@ class Export:
 def _in_common(ours: Sequence[str], theirs: Sequence[str]) -> int:
     """How many of their lowest layers two images share: an engine reuses a layer only on top of the same ones."""
     return sum(takewhile(bool, map(str.__eq__, ours, theirs)))
-
-
-def _write(path: Path, pieces: Iterable[bytes]) -> None:
-    with path.open("wb") as file:
-        file.writelines(pieces)
