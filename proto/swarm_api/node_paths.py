@@ -77,6 +77,11 @@ class NodePaths:
         return self.worker_dir / "images"
 
     @property
+    def restores_dir(self) -> Path:
+        """Has a link to the files that each restore of a volume has gathered so far."""
+        return self.worker_dir / "restores"
+
+    @property
     def overlay_key_file(self) -> Path:
         """The node's private keys for encrypted overlay networks."""
         return self.node_dir / "overlay.key"

@@ -176,7 +176,7 @@ def test_a_backup_or_a_restore_loses_the_leader(swarm: Swarm, db: Database, comm
     finally:
         slow.run(["tc", "qdisc", "del", "dev", "eth0", "root"])
     assert running.result().returncode and "Unexpected" not in running.result().stderr
-    wait_until(lambda: not folder.with_name("restoring").exists(), "the removal of the partial files", 120)
+    wait_until(lambda: not list(folder.parent.glob("restoring*")), "the removal of the partial files", 120)
     assert (described(folder), file.stat().st_ino) == before
     swarm.wait(lambda: not swarm.cli(*words, host=leader, timeout_s=300).returncode, "another attempt", 300)
     assert described(folder / "files") == db.files

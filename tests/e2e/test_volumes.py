@@ -61,7 +61,7 @@ def test_a_backup_is_restored_whole_or_not_at_all(swarm: Swarm, db: Database) ->
     os.truncate(file, file.stat().st_size - 1)
     assert "is damaged" in refusal(swarm, "restore", "--force", "copy", file)
     assert described(copy) == restored
-    assert not (copy.parent / "restoring").exists()
+    assert not list(copy.parent.glob("restoring*"))
     assert swarm.cli("volume", "prune", "--all", "--yes").stdout == "copy\n"
     assert not copy.parent.exists()
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import IO
 
 import click
-from swarm_api.client.errors import DeniedError
+from swarm_api.client.errors import DeniedError, StreamBrokenError
 from swarm_api.client.resources import make_filter
 from swarm_api.control_pb2 import ListVolumesResponse
 from swarm_api.kinds import name_of
@@ -212,5 +212,10 @@ def restore(name: str, file: IO[bytes], node: str, force: bool) -> None:
         if not found:
             client.volumes.create(VolumeSpec(annotations=Annotations(name=name)))
         client.volumes.move([name], node, source=node)  # gives it its place, and never copies
-    client.volumes.restore(RestoreVolumeRequest(volume=name, node=node, replace=force), chain([first], chunks))
+    try:
+        client.volumes.restore(RestoreVolumeRequest(volume=name, node=node, replace=force), chain([first], chunks))
+    except StreamBrokenError as error:
+        raise CliError(
+            f"The restore was interrupted, and {name} has all old files or all new ones; run the command again. {error}"
+        ) from error
     echo(name)

@@ -3,14 +3,17 @@
 import asyncio
 import io
 import os
+import shutil
 import stat
 import tarfile
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+import grpc
 import pytest
 from swarm_api.kinds import VOLUME
+from swarm_api.node_paths import NodePaths
 from swarm_api.node_volumes_pb2 import FetchProgress
 from swarm_api.objects_pb2 import Task, Volume, VolumeMove
 from swarm_api.states import is_moving
@@ -22,6 +25,7 @@ from swarm_manager.rpc.status import StatusError
 from swarm_worker.containers import volumes as worker_volumes
 from swarm_worker.core.events import Container, Phase
 from swarm_worker.core.record import TaskRecord
+from swarm_worker.volumes.staging import clear_noted
 
 from tests.unit.cli.conftest import Run
 from tests.unit.manager.test_permitted import person
@@ -198,6 +202,35 @@ def test_a_restore_takes_no_folder_from_a_task_that_is_starting(
     create() if is_listed else nodes["n2"].after_listing.append(create)
     assert "runs with the volume" in swarm("volume", "restore", "--force", "db", archive(tmp_path)).err
     assert files(nodes) == {"n2": ["old"]}
+
+
+def test_the_next_worker_deletes_the_files_of_a_restore_that_died(
+    swarm: Run, nodes: NodesWithVolumes, tmp_path: Path
+) -> None:
+    node, at_death = nodes["n2"], tmp_path / "disk"
+    notes = NodePaths(node.folder).restores_dir
+    kept = [node.folder / "volumes", notes]
+    node.after_listing.append(lambda: [shutil.copytree(one, at_death / one.name, symlinks=True) for one in kept])
+    assert swarm("volume", "restore", "--force", "db", archive(tmp_path)).code == 0
+    assert (os.listdir(node.data("db").parent), os.listdir(notes)) == (["_data"], [])
+    for one in kept:
+        shutil.rmtree(one)
+        (at_death / one.name).rename(one)
+    assert list(node.folder.glob("volumes/**/new"))
+    for note in notes.iterdir():
+        clear_noted(note)
+    assert (os.listdir(node.data("db").parent), os.listdir(notes), files(nodes)) == (["_data"], [], {"n2": ["old"]})
+
+
+def test_a_restore_that_loses_its_node_says_what_became_of_the_volume(
+    swarm: Run, nodes: NodesWithVolumes, tmp_path: Path
+) -> None:
+    def lose() -> None:
+        raise StatusError(grpc.StatusCode.UNAVAILABLE, "Lost node n2.")
+
+    nodes.before["RestoreVolume"] = lose
+    said = swarm("volume", "restore", "--force", "db", archive(tmp_path)).err
+    assert "all old files or all new ones" in said and "Lost node n2." in said
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root sets such attributes")

@@ -17,6 +17,7 @@ from weakref import WeakValueDictionary
 import grpc
 from swarm_api.atomic_file import write_private
 from swarm_api.containers_pb2 import DeleteVolumeDataRequest, DeleteVolumeDataResponse
+from swarm_api.ids import new_id
 from swarm_api.machine_files import on_machine
 from swarm_api.naming import TASK_ID_LABEL, VOLUME_COPY_LABEL
 from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
@@ -29,7 +30,7 @@ from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableE
 from swarm_worker.transfers.disk import require_room
 from swarm_worker.volumes.copying import DamagedError, Receiver, frames
 from swarm_worker.volumes.reader import ChangedError, disk_usage, fingerprint, opened, read_folder
-from swarm_worker.volumes.staging import Staging, sync_file_system
+from swarm_worker.volumes.staging import Staging, clear_noted, sync_file_system
 from swarm_worker.volumes.writer import refuse_privileged_attributes
 
 T = TypeVar("T")
@@ -88,17 +89,19 @@ class VolumeRpcs(ContainerRpcs):
         name = first.volume
         async with self._writing_now(name):
             folder = (await self._created_volume(name, {})).folder
-            staging = Staging(folder, "restoring")
+            note = self._paths.restores_dir / f"restoring.{new_id()}"  # not a name that is being cleared
+            staging = Staging(folder, note.name)
             with _explained(name, "written"):
                 if not first.replace and await _on_thread(lambda: any(folder.iterdir())):
                     raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
                 try:
+                    await _on_thread(staging.note_as, note)
                     await _stage(staging, requests, is_privileged=first.privileged)
                     await self._refuse_running(name)
                     (staging.exchange if first.replace else staging.publish)()  # on the loop: no task starts between
                     await _on_thread(staging.sync_name)
                 finally:
-                    await _on_thread(staging.clear)
+                    await _on_thread(clear_noted, note)
         return RestoreVolumeResponse()
 
     # Moves
@@ -290,7 +293,6 @@ def _refuse_other(found: _Volume, wanted: VolumeCopy) -> None:
 
 
 async def _stage(staging: Staging, requests: AsyncIterator[RestoreVolumeRequest], *, is_privileged: bool) -> None:
-    await _on_thread(staging.clear)  # of a restore during which the node died
     async for request in requests:
         if not is_privileged:
             refuse_privileged_attributes(request.chunk)

@@ -127,6 +127,10 @@ class NodeServices:
             self._match_role()
             for command in self._config.commands_dir.glob("*"):  # their users were connected to the worker before
                 self._spawn(hang_up(command))
+            for note in self._config.restores_dir.glob("*"):  # likewise
+                from swarm_worker.volumes.staging import clear_noted  # most nodes never need it
+
+                self._spawn(asyncio.to_thread(clear_noted, note))
             self._group.create_task(self.agent.run(), name="agent")
             self._group.create_task(self._certificates.run(), name="certificates")
             self._group.create_task(self._images.collect_garbage(), name="images")

@@ -1,6 +1,7 @@
 """Files on their way into a volume.  They gather next to its folder, and take its place at once when all are on disk.
 
 The engine keeps a volume in `NAME/_data`, and deletes all of `NAME` with it, so nothing here outlives the volume.
+Files that no later attempt continues have a note, a link to them, by which the next worker finds them if this one dies.
 """
 
 import ctypes
@@ -8,6 +9,7 @@ import os
 import shutil
 from pathlib import Path
 
+import structlog
 from swarm_api.atomic_file import sync_folder
 from swarm_api.volumes_pb2 import VolumeChunk
 
@@ -18,6 +20,8 @@ from swarm_worker.volumes.writer import write_chunk
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 _libc = ctypes.CDLL(None, use_errno=True)
 
+log = structlog.get_logger(__name__)
+
 
 class Staging:
     """The next content of the volume whose folder is `data`."""
@@ -26,6 +30,13 @@ class Staging:
         self._data = data
         self._private = data.with_name(name)  # keeps the node's users from the files, whatever their modes
         self._files = self._private / "files"
+
+    def note_as(self, note: Path) -> None:
+        """Make the note for `clear_noted`, before the first file."""
+        note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        note.symlink_to(self._private)
+        sync_folder(note.parent)
+        sync_folder(note.parent.parent)
 
     def write(self, chunk: VolumeChunk) -> None:
         """Add files; CallError when the disk is nearly full."""
@@ -57,6 +68,16 @@ class Staging:
         """Delete the files that are here."""
         if self._private.exists():
             shutil.rmtree(self._private)
+
+
+def clear_noted(note: Path) -> None:
+    """Delete the files of a note, and then the note. If that fails, the next worker tries again."""
+    try:
+        if note.exists():
+            shutil.rmtree(note.readlink())
+        note.unlink(missing_ok=True)
+    except OSError as error:
+        log.warning("the files of a restore could not be deleted", error=str(error))
 
 
 def sync_file_system(folder: Path) -> None:
