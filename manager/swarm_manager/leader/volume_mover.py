@@ -31,7 +31,7 @@ from swarm_manager.store.interface import Store
 M = TypeVar("M", bound=Message)
 _Work = Callable[[], Coroutine[Any, Any, None]]
 
-STALL_TIMEOUT_S = 60.0  # of failures without progress; then the tasks start again where they were
+STALL_TIMEOUT_S = 60.0  # without progress: an attempt ends, and after failures the tasks start where they were
 RETRY_S = 1.0
 _MAX_RETRY_S = 60.0
 _CALL_TIMEOUT_S = 600.0  # to count or delete millions of files
@@ -153,10 +153,19 @@ class VolumeMover:
                 labels=volume.spec.annotations.labels,
                 source=located(self._store.snapshot, move.source_node_id, await anext(offered)),
             )
-            noted_at = 0.0
+            noted_at, furthest, advanced_at = 0.0, (0, 0), clock()
             async with aclosing(self._answers(move.target_node_id, "FetchVolume", fetch, FetchProgress)) as answers:
                 while not (progress := await anext(answers)).is_complete:
                     self._require_up(move.source_node_id)
+                    if (reached := (progress.copied_bytes, progress.chunks)) > furthest:
+                        furthest, advanced_at = reached, clock()
+                    elif clock() - advanced_at > STALL_TIMEOUT_S:
+                        source, target = map(
+                            self._store.snapshot.name_of_node, (move.source_node_id, move.target_node_id)
+                        )
+                        raise UnavailableError(
+                            f"The copy from {source} to {target} does not advance; check their disks and their link."
+                        )
                     if clock() - noted_at > _MIN_PROGRESS_INTERVAL_S:
                         noted_at = clock()
                         await self._note(move, {volume.id: VolumeMove(copied_bytes=progress.copied_bytes)})

@@ -2,7 +2,7 @@
 
 import asyncio
 import itertools
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from typing import Any
 
 import grpc
@@ -36,6 +36,7 @@ class Nodes:
         self.at_step: dict[int, Callable[[], object]] = {}
         self.interruptions: dict[int, Callable[[], object]] = {}  # by people, while the leader's call waits
         self.fetch_fails: grpc.StatusCode | None = None
+        self.progress: Iterator[FetchProgress] = iter(())  # what the target reports before it has the copy
         self.steps = itertools.count()
         self.leader: asyncio.Task[None] | None = None
 
@@ -45,6 +46,9 @@ class Nodes:
         await self._step()
         answer = self._answer(node_id, method, await anext(requests))
         await self._step()
+        for progress in self.progress if method == "FetchVolume" else ():
+            yield progress.SerializeToString()
+            await asyncio.sleep(0.001)
         yield answer.SerializeToString()
 
     async def _step(self) -> None:
@@ -164,6 +168,25 @@ def test_after_a_failure_the_task_runs_where_it_was(
     move(swarm, "n3")
     nodes.ends_on("n2")
     assert nodes.volume().move.message == "Node n3: No space left on device."
+
+
+def test_a_target_that_answers_but_does_not_advance_gives_the_task_back(
+    swarm: Run, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(volume_mover, "STALL_TIMEOUT_S", 0.01)
+    nodes.progress = itertools.cycle([FetchProgress(copied_bytes=2), FetchProgress(copied_bytes=1)])
+    move(swarm, "n3")
+    nodes.ends_on("n2")
+    assert "from n2 to n3 does not advance" in nodes.volume().move.message
+
+
+def test_a_copy_that_passes_over_what_it_has_advances(
+    swarm: Run, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(volume_mover, "STALL_TIMEOUT_S", 0.01)
+    nodes.progress = (FetchProgress(copied_bytes=1, chunks=count) for count in range(100))
+    move(swarm, "n3")
+    nodes.ends_on("n3")
 
 
 def test_a_move_is_cancelled_at_each_step(swarm: Run, nodes: Nodes) -> None:

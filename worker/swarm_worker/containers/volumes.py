@@ -211,6 +211,7 @@ class VolumeRpcs(ContainerRpcs):
                     kind = RefusedError if error.code is grpc.StatusCode.FAILED_PRECONDITION else UnavailableError
                     raise kind(f"Reading from {source.node} failed. {error}") from error
                 await _on_thread(receiver.take, frame, thread=thread)
+                shown.chunks += 1  # also those that it has already: to pass over them may take long
 
     def _stop_fetching(self, copy: VolumeCopy) -> None:
         if (work := self._fetches.get((copy.volume, copy.id))) is not None:
