@@ -2,13 +2,16 @@
 
 import base64
 import socket
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import Any, cast
 
 import pytest
 from swarm_api.types_pb2 import RegistrySource
 from swarm_worker.engine import registry
+from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.registry import reported
 from swarm_worker.tasks.runtime import RefusedError
 
@@ -47,6 +50,25 @@ def test_a_registry_out_of_reach_takes_few_words(said: str, reason: str) -> None
 
     with pytest.raises(RefusedError, match=f"^reg.example cannot be reached: {reason}$"):
         registry.resolve(cast("Any", Unreachable()), "reg.example/web", [])
+
+
+@pytest.mark.parametrize("begins", [False, True])
+def test_a_pull_that_stalls_is_given_up(begins: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    class Engine(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.wfile.write(b'HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{"ApiVersion": "1.41"}')
+
+        def do_POST(self) -> None:
+            if begins:
+                self.wfile.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n")
+            self.rfile.read()  # until the worker hangs up
+
+    monkeypatch.setattr(registry, "PULL_IDLE_TIMEOUT_S", 0.05)
+    with HTTPServer(("127.0.0.1", 0), Engine) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        with pytest.raises(RefusedError, match="example: it does not answer"):
+            registry.pull(DockerApi(f"tcp://127.0.0.1:{server.server_port}"), "reg.example/web", [])
+        server.shutdown()
 
 
 def test_a_relay_leads_only_to_its_registry_and_only_meanwhile() -> None:

@@ -9,6 +9,7 @@ import errno
 import socket
 import threading
 from collections.abc import Iterator
+from typing import Any
 
 import docker
 import docker.errors
@@ -27,6 +28,13 @@ NEWEST_API: ApiVersion = (1, 51)
 OLDEST_API: ApiVersion = (1, 40)
 
 _NO_ANSWER = (docker.errors.DockerException, requests.RequestException, urllib3.exceptions.HTTPError, OSError)
+
+
+class _Client(docker.APIClient):  # type: ignore[misc]  # the library has no types
+    """Keeps its timeout where the library would wait forever, as in a pull."""
+
+    def post(self, url: str, *, timeout: float | None = None, **options: Any) -> Any:
+        return super().post(url, timeout=timeout or self.timeout, **options)
 
 
 class DockerApi:
@@ -81,7 +89,7 @@ class DockerApi:
         return client
 
     def _new_client(self, version: str) -> docker.APIClient:
-        return docker.APIClient(self.address, version=version, timeout=SHORT_TIMEOUT_S, num_pools=1)
+        return _Client(self.address, version=version, timeout=SHORT_TIMEOUT_S, num_pools=1)
 
     @contextlib.contextmanager
     def translated_errors(self) -> Iterator[None]:
