@@ -48,6 +48,7 @@ class Node:
         self.records: list[TaskRecord] = []
         self.after_listing: list[Callable[[], object]] = []  #: called once each, before the list arrives
         self.deletion_fails = False  #: once, half way
+        self.cache: dict[str, str] = {}  #: of builds: the description of each record
         self.folder = folder
         (folder / "volumes").mkdir(parents=True)
         credentials = _CA.credentials(node_id, ROLE_WORKER)
@@ -66,6 +67,7 @@ class Node:
         await web.UnixSite(self._runner, self.folder / "socket").start()
 
     async def stop(self) -> None:
+        await self.service._background.cancel()
         await self._engine.close()
         await self._runner.cleanup()
 
@@ -87,6 +89,7 @@ class Node:
             case [] | ["info"]:
                 answer = {"ApiVersion": "1.41", "DockerRootDir": str(self.folder)}
             case ["build"]:
+                self.cache |= {"upload": "http url http://build-context-1", "step": "mount / from exec"}
                 await request.read()
                 self._images.put(self._built)
                 step = base64.b64encode(Status(logs=[{"msg": b"step"}]).SerializeToString()).decode()
@@ -95,6 +98,11 @@ class Node:
                     {"id": "moby.image.id", "aux": {"ID": self._built.id}},
                 )
                 return web.Response(text="\n".join(map(json.dumps, lines)))
+            case ["system", "df"]:
+                records = [{"ID": key, "Description": text, "InUse": False} for key, text in self.cache.items()]
+                answer = {"BuildCache": records}
+            case ["build", "prune"] if "filters" in request.query:
+                del self.cache[next(iter(json.loads(request.query["filters"])["id"]))]
             case ["containers", "json"]:
                 answer = json.loads(json.dumps(self.containers))
                 if self.after_listing:

@@ -19,6 +19,7 @@ from swarm_api.transfers_pb2 import TransferSource
 from swarm_manager.containers import volumes as volume_rpcs
 from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller
 from swarm_manager.rpc.status import StatusError
+from swarm_worker.containers import builds as build_rpcs
 from swarm_worker.images.supply import Supply
 from swarm_worker.tasks.runtime import UnavailableError
 from swarm_worker.transfers import service as transfers
@@ -255,6 +256,24 @@ def test_a_build_loses_the_leader_at_each_step(
         assert [one.is_managed for one in leader.nodes["n2"].images.service.store.all()] == [True]
         in_background(until(lambda: not list(leader.nodes["n2"].folder.glob("build-*")))).result()
         engines["n2"].clear()
+
+
+def test_the_context_of_an_interrupted_build_is_deleted(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = leader.nodes["n2"]
+
+    async def requests() -> AsyncIterator[bytes]:
+        yield BuildImageRequest(start=BuildStart(service="web", image="web")).SerializeToString()
+        yield BuildImageRequest(context=b"the first half").SerializeToString()
+        await asyncio.Future()
+
+    async def interrupt() -> None:
+        build = asyncio.ensure_future(anext(leader.nodes.call("n2", "BuildImage", requests())))
+        await until(lambda: "upload" in node.cache)
+        build.cancel()
+        await until(lambda: list(node.cache) == ["step"])
+
+    monkeypatch.setattr(build_rpcs, "_PRUNE_INTERVAL_S", 0.01)
+    in_background(interrupt()).result()
 
 
 def test_a_backup_loses_the_leader_at_each_step(swarm: Run, leader: Leader, data: Path, tmp_path: Path) -> None:

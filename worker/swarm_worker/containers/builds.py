@@ -29,6 +29,8 @@ _POLL_INTERVAL_S = 0.2
 _LONGEST_LINE_BYTES = 4 * 2**20  # of the engine's progress
 _LONGEST_OUTPUT = 64 * 1024  # characters in one answer
 _PRUNE_ATTEMPTS = 30
+_PRUNE_INTERVAL_S = 1.0
+_UPLOAD = "http url http://build-context-"  # how the build cache describes the archive of a context
 
 
 class BuildRpcs(ContainerRpcs):
@@ -75,6 +77,8 @@ class BuildRpcs(ContainerRpcs):
             raise RefusedError(f"The image {start.image} could not be built: {error}") from error
         finally:
             work.cancel()
+            if not build.has_context:
+                self._background.start(self._drop_contexts())
             self._background.start(self._trim_cache(disk))
 
     async def _name(self, engine_id: str, start: BuildStart) -> str:
@@ -85,17 +89,36 @@ class BuildRpcs(ContainerRpcs):
         await self._images.describe()
         return digest
 
+    async def _drop_contexts(self) -> None:
+        """Delete the uploads from the build cache, as soon as BuildKit has let go of them; no later build reads one."""
+        for _ in range(_PRUNE_ATTEMPTS):
+            await asyncio.sleep(_PRUNE_INTERVAL_S)
+            if self._builds:  # for a moment, BuildKit does not hold an upload that it needs
+                continue
+            with contextlib.suppress(EngineError):
+                query = {"type": "build-cache"}  # before Docker 23 it measures the volumes, too
+                async with self._engine.request("GET", "/system/df", params=query, timeout_s=LONG_TIMEOUT_S) as usage:
+                    records = (await usage.json()).get("BuildCache") or ()
+                uploads = [one for one in records if one["Description"].startswith(_UPLOAD)]
+                for one in uploads:
+                    await self._prune({"filters": json.dumps({"id": {one["ID"]: True}})})
+                if any(one["InUse"] for one in uploads):
+                    continue
+            return
+
+    async def _prune(self, query: dict[str, str]) -> None:
+        async with self._engine.request("POST", "/build/prune", params=query, timeout_s=LONG_TIMEOUT_S) as done:
+            await done.read()
+
     async def _trim_cache(self, disk: Path) -> None:
         """Keep the cache within its limit; on a full disk, empty it as soon as BuildKit has let go of the build."""
         for _ in range(_PRUNE_ATTEMPTS):
             kept = str(0 if _is_full(disk) else BUILD_CACHE_BYTES)
-            query = {"all": "1", "keep-storage": kept, "reserved-space": kept}  # renamed in Docker 28
             with contextlib.suppress(EngineError):  # the next build tries again
-                async with self._engine.request("POST", "/build/prune", params=query, timeout_s=LONG_TIMEOUT_S) as done:
-                    await done.read()
+                await self._prune({"all": "1", "keep-storage": kept, "reserved-space": kept})  # renamed in Docker 28
             if not _is_full(disk):
                 return
-            await asyncio.sleep(1)
+            await asyncio.sleep(_PRUNE_INTERVAL_S)
 
 
 def _is_full(disk: Path) -> bool:
@@ -120,6 +143,7 @@ class _Build:
 
     def __init__(self, engine: EngineHttp, start: BuildStart, requests: AsyncIterator[BuildImageRequest]) -> None:
         self.answers: asyncio.Queue[BuildImageResponse | None] = asyncio.Queue(1)  # None: `run` has ended
+        self.has_context = False  # all of it has arrived
         self._engine = engine
         self._start = start
         self._requests = requests
@@ -163,6 +187,7 @@ class _Build:
         async with self._reading:
             async for request in self._requests:
                 if not request.context:
+                    self.has_context = True
                     return
                 if not self._start.remote_context:
                     yield request.context
