@@ -153,7 +153,8 @@ class NodeServices:
             answers = call_method(self._transfers, method, requests)
         else:
             if self._containers is None:
-                self._containers = await asyncio.to_thread(self._load_containers, self._images.service)
+                loaded = await asyncio.to_thread(self._load_containers, self._images.service)
+                self._containers = self._containers or loaded  # calls that came together must share its locks
             answers = self._containers.answer(rpc, requests)
         async with aclosing(answers):
             async for message in answers:
