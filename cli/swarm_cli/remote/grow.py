@@ -8,6 +8,7 @@ from swarm_api.client.access import parse_addresses
 from swarm_api.client.client import Client
 from swarm_api.client.readiness import what_is_missing
 from swarm_api.enums import from_label
+from swarm_api.releases import Release
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.errors import CliError, InputError, MachineError, MachinesError
@@ -91,11 +92,12 @@ class Growth:
         """What is missing, with these machines as further managers; MachinesError when a machine cannot take part."""
         version = self.manager.machine.facts.version
         packages = sorted(self._settings.packages, key=lambda one: one.version != version)  # the cluster's first
+        release, may_install = self._release(packages), self._settings.may_install_engine
         prepare, errors = {}, {}
         for machine in self._machines:
             try:
                 self._check(machine)
-                prepare[machine] = provision(machine, packages, may_install_engine=self._settings.may_install_engine)
+                prepare[machine] = provision(machine, packages, release, may_install_engine=may_install)
             except MachineError as error:
                 errors[machine.name] = error
         MachinesError.check(errors)
@@ -103,6 +105,15 @@ class Growth:
             prepare[self.manager.machine].append(self._init())
         enter = {one: [*self._enter(one, as_manager=one in managers), self._wait(one)] for one in self._machines}
         return Plan([prepare, enter])
+
+    def _release(self, packages: Sequence[Package]) -> Release | None:
+        """The cluster's version. A new cluster gets that of its first machine, which only a package tells."""
+        if not self._is_new:
+            return self.manager.ask(lambda client: client.connection.cluster_version())
+        first = self.manager.machine.facts
+        offered = (one.version for one in packages if one.architecture == first.architecture)
+        version = first.version if first.has_raftswarm else next(offered, "")
+        return Release.of(version) if version else None
 
     def _check(self, machine: Machine) -> None:
         facts = machine.facts

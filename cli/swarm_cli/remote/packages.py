@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from swarm_api.releases import Release, node_refusal
+
 from swarm_cli.errors import InputError, MachineError
 from swarm_cli.remote.machine import CHANGE_TIMEOUT_S, Machine, explain
 from swarm_cli.remote.plan import Say, Step, script_step
@@ -102,15 +104,37 @@ def package_for(machine: Machine, packages: Sequence[Package]) -> Package:
     )
 
 
-def provision(machine: Machine, packages: Sequence[Package], *, may_install_engine: bool) -> list[Step]:
-    """The steps after which the machine has Raftswarm and a running engine; MachineError when there are none such."""
+def _missing_package(machine: Machine, packages: Sequence[Package], cluster: Release | None) -> Package | None:
+    def is_admitted(version: str) -> bool:
+        return not (cluster and version and node_refusal(version, cluster))
+
+    facts = machine.facts
+    if facts.has_raftswarm and (facts.node_id or is_admitted(facts.version)):
+        return None
+    versions = [one.version for one in packages if one.architecture == facts.architecture]
+    versions += [facts.version] if facts.has_raftswarm else []
+    if versions and not any(map(is_admitted, versions)):
+        raise MachineError(
+            f"A cluster of version {cluster} does not admit Raftswarm {' or '.join(dict.fromkeys(versions))}; name a "
+            f"package of {cluster} with --package."
+        )
+    return package_for(machine, [one for one in packages if is_admitted(one.version)])
+
+
+def provision(
+    machine: Machine, packages: Sequence[Package], cluster: Release | None = None, *, may_install_engine: bool
+) -> list[Step]:
+    """The steps after which the machine has Raftswarm and a running engine; MachineError when there are none such.
+
+    A machine that is not a node yet gets another package if a cluster of that version would refuse its own.
+    """
     facts = machine.facts
     if not (facts.engine_runs and facts.has_engine):
         if not may_install_engine:
             raise MachineError("Docker does not run on it; start it, or allow that with --engine install.")
         if not (facts.has_systemd and (facts.has_engine or facts.architecture)):
             raise MachineError("Docker does not run on it, and it lacks apt or systemd; install and start it by hand.")
-    package = None if facts.has_raftswarm else package_for(machine, packages)
+    package = _missing_package(machine, packages, cluster)
     steps = install(machine, package, with_engine=not facts.has_engine) if package or not facts.has_engine else []
     return steps if facts.engine_runs else [*steps, script_step(machine, "start Docker", _START_ENGINE)]
 

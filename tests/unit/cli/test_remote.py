@@ -13,12 +13,13 @@ from unittest.mock import Mock
 import pytest
 from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
+from swarm_api.releases import RELEASE, VERSION
 from swarm_cli.errors import CliError, InputError, MachineError, MachinesError
 from swarm_cli.remote.grow import Growth, Settings, choose_cluster, choose_managers
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import Facts, Machine, Machines, explain
 from swarm_cli.remote.manager import RemoteManager
-from swarm_cli.remote.packages import find_packages, package_for, provision
+from swarm_cli.remote.packages import Package, find_packages, package_for, provision
 from swarm_cli.remote.plan import Plan, Step
 from swarm_cli.remote.ssh import parse_destination
 
@@ -278,3 +279,37 @@ def test_the_newest_package_for_the_processor(tmp_path: Path, monkeypatch: pytes
 def test_what_cannot_be_installed(facts: dict[str, Any], may_install: bool, sentence: str, machine: Make) -> None:
     with pytest.raises(MachineError, match=sentence):
         provision(machine(**facts), [], may_install_engine=may_install)
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+@pytest.mark.parametrize(
+    ("installed", "offered", "outcome"),
+    [
+        ("9.0.0", [VERSION], f"install Raftswarm {VERSION}"),
+        ("0.0.1", ["9.0.0", VERSION], f"install Raftswarm {VERSION}"),
+        ("", ["9.0.0", VERSION], f"install Raftswarm {VERSION}"),
+        ("9.0.0", [], "does not admit Raftswarm 9.0.0"),
+        ("", ["0.0.1"], "does not admit Raftswarm 0.0.1"),
+    ],
+)
+def test_a_machine_joins_with_a_version_that_the_cluster_admits(
+    is_new: bool,
+    installed: str,
+    offered: list[str],
+    outcome: str,
+    listed: dict[str, Machine],
+    machine: Make,
+    tmp_path: Path,
+) -> None:
+    (file := tmp_path / "package").write_text("!<arch>\n")
+    settings = Settings([Package(file, version, "amd64") for version in offered], True, 0)
+    inventory = Inventory("default") if is_new else Inventory("default", "cluster", {"n1": ""})
+    new = machine("new", version=installed, has_raftswarm=bool(installed))
+    growth = Growth(
+        Machines(), inventory, [machine(version=f"{RELEASE}.99") if is_new else listed["n1"], new], settings
+    )
+    if outcome.startswith("install"):
+        assert outcome in [step.title for step in growth.plan([]).steps()[new]]
+    else:
+        with pytest.raises(MachinesError, match=f"new: .*{outcome}.*--package"):
+            growth.plan([])
