@@ -62,6 +62,8 @@ class RollingUpgrade:
     def _machines_of(self, due: Sequence[Node], names: Sequence[str]) -> dict[Machine, Node]:
         if names:
             named = self._inventory.node_ids(self._connections.reach_all(names))
+            no_node = MachineError("It is not a node; 'swarm-cli cluster add' installs Raftswarm and joins it.")
+            MachinesError.check({one.name: no_node for one, node_id in named.items() if not node_id})
             return {machine: node for node in due for machine, node_id in named.items() if node_id == node.id}
         known = {node_id: name for name, node_id in self._inventory.machines.items()}
         if unknown := [node_name(node) for node in due if node.id not in known]:

@@ -103,3 +103,11 @@ def test_a_failed_run_does_not_own_the_cluster_that_another_made_later(machines:
     first.facts = replace(first.facts, creator=failed.id)
     inventory.recognize([first])
     assert inventory.has(first)
+
+
+def test_a_machine_that_never_joined_does_not_count_as_upgraded(machines: Reached) -> None:
+    machines.inventory.machines["b"] = ""
+    machines["b"].facts = replace(machines["b"].facts, node_id="", cluster_id="")
+    rolling = RollingUpgrade(machines, machines.inventory, [Package(Path(), "9.9.9", "amd64")], 60)
+    with pytest.raises(MachinesError, match="b: It is not a node"):
+        rolling.plan(["b"], may_downgrade=False)
