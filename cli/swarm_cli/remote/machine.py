@@ -54,6 +54,7 @@ exit $code"""
 _WHOLE_OR_ABSENT = ("installed", "", "not-installed", "config-files")
 _NO_ROOM = re.compile("No space left on device|enough free space|Disk quota exceeded")
 _NO_SOURCE = re.compile("Failed to fetch|Unable to locate package|no installation candidate|Depends: |broken packages")
+_PATH = re.compile(r"(?<![\w./])/[\w./+-]{0,200}\w")
 _ID = re.compile("[0-9a-z]{1,64}")
 
 
@@ -139,8 +140,10 @@ class Machine:
 
 def explain(output: str) -> MachineError:
     """The error for a script that failed with this output."""
-    if _NO_ROOM.search(output):
-        return MachineError("Its disk is full; 'df -h' on it shows where to make room.")
+    if full := "\n".join(filter(_NO_ROOM.search, output.splitlines())):
+        # dpkg removes what it has unpacked, so `df` alone may show no full disk.
+        where = f" at {path[0]}" if (path := _PATH.search(full)) else ""
+        return MachineError(f"Its disk is full{where}; see 'df -h' on it, and make room.")
     errors = re.findall("^(?:Error|E|dpkg(?:-deb)?: error):? (.*)", output, re.MULTILINE)
     if any(map(_NO_SOURCE.search, errors)):  # a warning of `apt-get update` may have the cause
         cause = last_line(next(filter(_NO_SOURCE.search, output.splitlines())))

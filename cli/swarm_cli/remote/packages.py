@@ -20,7 +20,7 @@ _COPY = "/var/cache/raftswarm.deb"
 _RECEIVE = f"""set -e
 part=$(mktemp {_COPY}.XXXXXX)
 trap "rm -f $part" EXIT PIPE
-cat >$part
+dd of=$part bs=64K status=none
 echo "{{digest}}  $part" | sha256sum --check --quiet
 chmod 644 $part
 mv $part {_COPY}"""

@@ -313,3 +313,19 @@ def test_a_machine_joins_with_a_version_that_the_cluster_admits(
     else:
         with pytest.raises(MachinesError, match=f"new: .*{outcome}.*--package"):
             growth.plan([])
+
+
+@pytest.mark.parametrize(
+    ("output", "where"),
+    [
+        (
+            "dpkg: error processing /a.deb:\n cannot copy './usr/a' to '/usr/a.dpkg-new' (No space left on device)",
+            " at /usr/a.dpkg-new",
+        ),
+        ("E: You don't have enough free space in /var/cache/apt/archives/.", " at /var/cache/apt/archives"),
+        ("E: Write error - write (28: No space left on device)", ""),
+    ],
+)
+def test_a_full_disk_is_named(output: str, where: str) -> None:
+    """dpkg removes what it has unpacked, so `df` shows room afterwards."""
+    assert f"disk is full{where};" in str(explain(output))
