@@ -22,6 +22,7 @@ from swarm_cli.render.output import echo
 CHANGE_TIMEOUT_S = 1800.0
 CREATOR_FILE = NodePaths().node_dir / "creator"
 _AT_ONCE = 8  # a jump host's sshd drops connections when ten are logging in
+_PASSWORD_TRIES = 3  # as sudo itself
 _LOCK = "/run/raftswarm-setup.lock"
 _SURVEY = f"""
 has() {{ command -v "$1" >/dev/null && echo yes; }}
@@ -229,5 +230,14 @@ class Machines:
         """Asks for each machine: none learns the password of another unless the user says that it is the same."""
         previous = self._typed_password
         question = f"Password for sudo on {machine.name}{' (Enter: the same)' if previous else ''}"
-        self._typed_password = click.prompt(question, previous, hide_input=True, show_default=False, err=True)
-        machine.connection.become_root(self._typed_password)
+        for tries_left in reversed(range(_PASSWORD_TRIES)):
+            password = click.prompt(question, previous, hide_input=True, show_default=False, err=True)
+            try:
+                machine.connection.become_root(password)
+            except LoginError:
+                if not tries_left:
+                    raise
+                echo("sudo refuses the password; try again.", err=True)
+            else:
+                self._typed_password = password
+                return

@@ -128,7 +128,7 @@ class Connection:
         return kind(f"ssh cannot connect ({said}); check that 'ssh {name}' works.")
 
     def become_root(self, password: str | None = None) -> None:
-        """Have further scripts run as root.  LoginError: sudo needs a password.  MachineError: it refuses."""
+        """Have further scripts run as root.  LoginError: sudo needs the right password.  Else MachineError."""
         if self._is_root:
             return
         # With -k, sudo reads the password every time, so the script never gets it as its input.
@@ -140,7 +140,7 @@ class Connection:
         if password is None and re.search("(password|authentication) is required", found.err):
             raise LoginError("sudo needs a password; run this on a terminal, or give it with --sudo-password-stdin.")
         if "incorrect password" in found.err:
-            raise MachineError("sudo refuses the password; check it, or log in as root.")
+            raise LoginError("sudo refuses the password; check it, or log in as root.")
         raise MachineError(f"sudo fails ({last_line(found.err)}); log in as root, or as a user who may use sudo.")
 
     def run(self, script: str, data: bytes = b"", timeout_s: float = _TIMEOUT_S) -> Output:

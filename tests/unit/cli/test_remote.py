@@ -329,3 +329,21 @@ def test_a_machine_joins_with_a_version_that_the_cluster_admits(
 def test_a_full_disk_is_named(output: str, where: str) -> None:
     """dpkg removes what it has unpacked, so `df` shows room afterwards."""
     assert f"disk is full{where};" in str(explain(output))
+
+
+@pytest.mark.parametrize(("typed", "error"), [(["typo", "right"], ""), (["typo"] * 3, "sudo refuses the password")])
+def test_the_password_for_sudo_may_be_mistyped_twice(
+    typed: list[str], error: str, program: Callable[[str, str], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program("ssh", '[ $1 = -G ] && exit; for last; do :; done; exec sh -c "$last"')
+    program("id", "echo 1000")
+    program(
+        "sudo",
+        """[ $1 = -n ] && echo a password is required >&2 && exit 1
+        read typed; [ $typed = right ] && echo kernel=Linux && exit; echo 1 incorrect password attempt >&2; exit 1""",
+    )
+    monkeypatch.setattr("sys.stdin", Mock(isatty=lambda: True))
+    monkeypatch.setattr("click.prompt", prompt := Mock(side_effect=typed))
+    with Machines() as connections:
+        _, errors = connections.reach(["n1"])
+    assert (str(errors.get("n1", "")).partition(";")[0], prompt.call_count) == (error, len(typed))
