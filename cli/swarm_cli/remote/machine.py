@@ -13,6 +13,7 @@ from typing import Self
 
 import click
 from swarm_api.addresses import is_ip
+from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.node_paths import NodePaths
 
 from swarm_cli.errors import LoginError, MachineError, MachinesError
@@ -27,6 +28,7 @@ _LOCK = "/run/raftswarm-setup.lock"
 _SURVEY = f"""
 has() {{ command -v "$1" >/dev/null && echo yes; }}
 package() {{ dpkg-query -W -f "\\${{$2}}" "$1" 2>/dev/null; }}
+unit() {{ systemctl "$1" --quiet {SYSTEMD_UNIT}; }}
 echo "kernel=$(uname -s)"
 echo "system=$(. /etc/os-release && echo "$PRETTY_NAME")"
 echo "identity=$(cat /proc/sys/kernel/random/boot_id) $(readlink /proc/self/ns/net)"
@@ -39,6 +41,7 @@ echo "engine_runs=$(grep -qs '/docker.sock$' /proc/net/unix && echo yes)"
 echo "cli=$(has swarm-cli)"
 echo "package=$(package raftswarm db:Status-Status)"
 echo "version=$(package raftswarm Version)"
+echo "daemon_stopped=$([ -d /run/systemd/system ] && unit is-enabled && ! unit is-active && echo yes)"
 echo "manager_runs=$(grep -qs ' {NodePaths().manager_socket}$' /proc/net/unix && echo yes)"
 echo "locked=$(ls {NodePaths().locked_mark})"
 echo "creator=$(cat {CREATOR_FILE})"
@@ -76,6 +79,7 @@ class Facts:
     node_id: str = ""
     cluster_id: str = ""
     creator: str = ""  #: the id of the inventory for which this machine created its cluster
+    daemon_is_stopped: bool = False  #: although its unit is enabled
     manager_runs: bool = False  #: and is not locked
 
     @staticmethod
@@ -100,6 +104,7 @@ class Facts:
             node_id=node_id,
             cluster_id=cluster_id,
             creator=said.get("creator", ""),
+            daemon_is_stopped=bool(said.get("daemon_stopped")),
             manager_runs=bool(said.get("manager_runs")) and not said.get("locked"),
         )
 

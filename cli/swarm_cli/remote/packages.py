@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.releases import Release, node_refusal
 
 from swarm_cli.errors import InputError, MachineError
@@ -136,7 +137,11 @@ def provision(
             raise MachineError("Docker does not run on it, and it lacks apt or systemd; install and start it by hand.")
     package = _missing_package(machine, packages, cluster)
     steps = install(machine, package, with_engine=not facts.has_engine) if package or not facts.has_engine else []
-    return steps if facts.engine_runs else [*steps, script_step(machine, "start Docker", _START_ENGINE)]
+    if not facts.engine_runs:
+        steps.append(script_step(machine, "start Docker", _START_ENGINE))
+    if facts.node_id and facts.daemon_is_stopped:
+        steps.append(script_step(machine, "start the daemon", f"systemctl start {SYSTEMD_UNIT}"))
+    return steps
 
 
 def install(machine: Machine, package: Package | None, *, with_engine: bool = False) -> list[Step]:

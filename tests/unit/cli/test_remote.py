@@ -347,3 +347,9 @@ def test_the_password_for_sudo_may_be_mistyped_twice(
     with Machines() as connections:
         _, errors = connections.reach(["n1"])
     assert (str(errors.get("n1", "")).partition(";")[0], prompt.call_count) == (error, len(typed))
+
+
+@pytest.mark.parametrize(("node_id", "titles"), [("1", ["start the daemon"]), ("", [])])
+def test_the_stopped_daemon_of_a_node_is_started(node_id: str, titles: list[str], machine: Make) -> None:
+    stopped = machine(node_id=node_id, daemon_is_stopped=True)
+    assert [step.title for step in provision(stopped, [], may_install_engine=False)] == titles
