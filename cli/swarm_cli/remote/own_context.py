@@ -1,7 +1,6 @@
 """The context through which this machine uses a cluster that it set up."""
 
 import shlex
-from collections.abc import Sequence
 
 from swarm_api.addresses import join_address, split_address
 from swarm_api.client.access import Context, Credentials, Endpoint, parse_addresses
@@ -29,17 +28,23 @@ def write_context(inventory: Inventory, manager: RemoteManager) -> None:
     destinations = {node_id: name for name, node_id in inventory.machines.items()}
     managers = manager.ask(lambda client: client.info().managers)
     inventory.put_first([one.node_id for one in managers])
-    addresses, is_reachable = [], False
+    addresses, outcomes = [], set[ProbeOutcome]()
     for one in managers:
         candidates = list(parse_addresses([one.address]))
         if candidates and one.node_id in destinations:  # in a cloud, the machine's own address is a private one
             candidates.append(join_address(host_of(destinations[one.node_id]), split_address(candidates[0])[1]))
-        answering = _first_answering(candidates, credentials)
-        addresses += [answering] if answering else candidates
-        is_reachable = is_reachable or bool(answering)
+        for address in dict.fromkeys(candidates):
+            outcomes.add(outcome := probe(Endpoint(address, credentials), _PROBE_S).outcome)
+            if outcome is ProbeOutcome.ANSWERS:
+                addresses.append(address)
+                break
+        else:
+            addresses += candidates
     files = {"ca.crt": credentials.ca_pem, "client.crt": credentials.certificate_pem, "client.key": credentials.key_pem}
     store(inventory.context, parse_addresses(addresses), files)
-    if not is_reachable:
+    if ProbeOutcome.NOT_YET_VALID in outcomes:
+        warn("This machine's clock is behind the cluster's, so the context does not work yet: set the clock.")
+    elif ProbeOutcome.ANSWERS not in outcomes:
         warn(
             f"No manager answers this machine on port {API_PORT}: open that port, or keep 'ssh -N -L {API_PORT}:"
             f"localhost:{API_PORT} {manager.machine.name}' running and set SWARM_MANAGERS=localhost."
@@ -66,8 +71,3 @@ def _issue(name: str, manager: RemoteManager) -> Credentials:
     key_pem, csr_pem = new_key_and_csr()
     issued = manager.ask(lambda client: client.user_certificate(csr_pem, "", f"context {name}"))
     return Credentials(issued.ca_pem, issued.certificate_pem, key_pem)
-
-
-def _first_answering(addresses: Sequence[str], credentials: Credentials) -> str:
-    outcomes = ((one, probe(Endpoint(one, credentials), _PROBE_S).outcome) for one in dict.fromkeys(addresses))
-    return next((address for address, outcome in outcomes if outcome is ProbeOutcome.ANSWERS), "")

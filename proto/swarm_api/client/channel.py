@@ -354,6 +354,8 @@ class _Attempts:
         outcomes = [found.outcome for found in self._found.values()]
         if outcomes and all(outcome is ProbeOutcome.CERTIFICATE_REFUSED for outcome in outcomes):
             return CertificateRefusedError(self._certificate_sentence())
+        if ProbeOutcome.NOT_YET_VALID in outcomes and ProbeOutcome.ANSWERS not in outcomes:
+            return NoManagerError(f"No manager can be used: {self._list()}; check this machine's clock.")
         if outcomes and all(outcome.is_final for outcome in outcomes):
             return NotAManagerError(f"No manager of this cluster: {self._list()}; {self._remedy(outcomes)}.")
         if ProbeOutcome.ANSWERS in outcomes:

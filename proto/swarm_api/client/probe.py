@@ -20,6 +20,7 @@ from swarm_api.addresses import split_address
 from swarm_api.client.access import Credentials, Endpoint
 from swarm_api.naming import MANAGER_SERVER_NAME
 
+_CERT_NOT_YET_VALID = 9  # X509_V_ERR_CERT_NOT_YET_VALID of OpenSSL
 _STAGGER_S = 0.2  # delay before the next address is tried in parallel
 
 
@@ -32,6 +33,7 @@ class ProbeOutcome(enum.Enum):
     UNKNOWN_HOST = "is not a known host name"
     NO_TLS = "does not speak TLS"
     OTHER_CLUSTER = "has no certificate of this cluster"
+    NOT_YET_VALID = "has a certificate that is not valid yet"
     NO_HTTP2 = "is not the API port"
     CERTIFICATE_REFUSED = "refuses our certificate"
 
@@ -136,6 +138,8 @@ def _handshake(connection: socket.socket, credentials: Credentials) -> ProbeResu
     try:
         tls = context.wrap_socket(connection, server_hostname=MANAGER_SERVER_NAME)
     except ssl.SSLCertVerificationError as error:
+        if error.verify_code == _CERT_NOT_YET_VALID:
+            return ProbeResult(ProbeOutcome.NOT_YET_VALID)
         return ProbeResult(ProbeOutcome.OTHER_CLUSTER, error.verify_message)
     except (ssl.SSLError, ConnectionResetError) as error:
         return ProbeResult(ProbeOutcome.NO_TLS, str(error))

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from datetime import datetime
 from pathlib import Path
 
 import grpc
@@ -19,10 +20,11 @@ class Authority:
     """A cluster's CA, as far as tests need it."""
 
     cluster_id: str = "cluster1"
+    created: datetime = field(default_factory=utc_now)
     _ca: object = field(init=False)
 
     def __post_init__(self) -> None:
-        self._ca = create_ca(self.cluster_id, utc_now())
+        self._ca = create_ca(self.cluster_id, self.created)
 
     def credentials(self, role: str = ROLE_ADMIN) -> Credentials:
         """A certificate of this role."""

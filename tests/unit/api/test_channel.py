@@ -3,6 +3,7 @@
 import socket
 import time
 from collections.abc import Callable
+from datetime import timedelta
 
 import grpc
 import pytest
@@ -11,6 +12,7 @@ from swarm_api.client.access import Credentials, Endpoint
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.control_pb2 import CreateNetworkRequest, GetRequest, ListRequest
 from swarm_api.ids import new_id
+from swarm_api.security.identity import utc_now
 from swarm_manager.rpc.status import StatusError
 
 from tests.ports import free_port
@@ -127,6 +129,13 @@ def test_a_manager_of_another_cluster_ends_the_call_at_once(start: Start, endpoi
     manager = start(of=Authority("cluster2"))
     connection = ManagerConnection(endpoints(manager.address), budget_s=60)
     with pytest.raises(errors.NotAManagerError, match="has no certificate of this cluster"):
+        list_nodes(connection)
+
+
+def test_a_clock_that_is_behind_is_not_taken_for_another_cluster(start: Start) -> None:
+    ahead = Authority(created=utc_now() + timedelta(hours=2))
+    connection = ManagerConnection((Endpoint(start(of=ahead).address, ahead.credentials()),), budget_s=60)
+    with pytest.raises(errors.ClientError, match="not valid yet; check this machine's clock"):
         list_nodes(connection)
 
 
