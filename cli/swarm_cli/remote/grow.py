@@ -84,7 +84,10 @@ class Growth:
             self.manager = inventory.find_manager(connections, machines)
             nodes = list(self.manager.ask(lambda client: client.nodes.list()))
             if settings.advertise_address not in (None, *(node.manager_address for node in nodes)):
-                raise InputError("The cluster exists already with other addresses; leave out --advertise-address.")
+                raise InputError(
+                    "The cluster exists already with other addresses; leave out --advertise-address. To give a new "
+                    "machine an address or a port, run 'swarm-cli join' on it with that option first."
+                )
         self._nodes = {node.id: node for node in nodes}
         self.manager_ids = {node.id for node in nodes if node.spec.role == NodeRole.NODE_ROLE_MANAGER}
 

@@ -353,3 +353,9 @@ def test_the_password_for_sudo_may_be_mistyped_twice(
 def test_the_stopped_daemon_of_a_node_is_started(node_id: str, titles: list[str], machine: Make) -> None:
     stopped = machine(node_id=node_id, daemon_is_stopped=True)
     assert [step.title for step in provision(stopped, [], may_install_engine=False)] == titles
+
+
+def test_the_address_of_a_joining_machine_is_for_join(listed: dict[str, Machine], machine: Make) -> None:
+    settings = Settings([], True, 0, advertise_address="192.0.2.1:3377")
+    with pytest.raises(InputError, match="run 'swarm-cli join' on it"):
+        Growth(Machines(), Inventory("default", "cluster", {"n1": ""}), [machine("new")], settings)

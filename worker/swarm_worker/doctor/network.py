@@ -92,7 +92,9 @@ def ports(machine: Machine) -> Findings:
         if machine.is_node and port.protocol == "tcp" and (not holder or holder[2] == _manager_pid(machine)):
             continue
         who, remedy = about_holder(port, *(holder.groups() if holder else ("", "")))
-        other = ", or choose another port with --advertise-address HOST:PORT" if port.protocol == "tcp" else ""
+        other = (
+            ", or give 'init' or 'join' another with --advertise-address HOST:PORT" if port.protocol == "tcp" else ""
+        )
         yield failure(f"Port {port} is taken by {who}: stop it{other}.", remedy, only_if=port.is_needed)
     yield ok(f"No other program has {listed(machine.ports)}.")
 
