@@ -97,6 +97,8 @@ def _of_cluster(session: Session, nodes: Sequence[str]) -> list[Check]:
 
 def _of_this_machine(session: Session, config_file: str | None, request: JoinRequest) -> list[Check]:
     if os.geteuid() != 0:
+        if request.remote_addresses:
+            raise CliError("--before-join checks the machine that it runs on: run it with sudo on the new machine.")
         raise CliError("Checking this machine needs root: use sudo, or give a --context to check a cluster.")
     command = [*Daemon(node_paths(session), config_file).command(), "--check"]
     done = subprocess.run(command, input=request.SerializeToString(), capture_output=True, check=False)

@@ -405,3 +405,9 @@ def test_contexts_that_cannot_be(arguments: list[str], sentence: str, swarm: Run
 def test_what_is_no_exported_context(swarm: Run, tmp_path: Path) -> None:
     (tmp_path / "x").write_text("{}")
     assert "is not an exported context" in swarm("context", "import", "x", str(tmp_path / "x")).err
+
+
+def test_before_join_says_on_which_machine_it_runs(swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    done = swarm("doctor", "--before-join", "n1")
+    assert done.code == 1 and "with sudo on the new machine" in done.err
