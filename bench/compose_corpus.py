@@ -132,7 +132,7 @@ def _differences(ours: Any, theirs: Any, path: tuple[str, ...] = ()) -> Iterator
 
 
 def _provide(project: Project) -> None:
-    for definition in project.section("networks").values():
+    for definition in (*project.section("networks").values(), *project.section("volumes").values()):
         definition.pop("external", None)
     for definition in (*project.section("secrets").values(), *project.section("configs").values()):
         is_absent = "file" in definition and not Path(project.folder, definition["file"]).exists()

@@ -2373,6 +2373,7 @@ class DeployStackRequest(_message.Message):
     KEEP_REPLICAS_FIELD_NUMBER: _builtins.int
     RECREATE_FIELD_NUMBER: _builtins.int
     KEEP_SERVICES_FIELD_NUMBER: _builtins.int
+    EXTERNAL_VOLUMES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """the compose file, for people"""
@@ -2405,6 +2406,10 @@ class DeployStackRequest(_message.Message):
     def keep_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """services that `prune` leaves: the file has them, but they are not deployed now"""
 
+    @_builtins.property
+    def external_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """volumes that the services mount, and that must exist"""
+
     def __init__(
         self,
         *,
@@ -2421,10 +2426,11 @@ class DeployStackRequest(_message.Message):
         keep_replicas: _abc.Iterable[_builtins.str] | None = ...,
         recreate: _abc.Iterable[_builtins.str] | None = ...,
         keep_services: _abc.Iterable[_builtins.str] | None = ...,
+        external_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "dry_run", b"dry_run", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -22,6 +22,7 @@ from tests.unit.served_cluster import ServedCluster, Server
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 HARMLESS = {
+    "DeployStackRequest.external_volumes",  # only for a check
     "DeployStackRequest.folder",  # only for a warning
     "LogSelection.network",  # a debug bundle gets the node's log in its place
     "Mount.bind_create_on_only_node",  # the task is rejected for its missing folder, as on several nodes

@@ -405,3 +405,21 @@ def test_restart_resumes_a_schedule_that_was_stopped(cluster: ServedCluster, swa
     edit("services:", f"services:\n  report: {job}")
     assert [swarm(verb, "-d").code for verb in ("up", "stop", "restart")] == [0, 0, 0]
     assert not cluster.get(SERVICE, "shop_report").spec.schedule.suspended
+
+
+def test_an_external_volume_must_exist(cluster: ServedCluster, swarm: Run) -> None:
+    edit("services:", "volumes: {data: {external: true}, unused: {external: true}}\nservices:")
+    edit("image: db:1", "image: db:1\n    volumes: ['data:/data']")
+    index = cluster.snapshot.index
+    for done in (swarm("up", "-d"), swarm("stack", "plan")):
+        assert done.code == 1 and "swarm-cli volume create data" in done.err
+    assert cluster.snapshot.index == index
+    assert swarm("volume", "create", "data").code == swarm("up", "-d").code == 0
+
+
+def test_a_stack_keeps_the_external_volume_that_it_has(swarm: Run) -> None:
+    edit("services:", "volumes: {data: {name: data, driver: shared}}\nservices:")
+    edit("image: db:1", "image: db:1\n    volumes: ['data:/data']")
+    assert swarm("up", "-d").code == 0
+    edit("driver: shared", "external: true")
+    assert swarm("up", "-d").code == 0
