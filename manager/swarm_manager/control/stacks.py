@@ -5,7 +5,7 @@ whole request is decided in one transaction, in which services already see its n
 is accepted or refused as a whole.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any, cast
 
 from swarm_api.control_pb2 import (
@@ -53,6 +53,7 @@ from swarm_manager.errors import AlreadyExistsError, RefusedError
 from swarm_manager.rpc.auth import caller_name
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.lookup import first_few
 
 
 class StackRpcs(ServicerBase):
@@ -392,4 +393,15 @@ def _remove_members(snapshot: Snapshot, changes: ChangeSetBuilder, request: Remo
         changes.delete(obj)
     if len(services) == len(members):
         changes.delete(stack)
-    return [_change(obj, StackChange.ACTION_REMOVED) for obj in (*services, *networks, *data_objects)]
+    gone = [_change(obj, StackChange.ACTION_REMOVED) for obj in (*services, *networks, *data_objects)]
+    return [*gone, *_used_by_others(snapshot, name)]
+
+
+def _used_by_others(snapshot: Snapshot, stack: str) -> Iterator[StackChange]:
+    """What outlives a stack, because a service outside it uses it."""
+    for kind in (NETWORK, SECRET, CONFIG):
+        for obj in members_of(visible(snapshot, kind), stack):
+            users = users_of(snapshot, obj.id)
+            others = (one for one in users if one.spec.annotations.labels.get(STACK_LABEL) != stack)
+            if names := sorted({permitted.described(snapshot, one) for one in others}):
+                yield _change(obj, StackChange.ACTION_UNCHANGED, f"used by {first_few(names)}")

@@ -423,3 +423,9 @@ def test_a_stack_keeps_the_external_volume_that_it_has(swarm: Run) -> None:
     assert swarm("up", "-d").code == 0
     edit("driver: shared", "external: true")
     assert swarm("up", "-d").code == 0
+
+
+def test_down_names_what_other_stacks_use(swarm: Run) -> None:
+    assert swarm("service", "create", "-d", "--name", "guest", "--network", "shop_default", "a").code == 0
+    lines = [" ".join(line.split()) for line in swarm("down").out.splitlines()]
+    assert [line for line in lines if "Removed" not in line] == ["Unchanged network shop_default used by service guest"]

@@ -238,8 +238,8 @@ async def test_removing_a_stack_leaves_what_others_use(control: ControlRpcs, sto
     guest = service("guest")
     guest.task.networks.add(target="shop_default")
     await control.CreateService(CreateServiceRequest(spec=guest))
-    removed = (await control.RemoveStack(RemoveStackRequest(id="shop"))).changes
-    assert {change.name for change in removed} == {"shop_key", "shop_web", "shop_db"}
+    changes = (await control.RemoveStack(RemoveStackRequest(id="shop"))).changes
+    assert {change.name for change in changes if change.action == REMOVED} == {"shop_key", "shop_web", "shop_db"}
     assert store.snapshot.id_of_name(ObjectKind.OBJECT_KIND_NETWORK, "shop_default") is not None
     assert not store.snapshot.stacks
     with pytest.raises(NotFoundError):
