@@ -1,6 +1,6 @@
 """Whether a service may publish its ports.  It keeps those that it publishes already; `info` warns of what is wrong."""
 
-from swarm_api.naming import node_name
+from swarm_api.naming import STACK_LABEL, node_name
 from swarm_api.objects_pb2 import Service
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig
@@ -36,9 +36,12 @@ def refuse_taken_ports(view: View, spec: ServiceSpec, existing: Service | None) 
         if publisher is None and port.publish_mode == INGRESS:
             publisher = on_hosts.get(key)
         if publisher is not None and publisher.id != own_id:
+            stack = spec.annotations.labels.get(STACK_LABEL)
+            is_sibling = stack and stack == publisher.spec.annotations.labels.get(STACK_LABEL)
+            how = "; --prune does, if the compose file no longer has it" if is_sibling else ""
             raise RefusedError(
                 f"{text} is already published by {described(view, publisher)}; publish another port, or remove "
-                "that service first."
+                f"that service first{how}."
             )
         if port.publish_mode == INGRESS and not port.force and (node := listening_node(view, port)) is not None:
             where = f"node {node_name(node)}" if sees(view)(node) else "a node"

@@ -217,8 +217,9 @@ class Deployment:
         owner = obj.spec.annotations.labels.get(STACK_LABEL)
         if owner != self._request.name:
             whose = f"belongs to the stack {owner}" if owner else "belongs to no stack"
+            remedy = "choose another name for the stack" if isinstance(obj, Service) else "declare it external"
             raise AlreadyExistsError(
-                f"The {kind.noun} {name} exists already and {whose}; rename it in the file, or declare it external."
+                f"The {kind.noun} {name} exists already and {whose}; rename it in the file, or {remedy}."
             )
         return cast("O", obj)
 

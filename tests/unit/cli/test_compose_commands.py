@@ -429,3 +429,11 @@ def test_down_names_what_other_stacks_use(swarm: Run) -> None:
     assert swarm("service", "create", "-d", "--name", "guest", "--network", "shop_default", "a").code == 0
     lines = [" ".join(line.split()) for line in swarm("down").out.splitlines()]
     assert [line for line in lines if "Removed" not in line] == ["Unchanged network shop_default used by service guest"]
+
+
+def test_a_clash_has_a_remedy_that_works(swarm: Run) -> None:
+    edit("  web:", "  site:")
+    assert "--prune" in swarm("up", "-d").err
+    assert "--prune" not in swarm("-p", "other", "up", "-d").err
+    swarm("service", "create", "-d", "--name", "other_db", "a")
+    assert "or choose another name for the stack" in swarm("-p", "other", "up", "-d", "db").err
