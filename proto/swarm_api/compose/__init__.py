@@ -5,6 +5,13 @@ Imports specs and syntax of swarm_api, and nothing of the command line: web page
 
 #: More are not looked for: aliases can repeat a mistake without end.
 MAX_PROBLEMS = 100
+_MAX_LENGTH = 1000  # of a sentence, which may quote a value of any size
+
+
+def _shortened(sentence: str) -> str:
+    """Without its middle, if it is long: it begins with the place, and ends with the remedy."""
+    half = _MAX_LENGTH // 2
+    return sentence if len(sentence) <= _MAX_LENGTH else f"{sentence[: half - 3]}...{sentence[-half:]}"
 
 
 class ComposeError(Exception):
@@ -13,6 +20,7 @@ class ComposeError(Exception):
     def __init__(self, *problems: str) -> None:
         if len(problems) > MAX_PROBLEMS:
             problems = (*problems[:MAX_PROBLEMS], f"There are more than {MAX_PROBLEMS} errors; correct these first.")
+        problems = tuple(map(_shortened, problems))
         super().__init__("\n".join(problems))
         self.problems = problems
 

@@ -78,3 +78,10 @@ def test_similar_names_are_suggested_only_while_that_is_quick(tmp_path: Path) ->
 )
 def test_it_is_understood(tmp_path: Path, text: str) -> None:
     assert images(tmp_path, text)["web"] == "x"
+
+
+@pytest.mark.parametrize("key", ["scale", "mem_limit", "restart", "stop_signal"])
+def test_an_error_does_not_repeat_a_long_value(tmp_path: Path, key: str) -> None:
+    with pytest.raises(ComposeError, match=f"compose.yaml:1: services.web.{key}") as caught:
+        images(tmp_path, f"services: {{web: {{image: x, {key}: {'z ' * 50_000}}}}}")
+    assert len(str(caught.value)) < 2000
