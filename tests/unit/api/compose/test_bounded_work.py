@@ -85,3 +85,9 @@ def test_an_error_does_not_repeat_a_long_value(tmp_path: Path, key: str) -> None
     with pytest.raises(ComposeError, match=f"compose.yaml:1: services.web.{key}") as caught:
         images(tmp_path, f"services: {{web: {{image: x, {key}: {'z ' * 50_000}}}}}")
     assert len(str(caught.value)) < 2000
+
+
+@pytest.mark.parametrize("keys", ['environment: {A: "a\\0"}', 'command: ["a\\0"]', 'entrypoint: ["a\\0"]'])
+def test_no_process_can_have_a_nul(tmp_path: Path, keys: str) -> None:
+    with pytest.raises(ComposeError, match=f"services.web.{keys.partition(':')[0]} has a NUL"):
+        images(tmp_path, f"services: {{web: {{image: x, {keys}}}}}")
