@@ -3,10 +3,12 @@
 from collections.abc import Collection
 
 import click
+from swarm_api.client.resources import make_filter
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import Project
-from swarm_api.control_pb2 import DeployStackResponse, StackChange
-from swarm_api.naming import name_in_stack
+from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, StackChange
+from swarm_api.kinds import name_of
+from swarm_api.naming import STACK_LABEL, name_in_stack
 from swarm_api.objects_pb2 import ObjectKind
 
 from swarm_cli.actions.build_images import Builder
@@ -45,6 +47,7 @@ def deploy(
     request.keep_services.extend(
         name_in_stack(stack, short) for short in project.defined if prune and short not in project.services
     )
+    _excuse_absent_dependencies(session, request)
     provide_images(session, conversion, Builder(local, quiet=wait.quiet), build=build)
     response = session.client.stacks.deploy(request)
     if response.previous_folder:
@@ -53,6 +56,18 @@ def deploy(
             "a name of its own with -p NAME."
         )
     conclude(session, response, wait, dry_run=dry_run)
+
+
+def _excuse_absent_dependencies(session: Session, request: DeployStackRequest) -> None:
+    """Make those optional that neither the request nor the cluster has, as after `--no-deps`: they would never come."""
+    requested = {spec.annotations.name for spec in request.services}
+    left_out = [one for spec in request.services for one in spec.depends_on if one.service not in requested]
+    if not left_out:
+        return
+    members = session.client.services.list(make_filter(labels={STACK_LABEL: request.name}))
+    deployed = {name_of(one) for one in members if not one.pending_delete}
+    for dependency in left_out:
+        dependency.optional |= dependency.service not in deployed
 
 
 def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool) -> None:

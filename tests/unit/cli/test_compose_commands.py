@@ -437,3 +437,12 @@ def test_a_clash_has_a_remedy_that_works(swarm: Run) -> None:
     assert "--prune" not in swarm("-p", "other", "up", "-d").err
     swarm("service", "create", "-d", "--name", "other_db", "a")
     assert "or choose another name for the stack" in swarm("-p", "other", "up", "-d", "db").err
+
+
+def test_no_deps_does_not_wait_for_what_is_not_deployed(cluster: ServedCluster, swarm: Run) -> None:
+    assert swarm("up", "--no-deps", "web", "--dry-run").code == 0
+    swarm("down")
+    assert swarm("up", "--no-deps", "web", "--timeout", "5").code == 0
+    assert sorted(slots(cluster)) == ["shop_web.1", "shop_web.2"]
+    assert swarm("up").code == swarm("stack", "plan").code == 0
+    assert not cluster.service("shop_web").spec.depends_on[0].optional
