@@ -238,6 +238,15 @@ async def test_a_missing_image_rejects_the_task_with_the_reason(
         assert worker.error() == why
 
 
+async def test_a_failed_pull_does_not_deny_an_image_that_is_there(tmp_path: Path) -> None:
+    async with at_work(tmp_path) as worker:
+        task = make_task()
+        task.spec.container.pull_policy = ContainerSpec.PULL_POLICY_ALWAYS
+        worker.assign(task)
+        await until(lambda: worker.state() == TaskState.TASK_STATE_REJECTED)
+        assert worker.error() == "image busybox:local could not be pulled: no registry has it"
+
+
 async def test_a_mount_that_a_link_leads_to_the_engine_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "innocent").symlink_to("/run/docker.sock")
     async with at_work(tmp_path) as worker:

@@ -272,7 +272,8 @@ class TaskExecutor:
         except UnavailableError:
             raise
         except EngineError as error:
-            reason = f"image {image} is not on this node and could not be pulled: {error}"
+            is_here = await self._run_in(self._starts, self._runtime.has_image, image)  # with the policy `always`
+            reason = f"image {image} {'' if is_here else 'is not on this node and '}could not be pulled: {error}"
             raise RefusedError(reason) from error
         for task_id in task_ids:
             self._post(PullAdvanced(task_id, is_complete=True))
