@@ -73,7 +73,9 @@ class Trial:
             for name, options in dependencies(service).items()
             if options.get("condition") == "service_completed_successfully"
         }
-        specs = {spec.annotations.name: spec for spec in convert(self._project, self._project.name).request.services}
+        request = convert(self._project, self._project.name).request
+        self._external_volumes = request.external_volumes
+        specs = {spec.annotations.name: spec for spec in request.services}
         never = RestartPolicy.CONDITION_NONE
         self._one_shots |= {self._shorts[name] for name, spec in specs.items() if spec.task.restart.condition == never}
         self._specs = {name: spec for name, spec in specs.items() if self._shorts[name] not in self._one_shots}
@@ -83,6 +85,8 @@ class Trial:
         start = time.monotonic()
         self._swarm.form()
         self._swarm.cli("cluster", "update", "--policy", "privileged")
+        for name in self._external_volumes:
+            self._swarm.cli("volume", "create", name)
         self._deploy(1)
         for name, (host, container) in self._containers().items():
             if marks := [f"{mount.target}/{name}" for mount in _volumes(self._specs[name]) if not mount.read_only]:

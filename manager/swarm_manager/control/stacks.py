@@ -22,7 +22,7 @@ from swarm_api.control_pb2 import (
     StackSummary,
 )
 from swarm_api.ids import new_id
-from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, VOLUME, Kind, O, Stored, kind_of, name_of, redacted
+from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, Kind, O, Stored, kind_of, name_of, redacted
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Network, Service, Stack
 from swarm_api.releases import Release, cluster_version
@@ -42,6 +42,7 @@ from swarm_manager.control.service_updates import restarted, returned_to, with_g
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_plan import add_details
 from swarm_manager.control.versions import plan_update
+from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.control.writes import Decide, check_spec, write
 from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.orchestrate.canary import is_held_back
@@ -132,7 +133,7 @@ class Deployment:
     def run(self) -> DeployStackResponse:
         """Decide all of it; raises ManagerError when any part is not possible."""
         request = self._request
-        self._require_volumes()
+        require_known_volumes(self._before, request.external_volumes)
         replaced = self._release_subnets()
         for network in request.networks:
             self._deploy_network(self._labelled(network))
@@ -156,20 +157,6 @@ class Deployment:
             if sees(self._txn)(follower):
                 self._note(follower, StackChange.ACTION_UPDATED)
         return DeployStackResponse(stack_id=stack_id, changes=self._summary, previous_folder=self._previous_folder())
-
-    def _require_volumes(self) -> None:
-        """Refuse an external volume that is new to the stack and unknown: a node would make an empty one."""
-        view = self._before
-        if cluster_version(view.cluster) < Release(0, 2):  # it has no `volume create`
-            return
-        members = members_of(view.services.values(), self._request.name)
-        mounted = {mount.source for service in members for mount in service.spec.task.container.mounts}
-        for name in self._request.external_volumes:
-            if name not in mounted and "{{" not in name and view.named(VOLUME, name) is None:
-                raise RefusedError(
-                    f"The cluster does not know the external volume {name}; run 'swarm-cli volume create {name}', and "
-                    f"if a node has its data already, 'swarm-cli volume move {name} NODE'."
-                )
 
     def _previous_folder(self) -> str:
         known = self._before.named(STACK, self._request.name)

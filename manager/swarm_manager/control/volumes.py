@@ -1,6 +1,6 @@
 """Volumes: which nodes have the data of which name.  The scheduler records them (`core/schedule/volumes.py`)."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from fnmatch import fnmatchcase
 
 from swarm_api.control_pb2 import (
@@ -21,6 +21,8 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import NODE, VOLUME, name_of
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Node, Volume, VolumeMove
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import ServiceSpec, VolumeSpec
 from swarm_api.states import has_options, is_moving
 from swarm_api.types_pb2 import Mount
@@ -35,6 +37,7 @@ from swarm_manager.core.schedule.volumes import local_volumes
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, RefusedError
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import first_few
 
@@ -50,7 +53,7 @@ class VolumeRpcs(ResourceServicer):
         """All volumes that pass the filter."""
         listed = await self._list(VOLUME, request, ListVolumesResponse)
         is_named = _named_by_services(self._store.snapshot)
-        listed.unused_ids.extend(one.id for one in listed.volumes if not is_named(one) and not is_moving(one))
+        listed.unused_ids.extend(one.id for one in listed.volumes if not is_named(name_of(one)) and not is_moving(one))
         return listed
 
     async def GetVolume(self, request: GetRequest) -> GetVolumeResponse:
@@ -88,7 +91,7 @@ def _new_volume(view: View, spec: VolumeSpec) -> Volume:
     check_spec(spec)
     refuse_taken_name(view, VOLUME, spec.annotations.name)
     volume = Volume(id=new_id(), spec=spec)
-    if has_options(volume) and _named_by_services(view)(volume):
+    if has_options(volume) and _named_by_services(view)(name_of(volume)):
         raise RefusedError(
             f"A service names the volume {name_of(volume)} already, and would not get these options; put them into its "
             "mount."
@@ -96,11 +99,28 @@ def _new_volume(view: View, spec: VolumeSpec) -> Volume:
     return volume
 
 
-def _named_by_services(view: View) -> Callable[[Volume], bool]:
-    """A test for whether any service mounts a volume, or has a template that may become its name."""
+def _named_by_services(view: View) -> Callable[[str], bool]:
+    """A test for whether any service mounts the volume of a name, or has a template that may become that name."""
     names = {name for service in view.services.values() for name in volume_patterns(service.spec.task)}
     patterns = [name for name in names if "*" in name]
-    return lambda volume: name_of(volume) in names or any(fnmatchcase(name_of(volume), one) for one in patterns)
+    return lambda name: name in names or any(fnmatchcase(name, one) for one in patterns)
+
+
+def require_known_volumes(view: View, names: Iterable[str]) -> None:
+    """Refuse an external volume that is not recorded and that no service mounts: a node would make an empty one.
+
+    The answer tells nothing about a volume that the caller may not use: its mount is refused elsewhere.
+    """
+    unrecorded = [name for name in names if view.named(VOLUME, name) is None and as_pattern(name) == name]
+    if not unrecorded or cluster_version(view.cluster) < Release(0, 2):  # 0.1 has no `volume create`
+        return
+    is_named = _named_by_services(view)
+    for name in unrecorded:
+        if grants(view).may("use", VOLUME.noun, name) and not is_named(name):
+            raise RefusedError(
+                f"The cluster does not know the external volume {name}; run 'swarm-cli volume create {name}', and "
+                f"if a node has its data already, record that with 'swarm-cli volume move {name} NODE'."
+            )
 
 
 def take_volume_options(view: View, spec: ServiceSpec) -> None:

@@ -425,6 +425,14 @@ def test_a_stack_keeps_the_external_volume_that_it_has(swarm: Run) -> None:
     assert swarm("up", "-d").code == 0
 
 
+def test_an_external_volume_may_be_one_that_another_service_mounts(swarm: Run) -> None:
+    mount = "type=volume,source=data,target=/data,volume-driver=shared"
+    assert swarm("service", "create", "-d", "--name", "other", "--mount", mount, "a").code == 0
+    edit("services:", "volumes: {data: {external: true}}\nservices:")
+    edit("image: db:1", "image: db:1\n    volumes: ['data:/data']")
+    assert swarm("up", "-d").code == 0
+
+
 def test_down_names_what_other_stacks_use(swarm: Run) -> None:
     assert swarm("service", "create", "-d", "--name", "guest", "--network", "shop_default", "a").code == 0
     lines = [" ".join(line.split()) for line in swarm("down").out.splitlines()]
