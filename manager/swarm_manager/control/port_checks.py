@@ -37,8 +37,8 @@ def refuse_taken_ports(view: View, spec: ServiceSpec, existing: Service | None) 
             publisher = on_hosts.get(key)
         if publisher is not None and publisher.id != own_id:
             stack = spec.annotations.labels.get(STACK_LABEL)
-            is_sibling = stack and stack == publisher.spec.annotations.labels.get(STACK_LABEL)
-            how = "; --prune does, if the compose file no longer has it" if is_sibling else ""
+            is_sibling = stack and sees(view)(publisher) and stack == publisher.spec.annotations.labels.get(STACK_LABEL)
+            how = " (with --prune, if the compose file no longer has it)" if is_sibling else ""
             raise RefusedError(
                 f"{text} is already published by {described(view, publisher)}; publish another port, or remove "
                 f"that service first{how}."
