@@ -131,7 +131,7 @@ class FetchProgress(_message.Message):
     COPIED_BYTES_FIELD_NUMBER: _builtins.int
     IS_COMPLETE_FIELD_NUMBER: _builtins.int
     chunks: _builtins.int
-    """until it is complete, an answer counts those of this call, also those that the node had already"""
+    """how many the copy has; before it is complete, how many this call has received"""
     digest: _builtins.bytes
     """of these chunks"""
     copied_bytes: _builtins.int

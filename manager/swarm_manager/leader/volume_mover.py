@@ -31,7 +31,8 @@ from swarm_manager.store.interface import Store
 M = TypeVar("M", bound=Message)
 _Work = Callable[[], Coroutine[Any, Any, None]]
 
-STALL_TIMEOUT_S = 60.0  # without progress: an attempt ends, and after failures the tasks start where they were
+STALL_TIMEOUT_S = 60.0  # of failures without progress; then the tasks start again where they were
+HANG_TIMEOUT_S = 300.0  # the same without a failure: the sender may serve others first, and a sync may take long
 RETRY_S = 1.0
 _MAX_RETRY_S = 60.0
 _CALL_TIMEOUT_S = 600.0  # to count or delete millions of files
@@ -159,11 +160,11 @@ class VolumeMover:
                     self._require_up(move.source_node_id)
                     if (reached := (progress.copied_bytes, progress.chunks)) > furthest:
                         furthest, advanced_at = reached, clock()
-                    elif clock() - advanced_at > STALL_TIMEOUT_S:
+                    elif clock() - advanced_at > HANG_TIMEOUT_S:
                         source, target = map(
                             self._store.snapshot.name_of_node, (move.source_node_id, move.target_node_id)
                         )
-                        raise UnavailableError(
+                        raise RefusedError(
                             f"The copy from {source} to {target} does not advance; check their disks and their link."
                         )
                     if clock() - noted_at > _MIN_PROGRESS_INTERVAL_S:

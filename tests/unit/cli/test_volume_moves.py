@@ -173,7 +173,7 @@ def test_after_a_failure_the_task_runs_where_it_was(
 def test_a_target_that_answers_but_does_not_advance_gives_the_task_back(
     swarm: Run, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(volume_mover, "STALL_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(volume_mover, "HANG_TIMEOUT_S", 0.01)
     nodes.progress = itertools.cycle([FetchProgress(copied_bytes=2), FetchProgress(copied_bytes=1)])
     move(swarm, "n3")
     nodes.ends_on("n2")
@@ -183,7 +183,7 @@ def test_a_target_that_answers_but_does_not_advance_gives_the_task_back(
 def test_a_copy_that_passes_over_what_it_has_advances(
     swarm: Run, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(volume_mover, "STALL_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(volume_mover, "HANG_TIMEOUT_S", 0.01)
     nodes.progress = (FetchProgress(copied_bytes=1, chunks=count) for count in range(100))
     move(swarm, "n3")
     nodes.ends_on("n3")
