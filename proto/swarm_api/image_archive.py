@@ -39,6 +39,11 @@ class Blob(NamedTuple):
         """Of an uncompressed layer, in a file that is named by its digest."""
         return cls(f"{_OCI}.layer.v1.tar", path.name, path.stat().st_size)
 
+    @property
+    def is_readable(self) -> bool:
+        """Whether `SavedImage.layer` can read it."""
+        return not self.media_type.endswith("+zstd")
+
     def descriptor(self) -> dict[str, str | int]:
         """How a manifest or an index refers to it."""
         return {"mediaType": self.media_type, "digest": self.digest, "size": self.size_bytes}

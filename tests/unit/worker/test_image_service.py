@@ -63,6 +63,20 @@ def test_an_export_that_cannot_be_sent_does_not_stay_on_the_disk(tmp_path: Path)
     assert not list(tmp_path.glob("exports/*"))
 
 
+@pytest.mark.parametrize(("layer", "is_reused"), [(b"\x1f\x8b", True), (b"\x28\xb5\x2f\xfd", False)])
+def test_the_containerd_store_reuses_only_layers_that_it_can_send(
+    tmp_path: Path, layer: bytes, is_reused: bool
+) -> None:
+    engine = Exporting(base := Content(layer), tmp_path)
+    engine.may_finish.set()
+    store = ImageStore(engine, tmp_path)
+    for _ in range(2):
+        prepared = store.prepare(base.config, {digest_of(layer): len(layer)}, tmp_path / "incoming")
+        assert list(prepared.present if is_reused else prepared.missing) == [digest_of(layer)]
+        assert not (prepared.missing if is_reused else prepared.present)
+    assert engine.exports == 1
+
+
 async def test_an_upload_that_stalls_does_not_hold_up_a_fetch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def requests() -> AsyncIterator[UploadImageRequest]:
         yield UploadImageRequest(manifest=ImageManifest(config=WEB.config, layer_sizes_bytes=[len(WEB.layer)]))
