@@ -36,6 +36,8 @@ _UPLOAD = "http url http://build-context-"  # how the build cache describes the 
 class BuildRpcs(ContainerRpcs):
     """Every RPC of builds.proto."""
 
+    _has_partial_context = False  # in the build cache
+
     async def BuildImage(self, requests: AsyncIterator[BuildImageRequest]) -> AsyncIterator[BuildImageResponse]:
         """Build an image; it ends with its caller, with its time, and before the disk is full."""
         start = (await anext(requests)).start
@@ -77,7 +79,8 @@ class BuildRpcs(ContainerRpcs):
             raise RefusedError(f"The image {start.image} could not be built: {error}") from error
         finally:
             work.cancel()
-            if not build.has_context:
+            self._has_partial_context |= not build.has_context
+            if self._has_partial_context:
                 self._background.start(self._drop_contexts())
             self._background.start(self._trim_cache(disk))
 
@@ -93,18 +96,20 @@ class BuildRpcs(ContainerRpcs):
         """Delete the uploads from the build cache, as soon as BuildKit has let go of them; no later build reads one."""
         for _ in range(_PRUNE_ATTEMPTS):
             await asyncio.sleep(_PRUNE_INTERVAL_S)
-            if self._builds:  # for a moment, BuildKit does not hold an upload that it needs
-                continue
-            with contextlib.suppress(EngineError):
+            try:
                 query = {"type": "build-cache"}  # before Docker 23 it measures the volumes, too
                 async with self._engine.request("GET", "/system/df", params=query, timeout_s=LONG_TIMEOUT_S) as usage:
                     records = (await usage.json()).get("BuildCache") or ()
                 uploads = [one for one in records if one["Description"].startswith(_UPLOAD)]
                 for one in uploads:
+                    if self._builds:  # for a moment, BuildKit does not hold an upload that it needs
+                        return  # the end of that build comes here again
                     await self._prune({"filters": json.dumps({"id": {one["ID"]: True}})})
-                if any(one["InUse"] for one in uploads):
-                    continue
-            return
+            except EngineError:
+                continue
+            if not any(one["InUse"] for one in uploads):
+                self._has_partial_context = False
+                return
 
     async def _prune(self, query: dict[str, str]) -> None:
         async with self._engine.request("POST", "/build/prune", params=query, timeout_s=LONG_TIMEOUT_S) as done:
