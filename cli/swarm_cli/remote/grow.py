@@ -86,7 +86,7 @@ class Growth:
             if settings.advertise_address not in (None, *(node.manager_address for node in nodes)):
                 raise InputError(
                     "The cluster exists already with other addresses; leave out --advertise-address. To give a new "
-                    "machine an address or a port, run 'swarm-cli join' on it with that option first."
+                    "machine an address or a port, join it by hand with 'swarm-cli join --advertise-address'."
                 )
         self._nodes = {node.id: node for node in nodes}
         self.manager_ids = {node.id for node in nodes if node.spec.role == NodeRole.NODE_ROLE_MANAGER}

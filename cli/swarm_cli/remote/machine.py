@@ -100,7 +100,7 @@ class Facts:
             and said.get("engine_package") in _WHOLE_OR_ABSENT,
             engine_runs=bool(said.get("engine_runs")),
             has_raftswarm=bool(said.get("cli")) and said.get("package") in _WHOLE_OR_ABSENT,
-            version=said.get("version", "")[:60],
+            version="" if said.get("package") == "config-files" else said.get("version", "")[:60],  # it was removed
             node_id=node_id,
             cluster_id=cluster_id,
             creator=said.get("creator", ""),

@@ -109,6 +109,10 @@ def test_an_address_that_others_cannot_use_is_not_advertised(address: str) -> No
     assert Facts.parse("kernel=Linux", address).address == ""
 
 
+def test_a_package_that_was_removed_tells_no_version() -> None:
+    assert Facts.parse("kernel=Linux\ncli=yes\npackage=config-files\nversion=0.1.0", "").version == ""
+
+
 def test_a_printed_command_runs_exactly_its_script(program: Callable[[str, str], None], machine: Make) -> None:
     program("ssh", 'exec sh -c "$3"')
     program("sudo", 'exec "$@"')
