@@ -43,7 +43,8 @@ class Session:
 
             # On a busy machine, starting Python takes a second.
             left_s = max(_ANSWER_WITHIN_S - (time.monotonic() - _STARTED_S), _MIN_BUDGET_S)
-            self._client = self.connect(min(left_s, CALL_BUDGET_S))
+            self._client = self.connect()
+            self._client.connection.first_budget_s = min(left_s, CALL_BUDGET_S)
             if self.stale:
                 self._print_staleness(self._client)
         return self._client

@@ -120,6 +120,7 @@ class ManagerConnection:
             raise NoManagerError("No manager's address is known; give one with --manager HOST:PORT.")
         self.endpoints = endpoints
         self._budget_s = budget_s
+        self.first_budget_s = budget_s  # of the first call that names none: a program may have little time left
         self._stale = stale
         self.on_answer: Callable[[], None] = lambda: None
         self.trusted_ca = ""  # what the last manager said that clients should trust (`trust_digest`); empty: nothing
@@ -178,7 +179,8 @@ class ManagerConnection:
         if self._stale and "stale" in request.DESCRIPTOR.fields_by_name:
             setattr(request, "stale", True)  # noqa: B010 - a field that reading requests have
         is_write = "request_id" in request.DESCRIPTOR.fields_by_name
-        budget_s = self._budget_s if budget_s is None else budget_s
+        if budget_s is None:
+            budget_s, self.first_budget_s = self.first_budget_s, self._budget_s
         attempts = _Attempts(self.endpoints, budget_s, is_write=is_write)
         while True:
             for index in self._order(attempts):

@@ -118,6 +118,14 @@ def test_what_only_root_may_do_waits_for_this_nodes_own_manager(
     connection.close()
 
 
+def test_only_the_first_call_has_the_first_budget(endpoints: Endpoints) -> None:
+    connection = ManagerConnection(endpoints(f"127.0.0.1:{free_port()}"), budget_s=0.2)
+    connection.first_budget_s = 0.1
+    with pytest.raises(errors.NoManagerError):
+        list_nodes(connection)
+    assert connection.first_budget_s == 0.2
+
+
 def test_no_one_listens(endpoints: Endpoints) -> None:
     address = f"127.0.0.1:{free_port()}"
     connection = ManagerConnection(endpoints(address), budget_s=0.3)
