@@ -49,9 +49,8 @@ class Session:
                 self._print_staleness(self._client)
         return self._client
 
-    def connect(self, budget_s: float | None = None) -> "Client":
+    def connect(self) -> "Client":
         """Another client for the same cluster, as each thread needs its own."""
-        from swarm_api.client.channel import CALL_BUDGET_S
         from swarm_api.client.client import Client
 
         return Client.connect(
@@ -59,7 +58,6 @@ class Session:
             context=self.context,
             state_dir=self.state_dir,
             run_dir=self.run_dir,
-            budget_s=budget_s or CALL_BUDGET_S,
             stale=self.stale,
         )
 

@@ -48,8 +48,10 @@ def pull(
     name = parse_image(image)
 
     def pull_as(remote: str, auth: Auth) -> None:
-        with api.call(PULL_IDLE_TIMEOUT_S) as client:
-            lines = client.pull(remote, stream=True, decode=True, auth_config=auth)
+        with (
+            api.call(PULL_IDLE_TIMEOUT_S) as client,
+            contextlib.closing(client.pull(remote, stream=True, decode=True, auth_config=auth)) as lines,
+        ):
             _follow(lines if progress is None else reported(lines, progress))
         if "@" not in image:
             _tag(api, remote, image)
@@ -75,8 +77,11 @@ def push(api: DockerApi, local: str, image: str, registry: RegistrySource) -> No
     def push_as(remote: str, auth: Auth) -> None:
         _tag(api, local, remote)
         try:
-            with api.call(PULL_IDLE_TIMEOUT_S) as client:
-                _follow(client.push(remote, stream=True, decode=True, auth_config=auth or {}))
+            with (
+                api.call(PULL_IDLE_TIMEOUT_S) as client,
+                contextlib.closing(client.push(remote, stream=True, decode=True, auth_config=auth or {})) as lines,
+            ):
+                _follow(lines)
         finally:
             if registry.insecure:
                 _untag(api, remote)
@@ -153,9 +158,17 @@ def reported(
 
 
 def _follow(lines: Iterable[dict[str, Any]]) -> None:
+    """Read a pull or a push to its end. UnavailableError if it stalls: the containerd store then repeats its lines."""
+    latest: dict[str, dict[str, Any]] = {}  # by layer
+    advanced_at = time.monotonic()
     for line in lines:
         if "error" in line:
             raise RefusedError(str(line["error"]))
+        layer = line.get("id", "")
+        if line != latest.get(layer) or line.get("status") == "Extracting":
+            latest[layer], advanced_at = line, time.monotonic()
+        elif time.monotonic() - advanced_at > PULL_IDLE_TIMEOUT_S:
+            raise UnavailableError("the transfer makes no progress")
 
 
 def _tag(api: DockerApi, image: str, name: str) -> None:
