@@ -361,5 +361,5 @@ def test_the_stopped_daemon_of_a_node_is_started(node_id: str, titles: list[str]
 
 def test_the_address_of_a_joining_machine_is_for_join(listed: dict[str, Machine], machine: Make) -> None:
     settings = Settings([], True, 0, advertise_address="192.0.2.1:3377")
-    with pytest.raises(InputError, match="run 'swarm-cli join' on it"):
+    with pytest.raises(InputError, match="swarm-cli join --advertise-address"):
         Growth(Machines(), Inventory("default", "cluster", {"n1": ""}), [machine("new")], settings)

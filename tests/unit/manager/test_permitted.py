@@ -321,6 +321,16 @@ async def test_a_service_mounts_only_volumes_of_its_namespace(
     assert isinstance(answer, api.CreateServiceResponse) is allowed
 
 
+async def test_a_deploy_does_not_tell_which_volumes_another_namespace_has(ask: Ask) -> None:
+    def naming(volume: str) -> api.DeployStackRequest:
+        return api.DeployStackRequest(name="shop", external_volumes=[volume], dry_run=True)
+
+    assert "does not know" in refused(
+        await ask("bob", "DeployStack", naming("shop_none")), grpc.StatusCode.FAILED_PRECONDITION
+    )
+    assert isinstance(await ask("bob", "DeployStack", naming("blog_none")), api.DeployStackResponse)
+
+
 @pytest.mark.parametrize(("partner", "allowed"), [("shop_service", True), ("blog_service", False)])
 async def test_a_service_shares_the_network_of_what_its_author_may_change(
     ask: Ask, store: MemoryStore, partner: str, allowed: bool

@@ -1,6 +1,7 @@
 """What a worker does around its engine's requests to registries."""
 
 import base64
+import contextlib
 import socket
 import threading
 from collections.abc import Iterator
@@ -52,16 +53,19 @@ def test_a_registry_out_of_reach_takes_few_words(said: str, reason: str) -> None
         registry.resolve(cast("Any", Unreachable()), "reg.example/web", [])
 
 
-@pytest.mark.parametrize("begins", [False, True])
-def test_a_pull_that_stalls_is_given_up(begins: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("line", ["none", "one", "the same again and again"])
+def test_a_pull_that_stalls_is_given_up(line: str, monkeypatch: pytest.MonkeyPatch) -> None:
     class Engine(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             self.wfile.write(b'HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{"ApiVersion": "1.41"}')
 
         def do_POST(self) -> None:
-            if begins:
+            if line != "none":
                 self.wfile.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n")
-            self.rfile.read()  # until the worker hangs up
+            with contextlib.suppress(OSError):  # until the worker hangs up
+                while line == "the same again and again":
+                    self.wfile.write(b"2\r\n{}\r\n")
+                self.rfile.read()
 
     monkeypatch.setattr(registry, "PULL_IDLE_TIMEOUT_S", 0.05)
     with HTTPServer(("127.0.0.1", 0), Engine) as server:
