@@ -11,6 +11,8 @@ from testbed.process import run
 from testbed.swarm import Swarm
 from tests.e2e.checkup import IMAGE, doctor, failures, join_line, refusal, serve, sh, wait_for_port, wait_for_traffic
 
+pytestmark = pytest.mark.soak
+
 PAGE = Path(__file__).parents[2] / "docs" / "operating" / "node-networks.md"
 
 

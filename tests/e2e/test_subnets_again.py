@@ -10,6 +10,8 @@ from testbed.cluster import Testbed
 from testbed.host import Host
 from testbed.swarm import Swarm
 
+pytestmark = pytest.mark.soak
+
 LOOP = """
 services:
   db:
@@ -35,9 +37,7 @@ def swarm(hosts: list[Host]) -> Swarm:
     return cluster
 
 
-@pytest.mark.parametrize(
-    "ipam", [pytest.param("{}", marks=pytest.mark.soak), '{ipam: {config: [{subnet: "10.200.0.0/24"}]}}']
-)
+@pytest.mark.parametrize("ipam", ["{}", '{ipam: {config: [{subnet: "10.200.0.0/24"}]}}'])
 def test_a_stack_comes_back_while_its_old_containers_still_stop(swarm: Swarm, tmp_path: Path, ipam: str) -> None:
     bad, good = tmp_path / "bad.yml", tmp_path / "good.yml"
     bad.write_text(LOOP.format(check="false", ipam=ipam))
