@@ -47,7 +47,7 @@ def deploy(
     request.keep_services.extend(
         name_in_stack(stack, short) for short in project.defined if prune and short not in project.services
     )
-    _excuse_absent_dependencies(session, request)
+    _make_absent_dependencies_optional(session, request)
     provide_images(session, conversion, Builder(local, quiet=wait.quiet), build=build)
     response = session.client.stacks.deploy(request)
     if response.previous_folder:
@@ -58,7 +58,7 @@ def deploy(
     conclude(session, response, wait, dry_run=dry_run)
 
 
-def _excuse_absent_dependencies(session: Session, request: DeployStackRequest) -> None:
+def _make_absent_dependencies_optional(session: Session, request: DeployStackRequest) -> None:
     """Make those optional that neither the request nor the cluster has, as after `--no-deps`: they would never come."""
     requested = {spec.annotations.name for spec in request.services}
     left_out = [one for spec in request.services for one in spec.depends_on if one.service not in requested]
