@@ -27,6 +27,11 @@ class Settings(DaemonSettings):
         return self.manager_dir / "keys"
 
     @property
+    def identity_key_file(self) -> Path:
+        """The key that endorses this manager's certificates for the Raft port."""
+        return self.manager_dir / "identity.key"
+
+    @property
     def audit_position_file(self) -> Path:
         """How much of the audit log was exported."""
         return self.manager_dir / "audit-exported"

@@ -492,7 +492,7 @@ class Node(_message.Message):
 
     @_builtins.property
     def certificate_fingerprints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Fingerprints of its latest certificates, newest last: they prove who it is when their CA was replaced meanwhile."""
+        """Fingerprints of its latest certificates, newest last: they prove who it is while their CA is replaced, and afterwards."""
 
     def __init__(
         self,
@@ -2034,6 +2034,26 @@ class Cluster(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ManagerKeysEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.bytes
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.bytes = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
@@ -2043,6 +2063,7 @@ class Cluster(_message.Message):
     RESTORATION_FIELD_NUMBER: _builtins.int
     KEYS_EXPOSED_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    MANAGER_KEYS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.str
     """With autolock: the key that encrypts the managers' data keys on disk. Only GetUnlockKey returns it."""
@@ -2064,6 +2085,10 @@ class Cluster(_message.Message):
     def restoration(self) -> Global___Restoration:
         """Set when the cluster was restored or recovered."""
 
+    @_builtins.property
+    def manager_keys(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
+        """Node id -> the public half of its manager's identity key. While the CA is replaced, only these keys make a manager."""
+
     def __init__(
         self,
         *,
@@ -2076,10 +2101,11 @@ class Cluster(_message.Message):
         restoration: Global___Restoration | None = ...,
         keys_exposed: _builtins.bool = ...,
         version: _builtins.str = ...,
+        manager_keys: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "restoration", b"restoration", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "keys_exposed", b"keys_exposed", "meta", b"meta", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "keys_exposed", b"keys_exposed", "manager_keys", b"manager_keys", "meta", b"meta", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -51,11 +51,14 @@ class RaftJoinRequest(_message.Message):
     RAFT_ADDRESS_FIELD_NUMBER: _builtins.int
     API_ADDRESS_FIELD_NUMBER: _builtins.int
     CSR_PEM_FIELD_NUMBER: _builtins.int
+    ENDORSEMENT_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """must be the caller's own"""
     raft_address: _builtins.str
     api_address: _builtins.str
     csr_pem: _builtins.bytes
+    endorsement: _builtins.str
+    """of the request's key, by the manager's identity key; the certificate carries it"""
     def __init__(
         self,
         *,
@@ -63,10 +66,11 @@ class RaftJoinRequest(_message.Message):
         raft_address: _builtins.str = ...,
         api_address: _builtins.str = ...,
         csr_pem: _builtins.bytes = ...,
+        endorsement: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_address", b"api_address", "csr_pem", b"csr_pem", "node_id", b"node_id", "raft_address", b"raft_address"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_address", b"api_address", "csr_pem", b"csr_pem", "endorsement", b"endorsement", "node_id", b"node_id", "raft_address", b"raft_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

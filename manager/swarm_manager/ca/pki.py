@@ -70,8 +70,17 @@ def issue_from_csr(
     cluster_id: str,
     now: datetime,
     validity: timedelta = DEFAULT_VALIDITY,
+    uri: str = "",
 ) -> bytes:
-    """A certificate (PEM) for the key that signed the request; PkiError when the request is not valid."""
+    """A certificate (PEM) for the key that signed the request, with `uri` among its names.
+
+    PkiError when the request is not valid.
+    """
+    return _issue(ca, requested_key(csr_pem), node_id, role, cluster_id, now, validity, uri)
+
+
+def requested_key(csr_pem: bytes) -> ec.EllipticCurvePublicKey:
+    """The key that signed the request; PkiError when the request is not valid."""
     try:
         csr = x509.load_pem_x509_csr(csr_pem)
         public_key = csr.public_key()
@@ -80,7 +89,7 @@ def issue_from_csr(
         raise PkiError(f"the certificate request cannot be read: {error}") from error
     if not proven:
         raise PkiError("the certificate request is not signed by the key it names")
-    return _issue(ca, _p256(public_key), node_id, role, cluster_id, now, validity)
+    return _p256(public_key)
 
 
 def new_secret() -> str:
@@ -96,6 +105,7 @@ def _issue(
     cluster_id: str,
     now: datetime,
     validity: timedelta,
+    uri: str,
 ) -> bytes:
     if role not in ROLES:
         raise PkiError(f"{role!r} is not a role; the roles are {', '.join(sorted(ROLES))}")
@@ -104,13 +114,13 @@ def _issue(
     if until <= now:
         raise PkiError("the certificate would be expired at birth: check the validity and the CA's own end")
     builder = certificate_builder(_name(node_id, role, cluster_id), issuer.subject, public_key, now, until)
-    for extension, critical in _leaf_extensions(node_id, role, key.public_key()):
+    for extension, critical in _leaf_extensions(node_id, role, key.public_key(), uri):
         builder = builder.add_extension(extension, critical=critical)
     return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
 
 
 def _leaf_extensions(
-    node_id: str, role: str, ca_key: ec.EllipticCurvePublicKey
+    node_id: str, role: str, ca_key: ec.EllipticCurvePublicKey, uri: str
 ) -> list[tuple[x509.ExtensionType, bool]]:
     client, server = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
     names, purposes = {
@@ -119,11 +129,12 @@ def _leaf_extensions(
         ROLE_MANAGER: ([node_id, NODE_SERVER_NAME], [client, server]),  # a node also serves its metrics
         ROLE_WORKER: ([node_id, NODE_SERVER_NAME], [client, server]),
     }.get(role, ([node_id], [client]))
+    uris = [x509.UniformResourceIdentifier(uri)] if uri else []
     return [
         (x509.BasicConstraints(ca=False, path_length=None), True),
         (key_usage(signs_certificates=False), True),
         (x509.ExtendedKeyUsage(purposes), False),
-        (x509.SubjectAlternativeName([x509.DNSName(name) for name in names]), False),
+        (x509.SubjectAlternativeName([*map(x509.DNSName, names), *uris]), False),
         (x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key), False),
     ]
 

@@ -8,6 +8,8 @@ Theory of operation
     It is made by the CA that the node trusts first, the one that issued the node's own certificate.  So the links
     follow a replacement of the CA in the same steps as the nodes (`rotation.py`).  It is valid for as long as its CA:
     whether a manager may take part is decided by the state, and managers whose clocks are wrong find each other.
+
+    The manager's identity key endorses it (`identity_key.py`).
 """
 
 from collections.abc import Callable
@@ -16,9 +18,12 @@ from swarm_api.objects_pb2 import Cluster
 from swarm_api.security.identity import CLOCK_SKEW, ROLE_RAFT, NodeCredentials, load_certificate, new_key_and_csr
 
 from swarm_manager.ca import pki, rotation
+from swarm_manager.ca.identity_key import IdentityKey
 
 
-def issue(authority: pki.CertificateAuthority, csr_pem: bytes, node_id: str, cluster_id: str) -> bytes:
+def issue(
+    authority: pki.CertificateAuthority, csr_pem: bytes, endorsement: str, node_id: str, cluster_id: str
+) -> bytes:
     """The certificate (PEM) for the key that signed the request; PkiError when the request is not valid."""
     begins = load_certificate(authority.certificate_pem).not_valid_before_utc + CLOCK_SKEW
     return pki.issue_from_csr(
@@ -29,15 +34,17 @@ def issue(authority: pki.CertificateAuthority, csr_pem: bytes, node_id: str, clu
         cluster_id=cluster_id,
         now=begins,
         validity=pki.CA_VALIDITY,
+        uri=endorsement,
     )
 
 
 class RaftCertificates:
     """Makes this manager's certificates as they are needed."""
 
-    def __init__(self, node: Callable[[], NodeCredentials]) -> None:
+    def __init__(self, node: Callable[[], NodeCredentials], key: IdentityKey) -> None:
         """`node` returns the node's present certificate, and the CAs that it trusts."""
         self._node = node
+        self._key = key
         self._made_for: tuple[bytes, bytes] | None = None
 
     def renewed(self, cluster: Cluster) -> NodeCredentials | None:
@@ -52,5 +59,5 @@ class RaftCertificates:
             return None
         self._made_for = node.ca_pem, authority.certificate_pem
         key_pem, csr_pem = new_key_and_csr()
-        certificate_pem = issue(authority, csr_pem, node.identity().node_id, cluster.id)
+        certificate_pem = issue(authority, csr_pem, self._key.endorse(csr_pem), node.identity().node_id, cluster.id)
         return NodeCredentials(node.ca_pem, certificate_pem, key_pem)

@@ -10,6 +10,9 @@ Theory of operation
 
     The managers accept certificates of both CAs from the first step to the end.  `trusted` is what nodes should trust
     at the moment, the CA of their own certificate first.  So its digest tells how far a node is.
+
+    A CA is replaced because someone may have its key.  So from the first step on, that key is not enough to pass for a
+    node or a manager (`doubted`): else a thief would have a forged certificate renewed, or be sent the next CA's key.
 """
 
 from datetime import datetime
@@ -49,6 +52,18 @@ def authority_trusted_by(root: RootCa, ca_pem: bytes) -> pki.CertificateAuthorit
         return None
     first = min(known, key=lambda of: ca_pem.index(of.certificate_pem))
     return pki.CertificateAuthority(first.certificate_pem, first.key_pem)
+
+
+def doubted(cluster: Cluster) -> list[bytes]:
+    """The certificates (PEM) of the CAs that are still trusted, but whose key a thief may have.
+
+    Their signature alone admits no one: the state must know the certificate, or the key that endorses it.
+    """
+    root = cluster.root_ca
+    if not root.HasField("rotation"):
+        return [root.certificate_pem] if cluster.keys_exposed else []
+    knew_the_next = cluster.keys_exposed or root.rotation.again
+    return [root.certificate_pem, root.rotation.certificate_pem] if knew_the_next else [root.certificate_pem]
 
 
 def begin(cluster: Cluster, now: datetime, *, force: bool) -> None:

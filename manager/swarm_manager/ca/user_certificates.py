@@ -11,6 +11,7 @@ from swarm_api.kinds import USER
 from swarm_api.objects_pb2 import User, UserCertificate
 from swarm_api.security.identity import fingerprint, load_certificate
 
+from swarm_manager.ca.rotation import doubted
 from swarm_manager.core.access.roles import ADMIN
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -95,9 +96,9 @@ def refusal(view: View, user_name: str, certificate_fingerprint: str) -> str:
     """Why the state does not admit this user's certificate; empty: it does.
 
     A cluster that an earlier version created has no users before it issues the first certificate to one.  Until then,
-    it admits every certificate of its CA.
+    it admits every certificate of its CA, unless that is being replaced.
     """
-    if not view.users:
+    if not view.users and not (view.cluster is not None and doubted(view.cluster)):
         return ""
     user = view.named(USER, user_name)
     if user is None:

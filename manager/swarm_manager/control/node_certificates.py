@@ -20,13 +20,13 @@ from swarm_api.security.identity import (
     ROLE_WORKER,
     CertificateError,
     fingerprint,
-    load_certificate,
 )
 from swarm_api.security.reissue_proof import check_proof, proven_identity
 from swarm_api.types_pb2 import NodeRole, NodeState
 
 from swarm_manager.ca import limited_tokens, rotation
 from swarm_manager.ca.issue import issue
+from swarm_manager.ca.node_certificates import remember
 from swarm_manager.control.writes import check_spec, write
 from swarm_manager.core.state.node_names import name_node
 from swarm_manager.core.state.objects import copy_of
@@ -42,7 +42,6 @@ from swarm_manager.store.managers import cluster_of, effective_role, peers
 
 _MAX_SILENT = 250  # nodes that joined and never reported: a machine reports within seconds
 _AUDITED_RENEWALS, _AUDITED_RENEWALS_PER_S = 10, 1 / 3600  # of one node, which must not push out other records
-_REMEMBERED = 3  # certificates of a node: the answer with the latest may have been lost
 
 
 class NodeCertificateRpcs(ServicerBase):
@@ -63,7 +62,7 @@ class NodeCertificateRpcs(ServicerBase):
             if limited_tokens.use(cluster.root_ca, caller().proof, timestamp(changes.wall_ns)):
                 changes.update(cluster)
             answer = _issued(cluster, self._store.raft, request.csr_pem, node.id, role)
-            _remember(node, answer.certificate_pem)
+            remember(node, answer.certificate_pem)
             changes.create(node)
             return answer
 
@@ -109,7 +108,7 @@ class NodeCertificateRpcs(ServicerBase):
             changed = copy_of(node)
             changed.was_manager |= node.role == NodeRole.NODE_ROLE_MANAGER and role != node.role
             changed.role = role
-            _remember(changed, answer.certificate_pem)
+            remember(changed, answer.certificate_pem, in_use=caller().fingerprint)
             if role == NodeRole.NODE_ROLE_MANAGER and may_rejoin(node):
                 changed.rejoined_with = fingerprint(answer.certificate_pem)
             changes.update(changed)
@@ -176,11 +175,3 @@ def _issued(
         ca_pem=rotation.trusted(cluster.root_ca),
         managers=peers(raft),
     )
-
-
-def _remember(node: Node, certificate_pem: bytes) -> None:
-    """Write into the node which certificate it has now."""
-    node.certificate_ends.FromDatetime(load_certificate(certificate_pem).not_valid_after_utc)
-    kept = [*node.certificate_fingerprints, fingerprint(certificate_pem)][-_REMEMBERED:]
-    node.ClearField("certificate_fingerprints")
-    node.certificate_fingerprints.extend(kept)

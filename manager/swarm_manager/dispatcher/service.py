@@ -25,15 +25,18 @@ from swarm_api.dispatcher_pb2 import (
     WaitAppliedRequest,
     WaitAppliedResponse,
 )
+from swarm_api.objects_pb2 import Node
 from swarm_api.security.trust_digest import trust_digest
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.states import is_restarting
 from swarm_api.types_pb2 import NODE_STATE_READY
 
+from swarm_manager.ca.node_certificates import remember
 from swarm_manager.ca.rotation import trusted
 from swarm_manager.core.cluster.heartbeats import period_ns, until_next_ns
 from swarm_manager.core.dispatch import NOTHING, Assignments
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
 from swarm_manager.dispatcher.bounds import refuse_description, shorten_reports, shorten_texts
@@ -43,7 +46,8 @@ from swarm_manager.dispatcher.tunnels import Tunnels
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.leadership import Leadership
-from swarm_manager.store.interface import Store
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Committed, Store
 from swarm_manager.store.managers import api_address, effective_role, peers
 
 
@@ -85,6 +89,8 @@ class DispatcherRpcs:
         node = (await self._store.read()).nodes.get(node_id)
         if node is None:
             raise DeniedError(f"Node {node_id} was removed from the cluster; leave, then join again.")
+        if caller().fingerprint and caller().fingerprint not in node.certificate_fingerprints:
+            await self._remember_certificate(node)
         session = self._sessions.open(node_id, request.boot_id, has_restarted=is_restarting(node))
         try:
             await self._reports.submit(node_id, [], request.description, request.address)
@@ -92,6 +98,14 @@ class DispatcherRpcs:
                 yield message
         finally:
             self._sessions.close(session)
+
+    async def _remember_certificate(self, node: Node) -> None:
+        """Record one that was made offline, or after the backup that was restored; a conflict ends the session."""
+        changed, changes = copy_of(node), ChangeSetBuilder()
+        remember(changed, caller().proof)
+        changes.update(changed)
+        if not isinstance(await self._store.propose(changes.change_set, self._sessions.term), Committed):
+            raise UnavailableError(f"Node {node.id} changed while its certificate was recorded; try again.")
 
     async def _messages(self, session: NodeSession) -> AsyncIterator[bytes]:
         while True:

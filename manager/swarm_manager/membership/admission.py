@@ -11,11 +11,13 @@ from swarm_api.objects_pb2 import Cluster
 from swarm_api.releases import VERSION, cluster_version, node_refusal
 from swarm_api.security.identity import ROLE_RAFT, NodeCredentials
 
+from swarm_manager.ca.identity_key import IdentityKey
 from swarm_manager.ca.raft_certificate import RaftCertificates
 from swarm_manager.config import Settings
 from swarm_manager.errors import StartError
 from swarm_manager.membership.join import Joined, join
 from swarm_manager.membership.members_file import load_members
+from swarm_manager.membership.pinned_keys import may_link
 from swarm_manager.raft.config import Member
 from swarm_manager.raft.consensus.replica import Replica
 from swarm_manager.raft.network.tls_identity import TlsIdentity
@@ -31,15 +33,19 @@ class Admission:
     def __init__(
         self, settings: Settings, node: NodeFile, own: Callable[[], NodeCredentials], peers: PeerChannels, store: Store
     ) -> None:
-        """`own` returns the node's present credentials."""
-        self.identity = TlsIdentity(node.node_id, node.cluster_id, role=ROLE_RAFT)
+        """`own` returns the node's present credentials.  StartError when the identity key cannot be used."""
+        self.identity = TlsIdentity(node.node_id, node.cluster_id, role=ROLE_RAFT, admits=self._admits)
         self.is_outdated = False  # whether the cluster continues without this manager's data
         self._settings = settings
         self._node = node
         self._own = own
         self._peers = peers
         self._store = store
-        self._certificates = RaftCertificates(own)
+        try:
+            self._key = IdentityKey(settings.identity_key_file)
+        except OSError as error:
+            raise StartError(f"{settings.identity_key_file} cannot be used: {error.strerror or error}") from error
+        self._certificates = RaftCertificates(own, self._key)
         self._joined: Joined | None = None
         self._cluster_at_start: Cluster | None = None
 
@@ -78,5 +84,8 @@ class Admission:
             self.identity.replace(made)
 
     async def _join(self) -> Joined:
-        self._joined = await join(self._settings, self._node, self._own(), self._peers)
+        self._joined = await join(self._settings, self._node, self._own(), self._key, self._peers)
         return self._joined
+
+    def _admits(self, node_id: str, certificate_der: bytes) -> bool:
+        return may_link(self.cluster(), self._own, node_id, certificate_der)

@@ -11,6 +11,7 @@ from swarm_api.node_file import NodeFile
 from swarm_api.raft_pb2 import RaftJoinRequest, RaftJoinResponse
 from swarm_api.security.identity import NodeCredentials, new_key_and_csr
 
+from swarm_manager.ca.identity_key import IdentityKey
 from swarm_manager.config import Settings
 from swarm_manager.errors import StartError
 from swarm_manager.membership.members_file import save_members
@@ -46,7 +47,9 @@ def seeds(node: NodeFile) -> tuple[str, ...]:
     return tuple(found)
 
 
-async def join(settings: Settings, node: NodeFile, own: NodeCredentials, peers: PeerChannels) -> Joined:
+async def join(
+    settings: Settings, node: NodeFile, own: NodeCredentials, key: IdentityKey, peers: PeerChannels
+) -> Joined:
     """Ask the managers in turn until one accepts this one; StartError when they refuse for good."""
     others = [address for address in node.managers if address != node.advertise_address]
     if not others:
@@ -57,6 +60,7 @@ async def join(settings: Settings, node: NodeFile, own: NodeCredentials, peers: 
         raft_address=raft_address(node.advertise_address),
         api_address=node.advertise_address,
         csr_pem=csr_pem,
+        endorsement=key.endorse(csr_pem),
     )
     backoff_s = _BACKOFF_S[0]
     while True:

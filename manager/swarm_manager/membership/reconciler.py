@@ -1,4 +1,4 @@
-"""Removes managers from Raft when their node is demoted or removed, and notes in each node where its manager is.
+"""Removes managers from Raft when their node is demoted or removed, and notes their addresses and identity keys.
 
 Members are added by RaftMembership.Join, when their process runs; here they are only removed.  The leader cannot remove
 itself: it transfers leadership, and its successor does it.
@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import NodeRole
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import RefusedError
+from swarm_manager.membership.pinned_keys import pinned
 from swarm_manager.pace import until_next
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Membership, Store
@@ -40,6 +41,7 @@ class ManagerReconciler:
             earlier, members = members, set(self._store.raft.members)
             self._sessions.wake(earlier - members)  # removed here or by their own request, they may become workers now
             await self._correct_nodes(term)
+            await self._pin_keys(term)
             await asyncio.sleep(until_next(_INTERVAL_S))
 
     def _members_to_remove(self) -> list[str]:
@@ -76,4 +78,11 @@ class ManagerReconciler:
                 changed.rejoined_with = "" if is_back else node.rejoined_with
                 changes.update(changed)
         if not changes.is_empty:
+            await self._store.propose(changes.change_set, term)
+
+    async def _pin_keys(self, term: int) -> None:
+        snapshot = self._store.snapshot
+        if snapshot.cluster is not None and (changed := pinned(snapshot, self._store.raft)) is not None:
+            changes = ChangeSetBuilder()
+            changes.update(changed)
             await self._store.propose(changes.change_set, term)

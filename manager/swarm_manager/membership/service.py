@@ -4,12 +4,14 @@ from swarm_api.addresses import raft_address
 from swarm_api.raft_pb2 import RaftJoinRequest, RaftJoinResponse, RaftLeaveRequest, RaftLeaveResponse, RaftMember
 from swarm_api.types_pb2 import NodeRole
 
-from swarm_manager.ca import raft_certificate, rotation
+from swarm_manager.ca import pki, raft_certificate, rotation
+from swarm_manager.ca.identity_key import endorser
 from swarm_manager.config import check_advertised_address
 from swarm_manager.control.writes import write
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError, StartError, sentence
+from swarm_manager.membership.pinned_keys import pinned
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -37,8 +39,10 @@ class MembershipRpcs(ServicerBase):
             raise BadRequestError(f"The manager at {request.api_address} must use {expected} for Raft, the next port.")
         cluster = cluster_of(self._store.snapshot)
         authority = rotation.authority(cluster.root_ca)
-        certificate_pem = raft_certificate.issue(authority, request.csr_pem, request.node_id, cluster.id)
-        await self._record_address(request)
+        key = endorser(request.endorsement, pki.requested_key(request.csr_pem))
+        endorsement = request.endorsement if key else ""  # a manager of 0.1 sends none
+        certificate_pem = raft_certificate.issue(authority, request.csr_pem, endorsement, request.node_id, cluster.id)
+        await self._record(request, key)
         if self._votes(request.node_id):  # it forgot what it has acknowledged, so it must not vote before it catches up
             await self._membership.remove_member(request.node_id)
         await self._membership.add_member(request.node_id, request.raft_address)
@@ -54,7 +58,9 @@ class MembershipRpcs(ServicerBase):
         member = self._store.raft.members.get(node_id)
         return member is not None and member.voter
 
-    async def _record_address(self, request: RaftJoinRequest) -> None:
+    async def _record(self, request: RaftJoinRequest, key: bytes) -> None:
+        """Write the manager's address and identity key into the state."""
+
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> RaftJoinResponse:
             node = snapshot.nodes.get(request.node_id)
             if node is None:
@@ -71,6 +77,8 @@ class MembershipRpcs(ServicerBase):
             changed.manager_address = request.api_address
             if changed != node:
                 changes.update(changed)
+            if (cluster := pinned(snapshot, self._store.raft, (node.id, key))) is not None:
+                changes.update(cluster)
             return RaftJoinResponse()
 
         await write(self._store, request, RaftJoinResponse, decide)

@@ -19,7 +19,6 @@ from swarm_api.security.identity import (
     ROLE_MANAGER,
     NodeCredentials,
     ca_digest,
-    fingerprint,
     make_token,
     new_key_and_csr,
     utc_now,
@@ -30,6 +29,7 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.ca import pki
+from swarm_manager.ca.node_certificates import remember
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address
@@ -75,8 +75,7 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
     node.spec.availability = request.availability
     file = NodeFile(node.id, cluster.id, ROLE_MANAGER, address, listen_address, (address,), request.data_path_address)
     credentials = sole_manager_credentials(file, ca)
-    node.certificate_ends.FromDatetime(credentials.identity().not_after)
-    node.certificate_fingerprints.append(fingerprint(credentials.certificate_pem))
+    remember(node, credentials.certificate_pem)
     try:
         settings.remove_leftovers()
         with contextlib.closing(KeyFile(LocalDisk(settings.key_dir))) as key_file:

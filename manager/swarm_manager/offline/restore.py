@@ -25,6 +25,7 @@ from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.audit import records
 from swarm_manager.ca import pki
+from swarm_manager.ca.node_certificates import remember
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
 from swarm_manager.core.state import codec
@@ -122,6 +123,12 @@ def _write(
     settings.remove_leftovers()
     address = reset.sole_manager.manager_address
     member = Member(reset.sole_manager.id, raft_address(address))
+    root = backup.cluster.root_ca
+    node = NodeFile(
+        member.node_id, backup.cluster.id, ROLE_MANAGER, address, listen_address, (address,), data_path_address
+    )
+    credentials = sole_manager_credentials(node, pki.CertificateAuthority(root.certificate_pem, root.key_pem))
+    remember(reset.sole_manager, credentials.certificate_pem)
     state = codec.dump(reset_cluster(backup.state, reset))
     with contextlib.closing(KeyFile(LocalDisk(settings.key_dir))) as key_file:
         raft_folder.prepare_swap(
@@ -131,11 +138,6 @@ def _write(
                 disk, member, state, index=reset.index, term=first_term(reset.restoration.epoch)
             ),
         )
-    root = backup.cluster.root_ca
-    node = NodeFile(
-        member.node_id, backup.cluster.id, ROLE_MANAGER, address, listen_address, (address,), data_path_address
-    )
-    ca = pki.CertificateAuthority(root.certificate_pem, root.key_pem)
-    save_sole_manager(settings, node, sole_manager_credentials(node, ca))
+    save_sole_manager(settings, node, credentials)
     raft_folder.commit_swap(settings)
     node.save(settings.node_dir)

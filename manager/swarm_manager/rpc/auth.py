@@ -4,7 +4,8 @@ Theory of operation
     TLS accepts any certificate of the cluster's CA or of a join token.  `Authenticator` decides from the
     signature which of the two it is, and so the caller's role.  It recognises in the state a node that was removed,
     and a manager that was demoted and still shows its old certificate.  The door then compares the role with the
-    RPC's rule.
+    RPC's rule.  While the CA is replaced, its signature is not enough: the state must know a node's certificate, as
+    it always must a person's.
 
     TLS checks a certificate when the connection begins, but connections live on: `Authenticator` checks its end with
     each call.
@@ -29,6 +30,7 @@ from typing import Protocol
 from swarm_api.security.identity import (
     GUEST,
     JOINER_MANAGER,
+    JOINER_ROLES,
     JOINER_WORKER,
     ROLE_ADMIN,
     ROLE_MANAGER,
@@ -41,6 +43,7 @@ from swarm_api.security.identity import (
 )
 from swarm_api.types_pb2 import NodeRole
 
+from swarm_manager.ca.rotation import doubted
 from swarm_manager.ca.trust import Trust, TrustSource
 from swarm_manager.ca.user_certificates import refusal
 from swarm_manager.core.state.snapshot import View
@@ -214,14 +217,15 @@ class Authenticator:
 
     def _forwarder(self, pem: bytes) -> str:
         """The node id of a manager that forwards a call."""
-        identity = self._identify(pem).identity
-        self._check_forwarder(identity.node_id, _ROLE_OF_CERTIFICATE.get(identity.role, ""))
+        known = self._identify(pem)
+        identity = known.identity
+        self._check_forwarder(identity.node_id, _ROLE_OF_CERTIFICATE.get(identity.role, ""), known.fingerprint)
         return identity.node_id
 
-    def _check_forwarder(self, node_id: str, role: str = MANAGER) -> None:
+    def _check_forwarder(self, node_id: str, role: str = MANAGER, shown: str = "") -> None:
         """Raise NotLeaderError unless this node is a manager: its caller has done nothing wrong."""
         try:
-            role = self._node_role(node_id, role)
+            role = self._node_role(node_id, role, shown)
         except DeniedError as error:
             raise NotLeaderError(f"The manager that was asked is out of the cluster ({error}); ask another.") from error
         if role != MANAGER:
@@ -267,14 +271,22 @@ class Authenticator:
             return role
         if role == USER and (why := refusal(view, identity.node_id, known.fingerprint)):
             raise DeniedError(why)
+        if role in JOINER_ROLES and cluster.keys_exposed:
+            raise DeniedError(
+                "a compromised node knew this join token, so it is being replaced: get the new one with 'swarm-cli "
+                "join-token'"
+            )
         if role not in (MANAGER, WORKER):
             return role
         if identity.cluster_id != cluster.id:
             raise DeniedError(f"the certificate of node {identity.node_id} belongs to another cluster")
-        return self._node_role(identity.node_id, role)
+        return self._node_role(identity.node_id, role, known.fingerprint)
 
-    def _node_role(self, node_id: str, role: str) -> str:
-        """The role that a node has of the one in its certificate; DeniedError when it was removed."""
+    def _node_role(self, node_id: str, role: str, shown: str) -> str:
+        """The role that a node has of the one in its certificate; DeniedError when it was removed, or may be forged.
+
+        `shown` is the certificate's fingerprint; empty: it was checked when the call began.
+        """
         view = self._store.snapshot
         if view.cluster is None:
             return role
@@ -283,6 +295,11 @@ class Authenticator:
             raise DeniedError(
                 f"node {node_id} was removed from the cluster: run 'swarm-cli leave --force' on it, then join it again "
                 "with a join token"
+            )
+        if shown and doubted(view.cluster) and shown not in node.certificate_fingerprints:
+            raise DeniedError(
+                f"the CA is being replaced, and the cluster has no record of this certificate of node {node_id}: run "
+                "'swarm-cli rejoin --token TOKEN' on it"
             )
         if role == MANAGER and node.role == NodeRole.NODE_ROLE_WORKER:
             return WORKER  # demoted, and still showing the certificate from before

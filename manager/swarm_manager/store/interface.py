@@ -25,6 +25,7 @@ class MemberStatus:
     voter: bool
     reachable: bool | None  # None: this manager has no link to it, so it cannot tell
     unreachable_s: float = 0.0  # how long this manager has had no link to it
+    certificate_der: bytes = b""  # what it shows on its link; empty without one
 
 
 @dataclass(frozen=True, slots=True)

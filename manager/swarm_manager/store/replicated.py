@@ -300,7 +300,12 @@ class ReplicatedStore:
 def _view_of(status: RaftStatus) -> RaftView:
     members = {
         node_id: MemberStatus(
-            node_id, address, node_id in status.voters, node_id in status.connected, status.unreachable_s[node_id]
+            node_id,
+            address,
+            node_id in status.voters,
+            node_id in status.connected,
+            status.unreachable_s[node_id],
+            status.certificates.get(node_id, b""),
         )
         for node_id, address in status.members.items()
     }

@@ -1,5 +1,7 @@
 """Replacing the CA: every step waits for the nodes, and no certificate is shown to one that does not trust its CA."""
 
+import asyncio
+import contextlib
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -14,26 +16,34 @@ from swarm_api.ca_pb2 import (
     RenewUserCertificateRequest,
     RotateCaRequest,
 )
+from swarm_api.dispatcher_pb2 import SessionRequest
 from swarm_api.kinds import redacted
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.security import identity
 from swarm_api.security.identity import NodeCredentials, identify, new_key_and_csr
 from swarm_api.security.join_token import JoinToken
 from swarm_api.security.reissue_proof import prove
-from swarm_api.types_pb2 import NodeState
+from swarm_api.types_pb2 import NodeRole, NodeState
 from swarm_manager.ca import pki
 from swarm_manager.ca.server_certificate import ServerCertificates
 from swarm_manager.ca.trust import TrustSource
 from swarm_manager.control.certificates import CaRpcs
 from swarm_manager.core.state.objects import copy_of
-from swarm_manager.errors import DeniedError
+from swarm_manager.dispatcher.reports import Reports
+from swarm_manager.dispatcher.service import DispatcherRpcs
+from swarm_manager.dispatcher.sessions import Sessions
+from swarm_manager.dispatcher.tunnels import Tunnels
+from swarm_manager.errors import DeniedError, NotLeaderError
 from swarm_manager.leader.ca_rotation import CaRotator
 from swarm_manager.rpc.auth import USER, Authenticator, Caller, Peer, set_caller
+from swarm_manager.rpc.caller_proof import LOCAL_ROOT, CallerProofs
 from swarm_manager.rpc.freshness import Freshness
 from swarm_manager.rpc.leadership import StoreLeadership
 from swarm_manager.store.interface import MemberStatus
 
+from tests.unit.manager.in_process_manager import Leads
 from tests.unit.manager.stores import MemoryStore, cluster, joiner, node
+from tests.unit.manager.test_wait_applied import no_dial
 
 OLD = pki.create_ca("c1", identity.utc_now())
 NONE, TRUST, ISSUE = (
@@ -135,10 +145,10 @@ async def test_each_step_waits_for_every_node_and_all_can_talk_all_the_time(mana
         await managed.authenticate(Peer(certificate_of_old_ca()))
 
 
-def certificate_of_old_ca(role: str = "swarm-manager") -> bytes:
+def certificate_of_old_ca(role: str = "swarm-manager", node_id: str = "w1") -> bytes:
     """What someone makes who copied the CA's key from a manager's disk."""
     _, csr = new_key_and_csr()
-    return pki.issue_from_csr(OLD, csr, node_id="w1", role=role, cluster_id="c1", now=identity.utc_now())
+    return pki.issue_from_csr(OLD, csr, node_id=node_id, role=role, cluster_id="c1", now=identity.utc_now())
 
 
 async def test_join_tokens_change_with_the_ca(managed: Managed) -> None:
@@ -230,3 +240,66 @@ async def test_the_next_cas_key_is_in_no_answer(managed: Managed) -> None:
     await managed.rotate()
     assert b"PRIVATE" not in redacted(managed.cluster).SerializeToString()
     assert b"PRIVATE" in managed.cluster.SerializeToString()
+
+
+def expose_keys(managed: Managed) -> None:
+    """What `node rm --compromised` commits first."""
+    changed = copy_of(managed.cluster)
+    changed.keys_exposed = True
+    managed.store.put(changed)
+
+
+@pytest.mark.parametrize("began_by", ["node rm --compromised", "ca rotate"])
+async def test_the_key_of_a_ca_that_is_being_replaced_makes_no_node(managed: Managed, began_by: str) -> None:
+    genuine = await managed.renew("w1")
+    if began_by == "ca rotate":
+        await managed.rotate()
+    else:
+        expose_keys(managed)
+    with pytest.raises(DeniedError, match="rejoin --token"):
+        await managed.authenticate(Peer(certificate_of_old_ca("swarm-worker")))
+    with pytest.raises(DeniedError):  # in a cluster without users, too
+        await managed.authenticate(Peer(certificate_of_old_ca("swarm-admin")))
+    assert (await managed.authenticate(Peer(genuine.credentials.certificate_pem))).id == "w1"
+
+
+async def test_nor_does_it_make_a_manager_that_forwards_calls_of_root(managed: Managed) -> None:
+    managed.store.put(node("m1", NodeRole.NODE_ROLE_MANAGER))
+    proof = CallerProofs(managed.store).make("/GetJoinTokens", LOCAL_ROOT, "socket")
+    thief = Peer(certificate_of_old_ca(node_id="m1"), proof, "/GetJoinTokens")
+    assert (await managed.authenticate(thief)).role == USER
+    expose_keys(managed)
+    with pytest.raises(NotLeaderError):
+        await managed.authenticate(thief)
+
+
+async def test_exposed_join_tokens_admit_no_one_until_they_are_replaced(managed: Managed) -> None:
+    secret = JoinToken.parse(managed.cluster.root_ca.join_tokens.manager).secret
+    leaf, _ = identity.joiner_leaf(secret, identity.JOINER_MANAGER, identity.utc_now())
+    assert (await managed.authenticate(Peer(leaf))).role == identity.JOINER_MANAGER
+    expose_keys(managed)
+    with pytest.raises(DeniedError, match="join-token"):
+        await managed.authenticate(Peer(leaf))
+
+
+async def test_a_node_that_loses_the_answers_to_its_renewals_is_not_forgotten(managed: Managed) -> None:
+    shown = Peer((await managed.renew("w1")).credentials.certificate_pem)
+    await managed.rotate()
+    for _ in range(5):
+        set_caller(await managed.authenticate(shown))
+        await managed.rpcs.RenewNodeCertificate(RenewNodeCertificateRequest(csr_pem=new_key_and_csr()[1]))
+    assert len(managed.store.snapshot.nodes["w1"].certificate_fingerprints) == 3
+
+
+async def test_a_certificate_that_was_made_offline_is_on_record_after_its_first_session(managed: Managed) -> None:
+    shown = Peer(certificate_of_old_ca("swarm-worker"))
+    sessions, reports = Sessions(lambda: 0.0), Reports(managed.store)
+    sessions.begin(managed.store.term)
+    committing = asyncio.create_task(reports.run(managed.store.term))
+    set_caller(await managed.authenticate(shown))
+    rpcs = DispatcherRpcs(managed.store, Leads(), sessions, reports, Tunnels(no_dial, str))
+    async with contextlib.aclosing(rpcs.Session(SessionRequest(description=node("w1").description))) as stream:
+        await anext(stream)
+    committing.cancel()
+    await managed.rotate()
+    assert (await managed.authenticate(shown)).id == "w1"

@@ -1,6 +1,7 @@
 """Who gets a certificate for the Raft port, which is as good as the cluster's state."""
 
 import itertools
+from pathlib import Path
 
 import pytest
 from google.protobuf.duration_pb2 import Duration
@@ -12,6 +13,7 @@ from swarm_api.security.identity import ROLE_RAFT, NodeCredentials, fingerprint,
 from swarm_api.security.reissue_proof import prove
 from swarm_api.types_pb2 import NodeRole
 from swarm_manager.ca import pki, rotation
+from swarm_manager.ca.identity_key import IdentityKey
 from swarm_manager.ca.raft_certificate import RaftCertificates
 from swarm_manager.control.certificates import CaRpcs
 from swarm_manager.core.state.objects import copy_of
@@ -86,6 +88,11 @@ class Managed:
 
 
 @pytest.fixture
+def key(tmp_path: Path) -> IdentityKey:
+    return IdentityKey(tmp_path / "identity.key")
+
+
+@pytest.fixture
 def managed() -> Managed:
     return Managed()
 
@@ -152,14 +159,14 @@ def node_after(state: Cluster) -> NodeCredentials:
     return NodeCredentials(rotation.trusted(state.root_ca), certificate_pem, key_pem)
 
 
-def test_managers_trust_each_other_through_each_step_of_a_ca_rotation() -> None:
+def test_managers_trust_each_other_through_each_step_of_a_ca_rotation(key: IdentityKey) -> None:
     """Nodes may be one step apart, and a manager that was off may have the state of the step before its node's."""
     states = states_of_a_rotation()
     shown = []
     for step, state in enumerate(states):
         for behind in (0, 1):
             own = node_after(state)
-            made = RaftCertificates(lambda own=own: own).renewed(states[max(0, step - behind)])
+            made = RaftCertificates(lambda own=own: own, key).renewed(states[max(0, step - behind)])
             if made is not None:
                 shown.append((step, made))
     assert len(shown) == 2 * len(states), "each step's state has the key of a CA that its node trusts"
@@ -168,17 +175,17 @@ def test_managers_trust_each_other_through_each_step_of_a_ca_rotation() -> None:
             assert identify(one.certificate_pem, other.ca_pem).role == ROLE_RAFT, (one_step, other_step)
 
 
-def test_a_state_from_before_the_ca_was_replaced_makes_none() -> None:
+def test_a_state_from_before_the_ca_was_replaced_makes_none(key: IdentityKey) -> None:
     before, *_, after = states_of_a_rotation()
     own = node_after(after)
-    assert RaftCertificates(lambda: own).renewed(before) is None
+    assert RaftCertificates(lambda: own, key).renewed(before) is None
 
 
-def test_it_is_made_again_only_for_another_ca_and_does_not_depend_on_clocks() -> None:
+def test_it_is_made_again_only_for_another_ca_and_does_not_depend_on_clocks(key: IdentityKey) -> None:
     state = states_of_a_rotation()[0]
     state.spec.certificate_validity.CopyFrom(Duration(seconds=14))
     own = node_after(state)
-    certificates = RaftCertificates(lambda: own)
+    certificates = RaftCertificates(lambda: own, key)
     made = certificates.renewed(state)
     assert made is not None
     assert certificates.renewed(state) is None

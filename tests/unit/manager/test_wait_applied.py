@@ -18,7 +18,7 @@ from tests.unit.manager.stores import cluster, furnished, node
 from tests.unit.manager.test_sessions import Clock
 
 
-async def _no_dial(*_: object) -> None:
+async def no_dial(*_: object) -> None:
     raise AssertionError("no tunnel is needed")
 
 
@@ -28,7 +28,7 @@ class Leader:
     def __init__(self) -> None:
         self.store, self.clock = furnished(cluster(), node("own"), node("other")), Clock()
         self.sessions, self.reports = Sessions(self.clock), Reports(self.store)
-        self.rpcs = DispatcherRpcs(self.store, Leads(), self.sessions, self.reports, Tunnels(_no_dial, str))
+        self.rpcs = DispatcherRpcs(self.store, Leads(), self.sessions, self.reports, Tunnels(no_dial, str))
         self.sessions.begin(self.store.term)
         self.streams = contextlib.AsyncExitStack()
         self.session_id = ""

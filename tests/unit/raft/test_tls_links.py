@@ -182,3 +182,12 @@ def test_frames_come_out_as_they_went_in(groups: list[list[bytes]]) -> None:
 def test_what_exceeds_the_time_slice_is_read_by_the_next_poll(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tls_link, "_SLICE_S", 0.0)
     send_and_compare([[bytes(40_000)], [b"x", b"y"], [bytes(90_000)], [b"z"]])
+
+
+def test_a_link_ends_when_its_peer_is_no_longer_admitted(sides: tuple[Side, Side]) -> None:
+    one, other = sides
+    poll_until_linked(one, other)
+    assert one.links.certificates() == {"a": one.identity.certificate_der, "b": other.identity.certificate_der}
+    one.identity.admits = lambda _, shown: shown != other.identity.certificate_der
+    one.links.tick()
+    assert one.told.up == []

@@ -53,6 +53,7 @@ class RaftStatus:
     members: Mapping[str, str]  # id: address
     voters: frozenset[str]
     connected: frozenset[str]
+    certificates: Mapping[str, bytes]  # DER: this member's own, and what the others show on their links
     unreachable_s: Mapping[str, float]  # how long there has been no link; 0 for those that have one
     responding: frozenset[str]  # as leader: the others heard from within the fallback timeout
     match_index: Mapping[str, int]  # as leader: the last entry that each member has on disk
@@ -94,12 +95,13 @@ class Replica:
         self._waited_s = 0.0
         self._longest_tick_s = 0.0
         self._job_problem = ""
+        self._links = TlsLinks(identity, self._poller, time.monotonic, listen=config.listen, seeds=config.seeds)
         try:
             self._core = RaftCore(
                 config,
                 machine,
                 disk=disk,
-                links=TlsLinks(identity, self._poller, time.monotonic, listen=config.listen, seeds=config.seeds),
+                links=self._links,
                 clock=time.monotonic,
                 rng=random.Random(),  # noqa: S311 - election timeouts are not secret
                 sleep=self._wait,
@@ -277,6 +279,7 @@ class Replica:
             members={member.node_id: member.address for member in membership.members.values()},
             voters=membership.voters,
             connected=core.transport.connected,
+            certificates=self._links.certificates(),
             unreachable_s={peer: core.transport.unreachable_s(peer) for peer in membership.members},
             responding=core.responding() if core.is_leader else frozenset(),
             match_index={peer: core.match_index(peer) for peer in membership.members if core.is_leader},

@@ -2,6 +2,7 @@
 
 import os
 import ssl
+from collections.abc import Callable
 from typing import Any, Protocol
 
 from swarm_manager.raft.errors import InvalidConfig
@@ -39,13 +40,21 @@ class TlsIdentity:
     There must be one before the Raft member starts: a member may have to read its own data first to make it.
     """
 
-    def __init__(self, node_id: str, cluster_id: str, *, role: str) -> None:
-        """`role` is what the certificates of all members must say."""
+    def __init__(
+        self, node_id: str, cluster_id: str, *, role: str, admits: Callable[[str, bytes], bool] = lambda *_: True
+    ) -> None:
+        """`role` is what the certificates of all members must say.
+
+        `admits` has the last word on a peer, given its id and certificate (DER).  The Raft thread asks it after the
+        handshake, and again in each tick, so it must be fast.
+        """
+        self.admits = admits
         self.node_id = node_id
         self.cluster_id = cluster_id
         self._role = role
         self.server: ssl.SSLContext
         self.client: ssl.SSLContext
+        self.certificate_der = b""
         self.generation = 0
 
     def replace(self, credentials: Credentials) -> None:
@@ -58,6 +67,7 @@ class TlsIdentity:
         self.server = _context(ssl.PROTOCOL_TLS_SERVER, credentials)
         self.server.num_tickets = 0  # no resumption: every link shows its certificate
         self.client = _context(ssl.PROTOCOL_TLS_CLIENT, credentials)
+        self.certificate_der = ssl.PEM_cert_to_DER_cert(credentials.certificate_pem.decode("ascii"))
         self.generation += 1
 
     def peer_id(self, certificate: dict[str, Any] | None) -> str | None:

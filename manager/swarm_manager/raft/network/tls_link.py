@@ -13,6 +13,7 @@ from swarm_manager.raft.network.tls_identity import TlsIdentity
 
 _LENGTH = struct.Struct(">I")
 ANY_MEMBER = ""  # as `dialled`: a member is expected there, we do not know which
+NOT_ADMITTED = "the peer's certificate is not admitted"
 MAX_FRAME_BYTES = 24 << 20
 _READ_BYTES = 256 << 10
 _MAX_READ_BYTES = 1 << 20  # in one poll; the rest stays in the socket, and the next poll reports it
@@ -62,6 +63,7 @@ class TlsLink:
         self.generation = 0
         self.ends_at = float("inf")
         self.peer: str | None = None
+        self.certificate_der = b""  # the peer's
         self.state = "connecting"
         self.began_at = self.received_at = self.sent_at = now
         self.outbox_bytes = 0
@@ -136,6 +138,10 @@ class TlsLink:
         peer = self._identity.peer_id(certificate)
         if peer is None or self.dialled not in (None, ANY_MEMBER, peer):
             self.close(f"the peer's certificate is not that of the expected manager ({self.dialled})")
+            return False
+        self.certificate_der = self._socket.getpeercert(binary_form=True) or b""
+        if not self._identity.admits(peer, self.certificate_der):
+            self.close(NOT_ADMITTED)
             return False
         self.state, self.peer = "up", peer
         self.dialled = peer if self.dialled is not None else None

@@ -24,7 +24,7 @@ from swarm_manager.raft.config import split_address
 from swarm_manager.raft.network.links import LinkHandler
 from swarm_manager.raft.network.poller import READ, Poller
 from swarm_manager.raft.network.tls_identity import TlsIdentity
-from swarm_manager.raft.network.tls_link import ANY_MEMBER, TlsLink
+from swarm_manager.raft.network.tls_link import ANY_MEMBER, NOT_ADMITTED, TlsLink
 
 _log = logging.getLogger(__name__)
 PING_S = 0.5
@@ -83,6 +83,11 @@ class TlsLinks:
         self._tick_at = 0.0
         self._renewed = (0, 0.0)  # our certificate's generation, and when it was first seen
 
+    def certificates(self) -> dict[str, bytes]:
+        """This manager's own certificate, and that of each peer with a link, by node id; DER."""
+        shown = {peer: link.certificate_der for peer, link in self._links.items()}
+        return {**shown, self._identity.node_id: self._identity.certificate_der}
+
     # ----------------------------------------------------------------------------------- links.Links
 
     def open(self, handler: LinkHandler) -> None:
@@ -136,6 +141,9 @@ class TlsLinks:
 
     def tick(self) -> float:
         """Dial, ping and close links when it is time; returns when to call it again at the latest."""
+        for link in [*self._links.values(), *self._retiring]:
+            if not self._identity.admits(link.peer or "", link.certificate_der):
+                link.close(NOT_ADMITTED)
         now = self._now()
         if now >= self._tick_at:
             self._tick_at = self._tick(now)
