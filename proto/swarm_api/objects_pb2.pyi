@@ -1978,6 +1978,7 @@ class RootCa(_message.Message):
     JOIN_TOKENS_FIELD_NUMBER: _builtins.int
     ROTATION_FIELD_NUMBER: _builtins.int
     LIMITED_TOKENS_FIELD_NUMBER: _builtins.int
+    RETIRED_PEM_FIELD_NUMBER: _builtins.int
     certificate_pem: _builtins.bytes
     key_pem: _builtins.bytes
     """never in a reply of the Control API"""
@@ -1991,6 +1992,10 @@ class RootCa(_message.Message):
 
     @_builtins.property
     def limited_tokens(self) -> _containers.RepeatedCompositeFieldContainer[Global___LimitedToken]: ...
+    @_builtins.property
+    def retired_pem(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The certificates of the latest CAs that were replaced: a node's files name one until the node has renewed them."""
+
     def __init__(
         self,
         *,
@@ -2000,10 +2005,11 @@ class RootCa(_message.Message):
         join_tokens: Global___JoinTokens | None = ...,
         rotation: Global___CaRotation | None = ...,
         limited_tokens: _abc.Iterable[Global___LimitedToken] | None = ...,
+        retired_pem: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["join_tokens", b"join_tokens", "rotation", b"rotation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_pem", b"certificate_pem", "digest", b"digest", "join_tokens", b"join_tokens", "key_pem", b"key_pem", "limited_tokens", b"limited_tokens", "rotation", b"rotation"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_pem", b"certificate_pem", "digest", b"digest", "join_tokens", b"join_tokens", "key_pem", b"key_pem", "limited_tokens", b"limited_tokens", "retired_pem", b"retired_pem", "rotation", b"rotation"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,7 +5,7 @@ Theory of operation
     it shows on the Raft port, and the certificate carries the endorsement as a URI.  The cluster object has the public
     halves (`membership/pinned_keys.py`).
 
-    The key alone is of no use: a certificate also takes the CA's key.  So it is not encrypted, and never replaced.
+    The key alone is of no use: a certificate also takes the CA's key.  So it is not encrypted, and not rotated.
 """
 
 import re
@@ -36,10 +36,11 @@ class IdentityKey:
         try:
             self._key = Ed25519PrivateKey.from_private_bytes(path.read_bytes())
         except (FileNotFoundError, ValueError):
+            if path.exists():
+                _log.warning("this manager's identity key is damaged, and is replaced", path=str(path))
             self._key = Ed25519PrivateKey.generate()
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_private(path, self._key.private_bytes_raw())
-            _log.info("made this manager's identity key", path=str(path))
 
     def endorse(self, csr_pem: bytes) -> str:
         """The endorsement of the key that signed this request."""

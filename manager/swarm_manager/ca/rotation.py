@@ -4,7 +4,7 @@ Theory of operation
     No node may meet a certificate whose CA it does not trust yet.  So there are three steps, and the leader takes the
     next one when all nodes have done the last (`leader/ca_rotation.py`):
 
-        trust   a next CA exists; nodes renew their certificates, and learn to trust both CAs
+        trust   a next CA and new join tokens exist; nodes renew their certificates, and learn to trust both CAs
         issue   nodes renew them again, and get certificates of the next CA; managers' API ports still show the old
         end     the next CA takes the old one's place, with new join tokens; nodes renew once more, and forget the old
 
@@ -25,6 +25,8 @@ from swarm_api.security.join_token import DIGEST_DIGITS
 
 from swarm_manager.ca import pki
 from swarm_manager.ca.unlock_key import new_unlock_key
+
+_RETIRED = 4  # a node that is further behind has no CA in common with the others
 
 
 def trusted(root: RootCa) -> bytes:
@@ -67,7 +69,8 @@ def doubted(cluster: Cluster) -> list[bytes]:
 
 
 def begin(cluster: Cluster, now: datetime, *, force: bool) -> None:
-    """Begin to replace the cluster's CA."""
+    """Begin to replace the cluster's CA.  The join tokens change at once: who has the CA's key has them, too."""
+    replace_join_tokens(cluster.root_ca)
     ca = pki.create_ca(cluster.id, now)
     started_at = Timestamp()
     started_at.FromDatetime(now)
@@ -91,10 +94,10 @@ def advance(cluster: Cluster, now: datetime) -> None:
 def replace_exposed(cluster: Cluster, now: datetime) -> None:
     """Replace every key that a compromised node knew: join tokens and unlock key at once, the CA step by step."""
     cluster.keys_exposed = False
-    replace_join_tokens(cluster.root_ca)
     if cluster.unlock_key:
         cluster.unlock_key = new_unlock_key()
     if cluster.root_ca.HasField("rotation"):  # the node may have known the next CA's key, too
+        replace_join_tokens(cluster.root_ca)
         cluster.root_ca.rotation.force = cluster.root_ca.rotation.again = True
     else:
         begin(cluster, now, force=True)
@@ -103,6 +106,7 @@ def replace_exposed(cluster: Cluster, now: datetime) -> None:
 def install(root: RootCa, ca: pki.CertificateAuthority) -> None:
     """Make this the only CA.  Join tokens name their CA, so they change, too."""
     root.ClearField("rotation")
+    root.retired_pem[:] = [*root.retired_pem, root.certificate_pem][-_RETIRED:]
     root.certificate_pem, root.key_pem = ca.certificate_pem, ca.key_pem
     root.digest = base36(int.from_bytes(ca_digest(ca.certificate_pem), "big"), DIGEST_DIGITS)
     replace_join_tokens(root)

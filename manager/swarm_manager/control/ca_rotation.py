@@ -11,8 +11,10 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.cluster.ca_progress import ca_progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
+from swarm_manager.errors import RefusedError
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import RaftView
 from swarm_manager.store.lookup import shown_name
 from swarm_manager.store.managers import cluster_of, unlinked_managers
 
@@ -27,6 +29,8 @@ class CaRotationRpcs(ServicerBase):
             cluster = cluster_of(snapshot)
             changed = copy_of(cluster)
             if not cluster.root_ca.HasField("rotation"):
+                if not request.force:
+                    _refuse_unpinned(snapshot, self._store.raft)
                 rotation.begin(changed, utc_now(), force=request.force)
             elif request.force:
                 changed.root_ca.rotation.force = True
@@ -55,4 +59,14 @@ class CaRotationRpcs(ServicerBase):
             waiting=sorted(shown_name(node) for node in progress.waiting),
             down=sorted(shown_name(node) for node in progress.down),
             ca_digest=root.digest,
+        )
+
+
+def _refuse_unpinned(view: Snapshot, raft: RaftView) -> None:
+    """Raise RefusedError when the others would refuse a manager's links: they do not know its identity key."""
+    keys = cluster_of(view).manager_keys
+    if keys and (unknown := sorted(raft.members.keys() - keys.keys())):
+        raise RefusedError(
+            f"Manager {view.name_of_node(unknown[0])} has had no link to the leader since the upgrade, so it would be "
+            "shut out: start it or demote it first, or go on without it with --force."
         )

@@ -88,4 +88,6 @@ class Admission:
         return self._joined
 
     def _admits(self, node_id: str, certificate_der: bytes) -> bool:
-        return may_link(self.cluster(), self._own, node_id, certificate_der)
+        joined = self._joined
+        is_behind = joined is not None and self._store.snapshot.index < joined.cluster.meta.version.index
+        return may_link(joined.cluster if joined and is_behind else self.cluster(), self._own, node_id, certificate_der)

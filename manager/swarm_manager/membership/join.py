@@ -8,6 +8,7 @@ import grpc
 import structlog
 from swarm_api.addresses import AddressError, join_address, raft_address, split_address
 from swarm_api.node_file import NodeFile
+from swarm_api.objects_pb2 import Cluster
 from swarm_api.raft_pb2 import RaftJoinRequest, RaftJoinResponse
 from swarm_api.security.identity import NodeCredentials, new_key_and_csr
 
@@ -26,10 +27,11 @@ _BACKOFF_S = (0.2, 5.0)  # between rounds over all managers: first and longest
 
 @dataclass(frozen=True, slots=True)
 class Joined:
-    """What the others answered: who they are, and the certificate for the Raft port."""
+    """What the others answered: who they are, the certificate for the Raft port, and whose links to accept."""
 
     members: tuple[Member, ...]
     credentials: NodeCredentials
+    cluster: Cluster
 
 
 def seeds(node: NodeFile) -> tuple[str, ...]:
@@ -69,7 +71,7 @@ async def join(
             if answer is not None:
                 members = tuple(Member(m.node_id, m.raft_address) for m in answer.members if m.node_id != node.node_id)
                 save_members(settings, members, joining=True)
-                return Joined(members, NodeCredentials(own.ca_pem, answer.certificate_pem, key_pem))
+                return Joined(members, NodeCredentials(own.ca_pem, answer.certificate_pem, key_pem), answer.cluster)
         await asyncio.sleep(backoff_s)
         backoff_s = min(backoff_s * 2, _BACKOFF_S[1])
 

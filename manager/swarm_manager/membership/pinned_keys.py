@@ -5,21 +5,21 @@ Theory of operation
     links.  While one is, a certificate of that CA must be endorsed by the key that is pinned for its node, and the
     leader pins only its own key and those of managers that join.
 
-    Certificates of other CAs need no pin.  So a manager whose state is old, or that replays a past replacement, accepts
-    the present leader.
+    The same holds for a CA that was replaced: TLS trusts it until the node has renewed its files.  Certificates of
+    later CAs need no pin.  So a manager that replays a past replacement accepts the present leader.
 """
 
 import ssl
 from collections.abc import Callable
 from functools import lru_cache
 
-from swarm_api.objects_pb2 import Cluster
+from swarm_api.objects_pb2 import Cluster, RootCa
 from swarm_api.releases import Release, cluster_version
 from swarm_api.security.identity import NodeCredentials, identify
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.ca.identity_key import endorser_of
-from swarm_manager.ca.rotation import doubted
+from swarm_manager.ca.rotation import doubted, trusted
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.interface import RaftView
@@ -33,14 +33,26 @@ def may_link(cluster: Cluster | None, own: Callable[[], NodeCredentials], node_i
 
     `own` returns this node's credentials, with the CAs that TLS trusts.
     """
-    if cluster is None or not cluster.manager_keys or not (in_doubt := doubted(cluster)):
+    if cluster is None or not cluster.manager_keys:
         return True
     if node_id in cluster.manager_keys and cluster.manager_keys[node_id] == endorser_of(certificate_der):
         return True
-    others_pem = own().ca_pem
-    for ca_pem in in_doubt:
-        others_pem = others_pem.replace(ca_pem, b"")
-    return _is_signed(certificate_der, others_pem)
+    # Ask for a good CA, and not for a bad one: TLS accepts some certificates whose issuer we would not recognise.
+    good_pem = trusted(cluster.root_ca) + own().ca_pem
+    for ca_pem in (*doubted(cluster), *cluster.root_ca.retired_pem):
+        good_pem = good_pem.replace(ca_pem, b"")
+    return _is_signed(certificate_der, good_pem)
+
+
+def for_links(cluster: Cluster) -> Cluster:
+    """What `may_link` reads of the cluster, and its version: nothing confidential."""
+    root = cluster.root_ca
+    public = Cluster(meta=cluster.meta, keys_exposed=cluster.keys_exposed, manager_keys=cluster.manager_keys)
+    public.root_ca.CopyFrom(RootCa(certificate_pem=root.certificate_pem, retired_pem=root.retired_pem))
+    if root.HasField("rotation"):
+        public.root_ca.rotation.CopyFrom(root.rotation)
+        public.root_ca.rotation.ClearField("key_pem")
+    return public
 
 
 def pinned(view: View, raft: RaftView, joining: tuple[str, bytes] | None = None) -> Cluster | None:

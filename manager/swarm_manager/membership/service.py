@@ -11,7 +11,7 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError, StartError, sentence
-from swarm_manager.membership.pinned_keys import pinned
+from swarm_manager.membership.pinned_keys import for_links, pinned
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -52,6 +52,7 @@ class MembershipRpcs(ServicerBase):
                 RaftMember(node_id=m.node_id, raft_address=m.raft_address, api_address=api_address(m)) for m in members
             ],
             certificate_pem=certificate_pem,
+            cluster=for_links(cluster_of(self._store.snapshot)),
         )
 
     def _votes(self, node_id: str) -> bool:

@@ -178,7 +178,7 @@ class Authenticator:
 
         def look(view: View) -> Caller:
             if caller.via:
-                self._check_forwarder(caller.via)
+                self._check_forwarder(caller.via, MANAGER, shown=None)
             if caller.proof == LOCAL_ROOT:
                 return caller
             return self._holder(caller.proof, caller.address, view, caller.via)
@@ -222,7 +222,7 @@ class Authenticator:
         self._check_forwarder(identity.node_id, _ROLE_OF_CERTIFICATE.get(identity.role, ""), known.fingerprint)
         return identity.node_id
 
-    def _check_forwarder(self, node_id: str, role: str = MANAGER, shown: str = "") -> None:
+    def _check_forwarder(self, node_id: str, role: str, shown: str | None) -> None:
         """Raise NotLeaderError unless this node is a manager: its caller has done nothing wrong."""
         try:
             role = self._node_role(node_id, role, shown)
@@ -282,10 +282,10 @@ class Authenticator:
             raise DeniedError(f"the certificate of node {identity.node_id} belongs to another cluster")
         return self._node_role(identity.node_id, role, known.fingerprint)
 
-    def _node_role(self, node_id: str, role: str, shown: str) -> str:
+    def _node_role(self, node_id: str, role: str, shown: str | None) -> str:
         """The role that a node has of the one in its certificate; DeniedError when it was removed, or may be forged.
 
-        `shown` is the certificate's fingerprint; empty: it was checked when the call began.
+        `shown` is the certificate's fingerprint; None: it was checked when the call began.
         """
         view = self._store.snapshot
         if view.cluster is None:
@@ -296,7 +296,7 @@ class Authenticator:
                 f"node {node_id} was removed from the cluster: run 'swarm-cli leave --force' on it, then join it again "
                 "with a join token"
             )
-        if shown and doubted(view.cluster) and shown not in node.certificate_fingerprints:
+        if shown is not None and doubted(view.cluster) and shown not in node.certificate_fingerprints:
             raise DeniedError(
                 f"the CA is being replaced, and the cluster has no record of this certificate of node {node_id}: run "
                 "'swarm-cli rejoin --token TOKEN' on it"

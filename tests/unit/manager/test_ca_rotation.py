@@ -33,7 +33,7 @@ from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import DispatcherRpcs
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.dispatcher.tunnels import Tunnels
-from swarm_manager.errors import DeniedError, NotLeaderError
+from swarm_manager.errors import DeniedError, NotLeaderError, RefusedError
 from swarm_manager.leader.ca_rotation import CaRotator
 from swarm_manager.rpc.auth import USER, Authenticator, Caller, Peer, set_caller
 from swarm_manager.rpc.caller_proof import LOCAL_ROOT, CallerProofs
@@ -152,8 +152,10 @@ def certificate_of_old_ca(role: str = "swarm-manager", node_id: str = "w1") -> b
 
 
 async def test_join_tokens_change_with_the_ca(managed: Managed) -> None:
-    before = copy_of(managed.cluster.root_ca.join_tokens)
+    leaked = copy_of(managed.cluster.root_ca.join_tokens)
     await managed.rotate(force=True)
+    before = copy_of(managed.cluster.root_ca.join_tokens)
+    assert before.manager != leaked.manager, "who has the old CA's key has the tokens, too"
     for _ in (TRUST, ISSUE):
         for name in ("w1", "w2"):
             await managed.renew(name)
@@ -303,3 +305,13 @@ async def test_a_certificate_that_was_made_offline_is_on_record_after_its_first_
     committing.cancel()
     await managed.rotate()
     assert (await managed.authenticate(shown)).id == "w1"
+
+
+async def test_it_does_not_begin_while_it_would_shut_out_a_manager(managed: Managed) -> None:
+    changed = copy_of(managed.cluster)
+    changed.manager_keys["m1"] = b"key"
+    managed.store.put(changed)
+    managed.store.members["w2"] = MemberStatus("w2", "10.0.0.2:2378", voter=True, reachable=False)
+    with pytest.raises(RefusedError, match=r"host-w2.*--force"):
+        await managed.rotate()
+    await managed.rotate(force=True)

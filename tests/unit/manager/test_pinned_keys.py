@@ -62,6 +62,17 @@ def test_the_cas_key_alone_makes_no_manager_while_it_is_in_doubt(
         assert not links(state, b"no certificate")
 
 
+@pytest.mark.parametrize("again", [False, True])
+def test_nor_afterwards_while_this_node_still_trusts_the_old_ca(
+    states: list[Cluster], key: IdentityKey, thief: IdentityKey, again: bool
+) -> None:
+    issue, after = states[2], copy_of(states[2])
+    after.root_ca.rotation.again = again
+    rotation.advance(after, utc_now())
+    assert links(after, certificate(key), node_at=issue)
+    assert not links(after, certificate(thief), node_at=issue)
+
+
 def test_the_next_ca_needs_no_pin_unless_the_thief_knew_it(states: list[Cluster], thief: IdentityKey) -> None:
     issue = states[2]
     shown = certificate(thief, rotation.authority(issue.root_ca))

@@ -110,6 +110,16 @@ async def test_a_manager_gets_one_until_it_votes(managed: Managed) -> None:
     assert managed.store.snapshot.index == before, "nor does a copy change the manager's address"
 
 
+async def test_who_joins_learns_whom_to_accept_before_it_has_the_state(managed: Managed) -> None:
+    changed = copy_of(managed.store.snapshot.cluster)
+    changed.manager_keys["m1"] = b"key"
+    rotation.begin(changed, identity.utc_now(), force=False)
+    managed.store.put(changed)
+    told = (await managed.join(managed.certificate_pem)).cluster
+    assert (rotation.doubted(told), dict(told.manager_keys)) == ([CA.certificate_pem], {"m1": b"key"})
+    assert b"PRIVATE" not in told.SerializeToString()
+
+
 async def test_with_the_managers_token_it_joins_again_without_its_vote(managed: Managed) -> None:
     managed.set_member(voter=True, reachable=False)
     first = await managed.rejoin()
