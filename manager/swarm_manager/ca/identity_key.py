@@ -29,7 +29,7 @@ _CONTEXT = b"raftswarm endorsement 1\n"
 
 
 class IdentityKey:
-    """The private half."""
+    """The key of this manager."""
 
     def __init__(self, path: Path) -> None:
         """Read the key, or make one where the file is missing or damaged.  Raises OSError."""
@@ -42,10 +42,15 @@ class IdentityKey:
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_private(path, self._key.private_bytes_raw())
 
+    @property
+    def public(self) -> bytes:
+        """The public half."""
+        return self._key.public_key().public_bytes_raw()
+
     def endorse(self, csr_pem: bytes) -> str:
         """The endorsement of the key that signed this request."""
         signature = self._key.sign(_statement(pki.requested_key(csr_pem)))
-        return f"{_PREFIX}{self._key.public_key().public_bytes_raw().hex()}:{signature.hex()}"
+        return f"{_PREFIX}{self.public.hex()}:{signature.hex()}"
 
 
 def endorser(endorsement: str, endorsed: PublicKeyTypes) -> bytes:

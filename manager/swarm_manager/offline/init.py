@@ -29,6 +29,7 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.ca import pki
+from swarm_manager.ca.identity_key import IdentityKey
 from swarm_manager.ca.node_certificates import remember
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin
@@ -78,6 +79,7 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
     remember(node, credentials.certificate_pem)
     try:
         settings.remove_leftovers()
+        cluster.manager_keys[node.id] = IdentityKey(settings.identity_key_file).public
         with contextlib.closing(KeyFile(LocalDisk(settings.key_dir))) as key_file:
             BootstrapFile(settings.bootstrap_file, key_file.create()).save(
                 _bootstrap_entry(cluster, node, ipv6=request.ipv6 or is_ipv6(split_address(address)[0]))

@@ -183,7 +183,7 @@ class ManagerProcess:
     def tokens(self) -> dict[str, str]:
         from swarm_api.control_pb2 import GetJoinTokensRequest
 
-        tokens = self.control.GetJoinTokens(GetJoinTokensRequest(), timeout=10).tokens
+        tokens = self.local.GetJoinTokens(GetJoinTokensRequest(), timeout=10).tokens
         return {"worker": tokens.worker, "manager": tokens.manager}
 
     @property

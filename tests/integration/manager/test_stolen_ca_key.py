@@ -8,7 +8,7 @@ import pytest
 from swarm_api.addresses import raft_address, split_address
 from swarm_api.ca_pb2 import RenewNodeCertificateRequest
 from swarm_api.ca_pb2_grpc import CaStub
-from swarm_api.control_pb2 import RemoveCompromisedNodeRequest
+from swarm_api.control_pb2 import GetClusterRequest, RemoveCompromisedNodeRequest, UpdateClusterRequest
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.security.identity import ROLE_MANAGER, ROLE_RAFT, NodeCredentials, new_key_and_csr, utc_now
 from swarm_manager.ca import pki, rotation
@@ -18,7 +18,7 @@ from swarm_manager.raft.storage.disk import LocalDisk
 from swarm_manager.raft.storage.encrypted_disk import open_folder
 from swarm_manager.store.offline import read_offline
 
-from tests.integration.manager.processes import ManagerProcess, api_ports, wait_for
+from tests.integration.manager.processes import FakeWorker, ManagerProcess, api_ports, wait_for
 from tests.integration.manager.test_three_managers import create, leader_of
 
 pytestmark = pytest.mark.integration
@@ -49,14 +49,22 @@ def is_greeted(manager: ManagerProcess, own: NodeCredentials) -> bool:
         return bool(connection.recv(1))
 
 
+def hold_at_first_step(leader: ManagerProcess) -> None:
+    """Add a node that counts as up and never renews its certificate: a replacement of the CA waits for it."""
+    cluster = leader.local.GetCluster(GetClusterRequest(), timeout=10).cluster
+    cluster.spec.node_down_after.FromSeconds(600)
+    leader.local.UpdateCluster(UpdateClusterRequest(version=cluster.meta.version, spec=cluster.spec), timeout=10)
+    FakeWorker(leader, leader.tokens()["worker"]).open(leader)
+
+
 def new_token(manager: ManagerProcess, before: Cluster) -> str | None:
     token = manager.tokens()["manager"]
     return None if token == before.root_ca.join_tokens.manager else token
 
 
 def test_the_thief_is_no_manager_and_the_others_go_on(managers: list[ManagerProcess], tmp_path: Path) -> None:
-    """No daemon renews the nodes' certificates here, so the replacement of the CA stays at its first step."""
     leader = leader_of(managers)
+    hold_at_first_step(leader)
     stolen, other = (manager for manager in managers if manager is not leader)
     stolen.kill()
     cluster = cluster_on_disk(stolen)
