@@ -219,6 +219,7 @@ def _furnished() -> MemoryStore:
     founded.root_ca.certificate_pem, founded.root_ca.key_pem = CA.certificate_pem, CA.key_pem
     manager, worker = node("m1", NodeRole.NODE_ROLE_MANAGER), node(WORKER_NODE)
     manager.rejoined_with = REJOINED_WITH
+    manager.certificate_fingerprints.append(REJOINED_WITH)
     for each in (manager, worker):
         each.description.resources.nano_cpus = 4_000_000_000
         each.description.resources.memory_bytes = 8 << 30
