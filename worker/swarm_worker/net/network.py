@@ -115,7 +115,7 @@ class NodeNetwork:
         except those that containers are still attached to.
         """
         with self._lock:
-            plan = make_plan(assignments, self._node_id, self._cluster_ports, self._underlay).reusing(self._plan)
+            plan = make_plan(assignments, self._node_id, self._cluster_ports, self._underlay, self._plan)
             full = self._is_invalid or self._clock() >= self._reconcile_at
             if self._wireguard is not None:  # what fails here is tried again, and reported, with everything else
                 full |= self._wireguard.is_lost or not Steps().run(self._wireguard.reopen_stuck, self._clock())

@@ -6,7 +6,7 @@ of assignments give equal plans in whatever order they come.
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address
@@ -116,6 +116,8 @@ class NetworkView:
     ipv6_subnet: str = ""  # empty: it has IPv4 only
     plain_names: tuple[tuple[str, tuple[str, ...]], ...] = ()  # (address, names) of plain containers on all nodes
     path_mtu: int = 0  # the largest packet between its nodes; 0: not known
+    refused: tuple[str, ...] = ()  # a sentence for each of its assignments that is invalid
+    source: tuple[bytes, ...] = field(default=(), compare=False, repr=False)  # its assignments, encoded
 
     @property
     def bridge(self) -> str:
@@ -227,13 +229,6 @@ class NetworkPlan:
         """The addresses of the nodes that share a network with this one."""
         return frozenset(g.node_address for n in self.networks.values() for g in n.gateways if g.node_address)
 
-    def reusing(self, before: "NetworkPlan | None") -> "NetworkPlan":
-        """An equal plan whose unchanged networks are those of an earlier one, with all that was derived from them."""
-        old = before.networks if before else {}
-        return replace(
-            self, networks={key: old[key] if old.get(key) == new else new for key, new in self.networks.items()}
-        )
-
     def of_family(self, family: Family) -> "NetworkPlan":
         """The networks and ports that have this IP version, with its addresses."""
         return self if family is IPV4 else self._in_ipv6
@@ -254,23 +249,34 @@ def make_plan(
     node_id: str,
     cluster_ports: frozenset[int] = frozenset(),
     underlay: Family = IPV4,
+    before: NetworkPlan | None = None,
 ) -> NetworkPlan:
     """The networking that a node with these assignments should have. Invalid ones are explained in `refused`.
 
     No service gets the cluster's own ports (`cluster_ports` and the overlay's), whatever the managers assign: nodes
     would lose the managers, and with them the way to remove the service.  `underlay` is the IP version between nodes.
+    Networks whose assignments are the same as in the node's plan `before` are taken from it, with all that was derived
+    from them.
     """
     items: dict[str | None, list[Assignment]] = defaultdict(list)
+    parts: dict[str, list[Assignment]] = defaultdict(list)  # by network id
     for assignment in assignments:
-        items[assignment.WhichOneof("item")].append(assignment)
-    builders: dict[str, _NetworkBuilder] = {}
+        kind = assignment.WhichOneof("item")
+        if kind in ("gateway", "endpoint", "service"):
+            parts[getattr(assignment, kind).network_id].append(assignment)
+        else:
+            items[kind].append(assignment)
+    earlier = before.networks if before else {}
+    networks: dict[str, NetworkView] = {}
     refused: list[str] = []
-    for assignment in (*items["network"], *items["gateway"], *items["endpoint"], *items["service"]):
-        try:
-            _add(builders, assignment, underlay)
-        except ValueError as error:
-            refused.append(f"The assignment {assignment.key} is invalid: {error}.")
-    networks = {network_id: builder.view(node_id) for network_id, builder in sorted(builders.items())}
+    for assignment in sorted(items["network"], key=lambda item: item.network.network_id):
+        if not assignment.network.macvlan:
+            key = assignment.network.network_id
+            try:
+                networks[key] = _view(assignment, parts[key], node_id, underlay, earlier.get(key))
+                refused += networks[key].refused
+            except ValueError as error:
+                refused.append(_refusal(assignment, error))
     published = (item.port for item in items["port"] if item.port.port.published_port)
     ingress = (item for item in published if item.port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS)
     ports = tuple(sorted(_port(networks, item, node_id) for item in ingress))
@@ -314,6 +320,26 @@ def reserved_range(subnet: str) -> str:
     return f"{network.network_address}/{ENGINE_SLICE_PREFIX_LENGTH}"
 
 
+def _view(
+    network: Assignment, parts: Sequence[Assignment], node_id: str, underlay: Family, before: NetworkView | None
+) -> NetworkView:
+    """A network with its gateways, endpoints and services. Raises ValueError if the network itself is invalid."""
+    source = tuple(map(Assignment.SerializeToString, (network, *parts)))
+    if before and before.source == source:
+        return before
+    builder = _NetworkBuilder(network.network)
+    for part in parts:
+        try:
+            builder.add(part, underlay)
+        except ValueError as error:
+            builder.refused.append(_refusal(part, error))
+    return builder.view(node_id, source)
+
+
+def _refusal(assignment: Assignment, error: ValueError) -> str:
+    return f"The assignment {assignment.key} is invalid: {error}."
+
+
 class _NetworkBuilder:
     """Collects what belongs to one network."""
 
@@ -330,8 +356,29 @@ class _NetworkBuilder:
         self.endpoints: list[EndpointView] = []
         self.services: list[ServiceView] = []
         self.plain_names = dict(_plain_names(network.plain_containers, network.attachable_range))
+        self.refused: list[str] = []
 
-    def view(self, node_id: str) -> NetworkView:
+    def add(self, assignment: Assignment, underlay: Family) -> None:
+        """Add a gateway, an endpoint or a service. Raises ValueError for an invalid one."""
+        match assignment.WhichOneof("item"):
+            case "gateway":
+                gateway = assignment.gateway
+                address, node_address = _address(gateway.address), _node_address(gateway.node_address, underlay)
+                part = _range_in(self.subnet, gateway.attachable_range)
+                self.gateways.append(GatewayView(gateway.node_id, address, node_address, gateway.overlay_key, part))
+                self.plain_names.update(_plain_names(gateway.plain_containers, part))
+            case "endpoint":
+                self.endpoints.append(_endpoint(assignment.endpoint, underlay))
+            case "service":
+                service = assignment.service
+                ports = tuple(sorted((one.name, _PROTOCOLS[one.protocol], one.target_port) for one in service.ports))
+                aliases, virtual_ip = tuple(sorted(set(service.aliases))), _optional_address(service.virtual_ip)
+                affinity = service.session_affinity == EndpointSpec.SESSION_AFFINITY_CLIENT_IP
+                self.services.append(
+                    ServiceView(service.service_id, service.name, aliases, virtual_ip, service.stack, affinity, ports)
+                )
+
+    def view(self, node_id: str, source: tuple[bytes, ...]) -> NetworkView:
         network = self.network
         return NetworkView(
             node_id=node_id,
@@ -354,31 +401,9 @@ class _NetworkBuilder:
             services=tuple(sorted(self.services)),
             attachable=network.attachable,
             attachable_range=_range_in(self.subnet, network.attachable_range),
+            refused=tuple(sorted(self.refused)),
+            source=source,
         )
-
-
-def _add(builders: dict[str, _NetworkBuilder], assignment: Assignment, underlay: Family) -> None:
-    """Add a network, or a gateway, endpoint or service to its network if this node takes part in it."""
-    match assignment.WhichOneof("item"):
-        case "network" if not assignment.network.macvlan:
-            builders[assignment.network.network_id] = _NetworkBuilder(assignment.network)
-        case "gateway" if assignment.gateway.network_id in builders:
-            gateway = assignment.gateway
-            address, node_address = _address(gateway.address), _node_address(gateway.node_address, underlay)
-            network = builders[gateway.network_id]
-            part = _range_in(network.subnet, gateway.attachable_range)
-            network.gateways.append(GatewayView(gateway.node_id, address, node_address, gateway.overlay_key, part))
-            network.plain_names.update(_plain_names(gateway.plain_containers, part))
-        case "endpoint" if assignment.endpoint.network_id in builders:
-            builders[assignment.endpoint.network_id].endpoints.append(_endpoint(assignment.endpoint, underlay))
-        case "service" if assignment.service.network_id in builders:
-            service = assignment.service
-            ports = tuple(sorted((port.name, _PROTOCOLS[port.protocol], port.target_port) for port in service.ports))
-            aliases, virtual_ip = tuple(sorted(set(service.aliases))), _optional_address(service.virtual_ip)
-            affinity = service.session_affinity == EndpointSpec.SESSION_AFFINITY_CLIENT_IP
-            builders[service.network_id].services.append(
-                ServiceView(service.service_id, service.name, aliases, virtual_ip, service.stack, affinity, ports)
-            )
 
 
 def _plain_names(containers: Iterable[PlainContainer], part: str) -> Iterator[tuple[str, tuple[str, ...]]]:

@@ -26,6 +26,16 @@ def test_the_order_of_assignments_makes_no_difference() -> None:
     assert sorted(plans[0].networks) == ["blue", "red"]
 
 
+def test_an_earlier_plan_gives_its_unchanged_networks_and_nothing_else() -> None:
+    same = [network("red", 1), endpoint("red", "web", 1, "nonsense"), network("blue", 2)]
+    before = plan(*same, endpoint("blue", "db", 1, "10.128.2.11"))
+    for changed in ([endpoint("blue", "db", 1, "10.128.2.11", serving=False)], []):
+        after = make_plan([*same, *changed], ME, before=before)
+        assert after == plan(*same, *changed) != before
+        assert after.networks["red"] is before.networks["red"]
+        assert len(after.refused) == 1
+
+
 def test_peers_are_the_addresses_on_other_nodes() -> None:
     red = plan(
         network("red", 1),
