@@ -44,7 +44,7 @@ def zones() -> Zones:
             task("in2", ("inner", "10.128.3.12"), dns=["192.0.2.53", "10.128.3.99", "bogus"]),
         )
     )
-    return Zones.from_json(json.loads(json.dumps(made.as_json())))
+    return Zones.from_json(json.loads(made.encode(1)))
 
 
 def ask(zones: Zones, name: str, client: str = PLAIN) -> list[str] | Verdict:

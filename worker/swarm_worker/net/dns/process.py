@@ -37,7 +37,7 @@ class ResolverProcess:
         self._run_dir = run_dir
         self._log_file = log_file
         self._arguments = [str(run_dir), str(resolv_conf), str(port)]
-        self._published: dict[str, Any] | None = None
+        self._published: str | None = None
         self._sequence = 0  # of the zones file; the first publish() always writes and loads it
         self._lock = threading.RLock()  # the watching thread may restart the resolver during publish()
         self._children: list[subprocess.Popen[bytes]] = []  # the newest last; earlier ones until they have ended
@@ -51,16 +51,16 @@ class ResolverProcess:
         Returns the gateway addresses that it cannot listen on, each with the reason. Raises ResolverError.
         """
         with self._lock:
-            document = zones.as_json()
-            changed = document != self._published or not (self._run_dir / resolver.ZONES_FILE).exists()
+            is_written = (self._run_dir / resolver.ZONES_FILE).exists()
+            changed = not is_written or zones.encode(self._sequence) != self._published
             if changed:
-                self._write(document)
+                self._write(zones)
             status = self._ensure()
             if changed or status["sequence"] != self._sequence:
                 status = self._command("load")
             if "failed" in status:
                 raise ResolverError(f"The resolver could not load its zones: {status['failed']}.")
-            self._published = document
+            self._published = zones.encode(self._sequence)
             errors: dict[str, str] = status["errors"]
             return errors
 
@@ -88,13 +88,12 @@ class ResolverProcess:
 
     # -- its files and its socket
 
-    def _write(self, document: dict[str, Any]) -> None:
+    def _write(self, zones: Zones) -> None:
         self._run_dir.mkdir(parents=True, exist_ok=True)
         path = self._run_dir / resolver.ZONES_FILE
         self._published, self._sequence = None, self._sequence + 1
-        data = json.dumps({**document, "sequence": self._sequence}).encode()
         try:
-            write_private(path, data, durable=False)
+            write_private(path, zones.encode(self._sequence).encode(), durable=False)
         except OSError as error:
             raise ResolverError(f"The zones file {path} could not be written: {error.strerror}.") from error
 
@@ -123,7 +122,7 @@ class ResolverProcess:
         """Start or replace the resolver unless one of this version runs, and watch it; return its status."""
         self._reap()
         status = self._status_or_none()
-        if status is None or status["version"] != resolver.version():
+        if status is None or (self._watch is None and status["version"] != resolver.version()):  # it reads all modules
             self._unwatch()
             status = self._start()
         if self._watch is None and not self._closed.is_set():

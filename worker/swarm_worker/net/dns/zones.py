@@ -9,6 +9,7 @@ A container lists two resolvers: its own node's, and another node's in case the 
 the client's own resolver gives.
 """
 
+import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -46,6 +47,11 @@ class NetworkZone:
     attachable_range: str = ""  # the addresses (CIDR) of this node's plain containers
     ipv6_subnet: str = ""  # empty: it has IPv4 only
     plain_containers: Mapping[str, Sequence[str]] = field(default_factory=dict)  # name -> addresses
+
+    @cached_property
+    def encoded(self) -> str:
+        """The zone as a JSON object."""
+        return json.dumps({**vars(self), "services": list(map(vars, self.services))})
 
 
 class Verdict(Enum):
@@ -87,21 +93,18 @@ class Zones:
 
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> "Zones":
-        """The inverse of as_json(). Raises KeyError, TypeError or ValueError for any other document."""
+        """The zones in a parsed zones file. Raises KeyError, TypeError or ValueError for any other document."""
         networks = {
             key: NetworkZone(**{**zone, "services": [Service(**service) for service in zone["services"]]})
             for key, zone in document["networks"].items()
         }
         return cls(networks, {address: Client(**client) for address, client in document["clients"].items()})
 
-    def as_json(self) -> dict[str, Any]:
-        """The zones as plain data, which they share with the result: a copy would take most of a change's time."""
-        return {
-            "networks": {
-                key: {**vars(zone), "services": list(map(vars, zone.services))} for key, zone in self.networks.items()
-            },
-            "clients": {address: vars(client) for address, client in self.clients.items()},
-        }
+    def encode(self, sequence: int) -> str:
+        """The zones file with this number, in JSON. Each zone is encoded once: a change seldom concerns all."""
+        networks = ", ".join(f"{json.dumps(key)}: {zone.encoded}" for key, zone in self.networks.items())
+        clients = json.dumps({address: vars(client) for address, client in self.clients.items()})
+        return f'{{"networks": {{{networks}}}, "clients": {clients}, "sequence": {sequence}}}'
 
     @property
     def gateways(self) -> frozenset[str]:
