@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from swarm_api.naming import vxlan_name
 from swarm_api.tunnel_addresses import tunnel_address
 from swarm_worker.net.overlay_keys import ROTATE_AFTER_S
 
@@ -113,6 +114,8 @@ def test_a_connection_outlives_the_move_into_the_tunnel_and_back(keyed: Cluster,
         move(keyed, net, encrypted=encrypted)
         stream.goes_on()
         assert leaks(keyed, there.address) is not encrypted
+        waits_ns = int(keyed.nodes[1].sh(f"cat /sys/class/net/{vxlan_name(net.id)}/gro_flush_timeout"))
+        assert bool(waits_ns) is encrypted, "segments from wireguard-go are merged, and no others wait"
 
 
 def test_a_connection_outlives_a_new_key(keyed: Cluster, tmp_path: Path) -> None:

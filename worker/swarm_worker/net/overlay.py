@@ -35,6 +35,7 @@ from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import IPV4, IPV6, Family, family_of
 from swarm_worker.net.netlink import IPRoute, exists, ignoring_not_found, kernel_errors
 from swarm_worker.net.plan import NetworkPlan, NetworkView, mac_of
+from swarm_worker.net.sysctl import merge_tunnelled_segments
 
 _VXLAN_OVERHEAD_BYTES, _WIREGUARD_OVERHEAD_BYTES = 30, 40  # each without its IP header
 _ON_DEVICE, _ON_BRIDGE = 2, 4  # NTF_SELF, NTF_MASTER
@@ -286,6 +287,8 @@ class Overlays:
         if (link.get_attr("IFLA_MTU"), link["state"]) != (spec.device_mtu, "up"):
             self._ip.link("set", index=index, mtu=spec.device_mtu, state="up")
         self._ip.brport("set", index=index, learning=0, unicast_flood=0)
+        if underlay.is_tunnel:
+            merge_tunnelled_segments(spec.device)
 
     def _create_device(self, spec: OverlaySpec, underlay: Underlay) -> None:
         where: dict[str, str | int] = {"vxlan_link": underlay.index}

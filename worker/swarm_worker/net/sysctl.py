@@ -1,9 +1,11 @@
 """The kernel settings that overlay networks, virtual IPs and published ports need."""
 
+import contextlib
 import json
 from pathlib import Path
 
 from swarm_api.atomic_file import write_private
+from swarm_api.naming import WIREGUARD_DEVICE
 
 from swarm_worker.net.commands import run
 from swarm_worker.net.errors import CommandError, KernelError
@@ -11,6 +13,8 @@ from swarm_worker.net.families import IPV4, Family
 from swarm_worker.net.host import autoconfigured_interfaces
 
 _PROC = Path("/proc/sys/net")
+_DEVICES = Path("/sys/class/net")
+_NEXT_SEGMENT_TIMEOUT_NS = 50_000
 
 
 class MachineSettings:
@@ -81,7 +85,7 @@ def ensure_ipv6_bridge(bridge: str) -> None:
 
 
 def ensure_localhost_routing(bridge: str) -> None:
-    """Accept answers to 127.0.0.1:PORT from this bridge. (ingress.py keeps containers out of 127.0.0.0/8.)"""
+    """Accept answers to 127.0.0.1:PORT from this bridge. (guard.py keeps containers out of 127.0.0.0/8.)"""
     _ensure(f"ipv4/conf/{bridge}/route_localnet", "1", "published ports on 127.0.0.1")
 
 
@@ -91,6 +95,17 @@ def ensure_answers_by_any_bridge(bridge: str) -> None:
     Published ports with `local` need that: their clients are outside of all overlay networks.
     """
     _ensure(f"ipv4/conf/{bridge}/rp_filter", "2", "published ports that keep the client's address")
+
+
+def merge_tunnelled_segments(device: str) -> None:
+    """Have a VXLAN device behind wireguard-go wait for a stream's next TCP segment, and pass them on as one (GRO).
+
+    The program delivers packets one by one, so each would pass the bridge and the firewall, and be acknowledged through
+    the tunnel.  The last segment of a message does not wait, and neither do other protocols.
+    """
+    if (_DEVICES / WIREGUARD_DEVICE / "tun_flags").exists():
+        with contextlib.suppress(OSError):  # where /sys is read-only, the network is only slower
+            (_DEVICES / device / "gro_flush_timeout").write_text(str(_NEXT_SEGMENT_TIMEOUT_NS))
 
 
 def _ensure(name: str, value: str, purpose: str) -> str:
