@@ -1,7 +1,7 @@
 """How fast the ways to a container are, without encryption.  All servers are on n2.
 
 Measured   one TCP stream (iperf3); requests over 16 open connections, and over a new one each (wrk, nginx);
-           --sample-s seconds each, one way after the other
+           --sample-s seconds each, one way after the other.  Then the same three by processor time (network_cost.py)
 Overlay    from a container on n1 to a task's address.  Peer: the same in Docker Swarm's overlay, in dnsrr mode
 VIP        from that container to the virtual IP.  Peer: to the task's address
 Mesh       from n3 to the published port of n2.  Peer: a port of `docker run -p` there
@@ -24,6 +24,7 @@ from bench.arena import TOOLS_IMAGE, Arena, hosts_up
 from bench.containers import running_container
 from bench.docker_swarm import DockerSwarm
 from bench.figures import Figure, Limit, Report
+from bench.network_cost import Ends, namespace_of, rates_of
 from bench.raftswarm import Raftswarm
 from bench.side import COMMAND, Side
 from testbed.host import Host
@@ -40,10 +41,11 @@ _ROWS = (  # ours, the peer, the least ratio
 
 @dataclass(frozen=True)
 class Way:
-    """From a container to a server that has nginx on `port`, and iperf3 on the next."""
+    """From a container to a server that has nginx on `port`, iperf3 on the next, and nothing on the third."""
 
     host: Host
     container: str
+    server: tuple[Host, str]  # its container
     target: str
     port: int = 80
 
@@ -59,6 +61,12 @@ class Way:
         if errors := re.search(r"(Socket errors|Non-2xx).*", said):
             print(f"  {self._url}: {errors[0]}", file=sys.stderr)
         return float(said.partition("Requests/sec:")[2].split()[0]) / 1000
+
+    def ends(self) -> Ends:
+        """The way to the third port, for a client and a server outside the containers."""
+        is_name = not self.target[0].isdigit()
+        address = self._run("dig", "+short", self.target).strip() if is_name else self.target
+        return Ends(namespace_of(self.host, self.container), namespace_of(*self.server), (address, self.port + 2))
 
     @property
     def _url(self) -> str:
@@ -89,6 +97,15 @@ def measure(options: Namespace, report: Report) -> None:
                 Figure(f"{ours}: {what}", unit, samples[ours], samples[peer], peer, [Limit("ratio", least=least)])
                 for ours, peer, least in _ROWS
             ]
+        report.figures += _by_processor_time(ways)
+
+
+def _by_processor_time(ways: dict[str, Way]) -> list[Figure]:
+    return [
+        Figure(f"{ours}: {what}, by processor time", "1000/s", rates[ours], rates[peer], peer)
+        for what, rates in rates_of({name: way.ends() for name, way in ways.items()}).items()
+        for ours, peer, _ in _ROWS
+    ]
 
 
 def _ways(arena: Arena) -> dict[str, Way]:
@@ -98,24 +115,24 @@ def _ways(arena: Arena) -> dict[str, Way]:
     ours.form()
     n1.run(["swarm-cli", "cluster", "update", "--overlay-encryption", "off"])
     peer.form()
-    our_client = _deploy(arena, ours, "swarm-cli", "-p", "8080-8081:80-81")
-    their_client = _deploy(arena, peer, "docker", "--endpoint-mode", "dnsrr")
-    n2.run(["docker", "run", "-d", "-p", "9080-9081:80-81", arena.image_id, *_SERVE])
-    n2.run(["docker", "run", "-d", "--network", "host", arena.image_id, *_SERVE])
+    our_client, our_server = _deploy(arena, ours, "swarm-cli", "-p", "8080-8082:80-82")
+    their_client, their_server = _deploy(arena, peer, "docker", "--endpoint-mode", "dnsrr")
+    published = n2.run(["docker", "run", "-d", "-p", "9080-9082:80-82", arena.image_id, *_SERVE]).stdout.strip()
+    direct = n2.run(["docker", "run", "-d", "--network", "host", arena.image_id, *_SERVE]).stdout.strip()
     outside = n3.run(["docker", "run", "-d", "--network", "host", arena.image_id, *COMMAND]).stdout.strip()
     return {
-        "Docker Swarm's overlay": Way(n1, their_client, "server"),
-        "overlay": Way(n1, our_client, "tasks.server"),
-        "virtual IP": Way(n1, our_client, "server"),
-        "docker -p": Way(n3, outside, n2.address, 9080),
-        "mesh, local task": Way(n3, outside, n2.address, 8080),
-        "direct": Way(n3, outside, n2.address),
-        "mesh, remote task": Way(n3, outside, n1.address, 8080),
+        "Docker Swarm's overlay": Way(n1, their_client, (n2, their_server), "server"),
+        "overlay": Way(n1, our_client, (n2, our_server), "tasks.server"),
+        "virtual IP": Way(n1, our_client, (n2, our_server), "server"),
+        "docker -p": Way(n3, outside, (n2, published), n2.address, 9080),
+        "mesh, local task": Way(n3, outside, (n2, our_server), n2.address, 8080),
+        "direct": Way(n3, outside, (n2, direct), n2.address),
+        "mesh, remote task": Way(n3, outside, (n2, our_server), n1.address, 8080),
     }
 
 
-def _deploy(arena: Arena, side: Side, program: str, *server_options: str) -> str:
-    """Start a client on n1 and a server on n2, in one overlay network; the client's container."""
+def _deploy(arena: Arena, side: Side, program: str, *server_options: str) -> tuple[str, str]:
+    """Start a client on n1 and a server on n2, in one overlay network; their containers."""
     first, network = arena.hosts[0], f"of-{program}"
     side.create_overlay(network)
     for name, node, options, command in (
@@ -124,4 +141,5 @@ def _deploy(arena: Arena, side: Side, program: str, *server_options: str) -> str
     ):
         where = ("--network", network, "--constraint", f"node.hostname=={node}")
         first.run([program, "service", "create", "-d", "--name", name, *where, *options, arena.image_id, *command])
-    return running_container(first, f"{side.service_label}=client")
+    label = side.service_label
+    return running_container(first, f"{label}=client"), running_container(arena.hosts[1], f"{label}=server")
