@@ -111,7 +111,7 @@ def node() -> Iterator[None]:
 
 def published(*, local: bool) -> ingress.Ports:
     targets = {PORT: Targets(("10.128.3.11 . 80",))}
-    return ingress.Ports(targets, frozenset({PORT} if local else ()), frozenset(), SUBNETS, frozenset({"sw-ingress"}))
+    return ingress.Ports(targets, frozenset({PORT} if local else ()), frozenset(), SUBNETS)
 
 
 def test_only_a_published_port_leads_into_an_overlay(node: None) -> None:

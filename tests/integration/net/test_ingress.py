@@ -128,7 +128,7 @@ def test_containers_do_not_reach_the_nodes_loopback(cluster: Cluster, web: list[
     arrived = "conntrack -L -p tcp --orig-port-dst 7000 2>/dev/null"
     n1.sh(attack)
     assert n1.sh(arrived) == ""
-    n1.sh("nft flush chain ip sw_ing raw")
+    n1.sh("nft flush chain ip sw_guard prerouting")
     n1.sh(attack)
     assert "dst=127.0.0.1" in n1.sh(arrived), "the guard is what kept it out"
     n1.sh("kill $(ss -lntpH 'sport = :7000' | grep -o 'pid=[0-9]*' | cut -d= -f2)")

@@ -41,7 +41,6 @@ PORTS = st.builds(
     ),
     local=st.frozensets(PORT_KEY),
     subnets=st.frozensets(st.sampled_from(["10.128.1.0/24", "10.128.2.0/24", "10.128.4.0/22"])),
-    bridges=st.frozensets(st.sampled_from(["sw-a", "sw-b"])),
 )
 
 GUARDS = st.builds(

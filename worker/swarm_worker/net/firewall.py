@@ -1,6 +1,6 @@
 """All of the node's firewall rules. Each table has its module:
 
-    sw_guard    guard.py          who may send packets to the overlays and open connections to the manager
+    sw_guard    guard.py          who may send packets to the overlays and the loopback, and connect to the manager
     sw_ports    port_guard.py     under which addresses a container may send
     sw_forward  forwarding.py     what the node forwards from and to containers
     sw_vip      virtual_ips.py    virtual IP -> endpoint

@@ -77,8 +77,9 @@ class Forwarding(Rules):
                 "  chain forward {",
                 "    type filter hook forward priority -10;",
                 f"    {_SMALL_SEGMENTS}",
+                *(["    iifname @internal iifname . oifname != @within drop"] if internal else []),
+                "    ct state established accept",  # most packets, without a lookup
                 "    iifname . oifname @within accept",
-                "    iifname @internal drop",
                 f'    oifname "{BRIDGE_PREFIX}*" ct state {{ invalid, untracked }} drop',
                 f'    oifname "{BRIDGE_PREFIX}*" ct state new ct status & dnat == 0 drop',
                 "  }",

@@ -9,6 +9,7 @@ So packets to this port are accepted only from nodes that share a network with t
                  Packets from nodes skip connection tracking, and with it NAT: no port published on this node takes them
                  Drops what comes through a WireGuard tunnel, but for overlay packets to this node: else tunnels would
                  lead containers and stolen nodes past the firewalls between the nodes
+                 Drops what containers send to 127.0.0.0/8, which a bridge routes for published ports (sysctl.py)
     input        drops what others send, except probes, which no device takes
     postrouting  drops what containers send through this node, whose address NAT would give them
 
@@ -27,7 +28,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from ipaddress import IPv4Network
 
-from swarm_api.naming import WIREGUARD_DEVICE
+from swarm_api.naming import BRIDGE_PREFIX, WIREGUARD_DEVICE
 from swarm_api.tunnel_addresses import ALL_TUNNELS, tunnel_subnet
 
 from swarm_worker.net.families import IPV4, Family, family_of
@@ -68,6 +69,7 @@ class Guard(Rules):
                 "  chain prerouting {",
                 "    type filter hook prerouting priority -310;",
                 f'    iifname "{WIREGUARD_DEVICE}" jump tunnels',
+                f'    {ip} daddr {self.family.loopback} iifname "{BRIDGE_PREFIX}*" drop',
                 "    meta l4proto tcp accept",
                 f'    udp dport {self.overlay_port} meta iifkind "bridge" fib saddr . iif oif missing drop',
                 f"    udp dport {self.overlay_port} {ip} saddr @nodes fib daddr type local notrack",
@@ -76,7 +78,7 @@ class Guard(Rules):
                 "    type filter hook input priority -10;",
                 f"    udp dport {self.overlay_port} {ip} saddr != @nodes udp length != {PROBE_BYTES} drop",
                 *(f"    udp dport {self.overlay_port} {match} drop" for match in self._outside_of_tunnels()),
-                f'    iifname != "lo" {to_cluster} {ip} saddr != @nodes {_refuse_more("clients", ip)}',
+                f'    {to_cluster} iifname != "lo" {ip} saddr != @nodes {_refuse_more("clients", ip)}',
                 "  }",
                 "  chain forward {",
                 "    type filter hook forward priority -10;",

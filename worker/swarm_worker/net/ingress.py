@@ -5,8 +5,6 @@
     postrouting         marked connections leave with this node's gateway address, so that answers return to this node
                         (a port with `local` only leads to endpoints on this node, and keeps the client's address)
     a port published at 127.0.0.1 leaves connections to other addresses alone: nothing listens there
-    raw                 the bridge may route 127.0.0.0/8 (for 127.0.0.1:PORT on the node itself), so packets that
-                        containers send there are dropped: they must not reach the node's local programs
 
 forwarding.py lets marked connections pass Docker's firewall.  Addresses in overlay networks are left to virtual_ips.py
 and the containers.
@@ -35,7 +33,6 @@ class Ports(Rules):
     local: frozenset[PortKey]  # ports that only lead to this node's endpoints, which see the client's address
     loopback: frozenset[PortKey]  # ports that only programs on this node reach
     subnets: frozenset[str]  # of all overlay networks
-    bridges: frozenset[str]  # that may route 127.0.0.0/8
     family: Family = IPV4
 
     def full(self) -> str:
@@ -47,17 +44,12 @@ class Ports(Rules):
                 f"delete table {ip} {TABLE}",
                 f"table {ip} {TABLE} {{",
                 f"  set overlays {{ type {address_type}; flags interval;{elements(self.subnets)} }}",
-                f"  set bridges {{ type ifname;{elements(frozenset(map(_quoted, self.bridges)))} }}",
                 *(f"  chain {_chain(key)} {{ {'; '.join(self._rules(key))}; }}" for key in sorted(self.targets)),
                 f"  map ports {{ type inet_proto . inet_service : verdict;{elements(ports)} }}",
                 "  chain select {",
                 # The kernel cannot route these to a container. A refusal makes clients of `localhost` try IPv4.
                 *(["    ip6 daddr { ::1, fe80::/10 } return"] if self.family is IPV6 else []),
                 f"    {ip} daddr != @overlays meta l4proto . th dport vmap @ports",
-                "  }",
-                "  chain raw {",
-                "    type filter hook prerouting priority -300;",
-                f"    {ip} daddr {self.family.loopback} iifname @bridges drop",
                 "  }",
                 "  chain prerouting {",
                 "    type nat hook prerouting priority -105;",
@@ -88,7 +80,6 @@ class Ports(Rules):
         lines += [f"flush chain {ip} {TABLE} {_chain(key)}" for key in closed]
         lines += [f"delete chain {ip} {TABLE} {_chain(key)}" for key in closed]
         lines += [element("delete", "overlays", subnet) for subnet in sorted(old.subnets - self.subnets)]
-        lines += [element("delete", "bridges", _quoted(name)) for name in sorted(old.bridges - self.bridges)]
         changed = changed_items(old.targets, self.targets)
         other_rules = (self.local ^ old.local) | (self.loopback ^ old.loopback)
         changed |= {key: self.targets[key] for key in other_rules if key in self.targets}
@@ -96,7 +87,6 @@ class Ports(Rules):
             lines.append(f"{'flush' if key in old.targets else 'add'} chain {ip} {TABLE} {_chain(key)}")
             lines += [f"add rule {ip} {TABLE} {_chain(key)} {rule}" for rule in self._rules(key)]
         lines += [element("add", "overlays", subnet) for subnet in sorted(self.subnets - old.subnets)]
-        lines += [element("add", "bridges", _quoted(name)) for name in sorted(self.bridges - old.bridges)]
         lines += [element("add", "ports", f"{_key(key)} : goto {_chain(key)}") for key in opened]
         return "".join(f"{line}\n" for line in lines)
 
@@ -119,10 +109,9 @@ def ports(plan: NetworkPlan) -> Ports:
         if port.targets
     }
     subnets = frozenset(network.subnet for network in plan.networks.values())
-    bridges = frozenset(network.bridge for network in plan.networks.values() if network.ingress)
     local = frozenset((port.protocol, port.published_port) for port in plan.ports if port.local)
     loopback = frozenset((port.protocol, port.published_port) for port in plan.ports if port.loopback)
-    return Ports(targets, local & targets.keys(), loopback & targets.keys(), subnets, bridges, plan.family)
+    return Ports(targets, local & targets.keys(), loopback & targets.keys(), subnets, plan.family)
 
 
 def port_conflicts(published: Iterable[PublishedPort], proc_net: Path = PROC_NET) -> list[str]:
@@ -145,7 +134,3 @@ def _chain(key: PortKey) -> str:
 
 def _key(key: PortKey) -> str:
     return f"{key[0]} . {key[1]}"
-
-
-def _quoted(name: str) -> str:
-    return f'"{name}"'

@@ -45,15 +45,10 @@ table ip sw_ing
 delete table ip sw_ing
 table ip sw_ing {
   set overlays { type ipv4_addr; flags interval; elements = { 10.128.2.0/24 }; }
-  set bridges { type ifname; elements = { "sw-ing" }; }
   chain port_tcp_8080 { ct mark set 0x7377; meta l4proto tcp dnat ip to numgen inc mod 1 map { 0 : 10.128.2.11 . 80 }; }
   map ports { type inet_proto . inet_service : verdict; elements = { tcp . 8080 : goto port_tcp_8080 }; }
   chain select {
     ip daddr != @overlays meta l4proto . th dport vmap @ports
-  }
-  chain raw {
-    type filter hook prerouting priority -300;
-    ip daddr 127.0.0.0/8 iifname @bridges drop
   }
   chain prerouting {
     type nat hook prerouting priority -105;
