@@ -21,7 +21,6 @@ ORPHAN_AFTER_S = 24 * 3600.0
 NODES_DUE_AFTER_S = 300.0  # after a restore: time to reconnect the old nodes to the new manager
 
 CERTIFICATE_VALIDITY_S = 90 * 24 * 3600.0
-RENEWAL_OVERDUE_SHARE = 0.1  # of the validity left; nodes renew when a fifth is left, at the latest
 
 TASK_HISTORY_LIMIT = 5  # SwarmKit keeps 5
 SERVICE_HISTORY_LIMIT = 10

@@ -14,14 +14,14 @@ from swarm_api.addresses import join_address, raft_address, split_address
 from swarm_api.checks import check_list
 from swarm_api.client.access import Credentials, Endpoint
 from swarm_api.client.probe import ProbeOutcome, probe
-from swarm_api.defaults import API_PORT, RENEWAL_OVERDUE_SHARE, SYSTEMD_UNIT, WIREGUARD_PORT
+from swarm_api.defaults import API_PORT, SYSTEMD_UNIT, WIREGUARD_PORT
 from swarm_api.doctor_pb2 import Check, CheckList, PrepareJoinRequest
 from swarm_api.doctor_pb2_grpc import DoctorStub
-from swarm_api.durations import duration
 from swarm_api.node_doctor_pb2 import ExamineRequest, ExamineResponse, Prober, SendProbesRequest, SendProbesResponse
 from swarm_api.node_pb2 import JoinRequest, StatusRequest
 from swarm_api.node_pb2_grpc import NodeControlStub
 from swarm_api.security.identity import CLOCK_SKEW, load_certificate, utc_now
+from swarm_api.security.renewal import overdue_warning
 from swarm_api.trace_pb2 import Probe
 
 from swarm_worker.config import Config
@@ -119,9 +119,9 @@ def about_certificate(identity: NodeIdentity, *, is_alone: bool) -> Check:
     now, ends = utc_now(), identity.certificate_ends
     if now < begins:
         return clock_before_certificate((begins - now).total_seconds(), "its own")
-    if is_alone and ends - now < RENEWAL_OVERDUE_SHARE * (ends - begins - CLOCK_SKEW):
-        left = duration((ends - now).total_seconds())
-        return warning(f"This node's certificate ends in {left} and was not renewed: see its daemon's log.")
+    left_s, validity_s = (ends - now).total_seconds(), (ends - begins - CLOCK_SKEW).total_seconds()
+    if is_alone and (overdue := overdue_warning("This node's", left_s, validity_s)):
+        return warning(overdue)
     return ok(f"Valid until {ends:%Y-%m-%d %H:%M} UTC.")
 
 

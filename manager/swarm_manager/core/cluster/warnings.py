@@ -3,12 +3,13 @@
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from swarm_api.defaults import CERTIFICATE_VALIDITY_S, RENEWAL_OVERDUE_SHARE
+from swarm_api.defaults import CERTIFICATE_VALIDITY_S
 from swarm_api.durations import duration
 from swarm_api.naming import node_name
 from swarm_api.node_claims import own_hostname, unaccepted
 from swarm_api.objects_pb2 import Cluster, Node
 from swarm_api.releases import RELEASE
+from swarm_api.security.renewal import overdue_warning
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.states import has_left, quorum_of
 from swarm_api.types_pb2 import NodeState
@@ -121,9 +122,7 @@ def _about_certificate(view: View, node: Node, now_ns: int) -> str:
     if left_s <= 0:
         return "Its certificate has ended: run 'swarm-cli rejoin --token TOKEN' on it."
     configured_ns = duration_ns(view.cluster.spec.certificate_validity) if view.cluster is not None else 0
-    if left_s < RENEWAL_OVERDUE_SHARE * (configured_ns / 1e9 or CERTIFICATE_VALIDITY_S):
-        return f"Its certificate ends in {duration(left_s)} and was not renewed: see its daemon's log."
-    return ""
+    return overdue_warning("Its", left_s, configured_ns / 1e9 or CERTIFICATE_VALIDITY_S)
 
 
 def _about_claims(node: Node) -> str:
