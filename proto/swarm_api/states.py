@@ -79,6 +79,11 @@ def quorum_of(voters: int) -> int:
     return voters // 2 + 1
 
 
+def has_engine(node: Node) -> bool:
+    """Whether the node is ready and its engine answers."""
+    return node.status.state == NODE_STATE_READY and not node.description.engine_error
+
+
 def has_left(node: Node) -> bool:
     """Whether the machine left the cluster; its node is listed until it is removed."""
     return node.status.message == LEFT

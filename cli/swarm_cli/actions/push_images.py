@@ -8,7 +8,7 @@ from swarm_api.client.errors import NotFoundError
 from swarm_api.image_names import digest_of
 from swarm_api.images_pb2 import ImageOnNode
 from swarm_api.naming import node_name
-from swarm_api.types_pb2 import NodeState
+from swarm_api.states import has_engine
 
 from swarm_cli.errors import CliError
 from swarm_cli.local import docker
@@ -49,11 +49,7 @@ def _upload(session: Session, name: str) -> str:
     """Send an image to one node, a manager if possible; its id."""
     from swarm_api.image_archive import SavedImage  # tarfile takes a while to import
 
-    nodes = [
-        node
-        for node in session.client.nodes.list()
-        if node.status.state == NodeState.NODE_STATE_READY and not node.description.engine_error
-    ]
+    nodes = list(filter(has_engine, session.client.nodes.list()))
     if not nodes:
         raise CliError("No node is ready to take images; 'swarm-cli node ls' says why.")
     node = min(nodes, key=lambda one: (one.description.disk.is_full, not one.manager_address, node_name(one)))

@@ -7,8 +7,8 @@ from typing import Any
 from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import Node, Service, Task, UpdateStatus
-from swarm_api.states import is_wanted, problem_of, state_name
-from swarm_api.types_pb2 import NodeState, TaskState
+from swarm_api.states import has_engine, is_wanted, problem_of, state_name
+from swarm_api.types_pb2 import TaskState
 
 from swarm_cli.render.events import event_style, rfc3339
 from swarm_cli.render.nodes import node_table
@@ -59,8 +59,7 @@ def id_of(row: Any) -> object:
 
 
 def _node_is_well(node: Node, data: Data) -> bool:
-    is_ready = node.status.state == NodeState.NODE_STATE_READY and not node.description.engine_error
-    return is_ready and node.id not in data.nodes.warnings
+    return has_engine(node) and node.id not in data.nodes.warnings
 
 
 def _service_is_well(service: Service, data: Data) -> bool:

@@ -15,8 +15,9 @@ from swarm_api.image_names import DOCKER_HUB, digest_in, is_digest, parse_image
 from swarm_api.images_pb2 import FindImageResponse, ImageOnNode
 from swarm_api.node_images_pb2 import OfferImageRequest
 from swarm_api.objects_pb2 import Node
+from swarm_api.states import has_engine
 from swarm_api.transfers_pb2 import TransferSource
-from swarm_api.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_READY
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 
 from swarm_manager.containers.transfers import located
 from swarm_manager.core.state.snapshot import View
@@ -36,11 +37,6 @@ _REMEDY = "'swarm-cli image push' puts yours on the nodes"
 
 #: The id that each node has for a name; empty: none. A node that did not answer is left out.
 Claims = Mapping[str, str]
-
-
-def has_engine(node: Node) -> bool:
-    """Whether the node can be asked about images."""
-    return node.status.state == NODE_STATE_READY and not node.description.engine_error
 
 
 def is_manager(node: Node) -> bool:

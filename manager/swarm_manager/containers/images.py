@@ -26,6 +26,7 @@ from swarm_api.kinds import NODE, SERVICE
 from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
 from swarm_api.objects_pb2 import Node, Service
 from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.containers import image_sources as sources
@@ -110,7 +111,7 @@ class ImageRpcs:
         if "@" in name or (request.id and not is_digest(request.id)):
             raise BadRequestError("an image is spread under REPOSITORY:TAG, and its id is sha256: and 64 digits")
         view = await self._store.catch_up()
-        targets = {node.id: node for node in view.nodes.values() if sources.has_engine(node)}
+        targets = {node.id: node for node in view.nodes.values() if has_engine(node)}
         for node in targets.values():
             require(view, ["update"], "node", permission_name(node))
         managers = [node.id for node in targets.values() if sources.is_manager(node)]
@@ -170,7 +171,7 @@ class ImageRpcs:
         async with nullcontext(sources.Readers()) if request.everywhere else self._turn(name, reader) as readers:
             view = self._store.snapshot
             others = _like(view, reader)
-            asked = [node for node in others if sources.has_engine(node)]
+            asked = [node for node in others if has_engine(node)]
             if request.everywhere:
                 claims = await self._survey_all(name, reader, [node.id for node in asked])
             else:

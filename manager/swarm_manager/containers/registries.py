@@ -7,7 +7,8 @@ from swarm_api.naming import name_error
 from swarm_api.objects_pb2 import Node
 from swarm_api.registries_pb2 import CheckLoginRequest, PublishImageRequest, ResolveImageRequest
 from swarm_api.spec.validation_container import image_problems
-from swarm_api.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_READY
+from swarm_api.states import has_engine
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 
 from swarm_manager.containers.use_audit import Record, UseAudit
 from swarm_manager.control.permitted import find, require
@@ -80,4 +81,4 @@ def require_image_for(view: View, service: str, *images: str) -> None:
 
 def working_nodes(view: View) -> list[Node]:
     """The nodes that are ready and have an engine."""
-    return [n for n in view.nodes.values() if n.status.state == NODE_STATE_READY and not n.description.engine_error]
+    return list(filter(has_engine, view.nodes.values()))
