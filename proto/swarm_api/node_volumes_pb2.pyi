@@ -126,17 +126,44 @@ Global___FetchVolumeRequest: _TypeAlias = FetchVolumeRequest  # noqa: Y015
 class FetchProgress(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    RECEIVED_FRAMES_FIELD_NUMBER: _builtins.int
+    COPIED_BYTES_FIELD_NUMBER: _builtins.int
+    IS_COMPLETE_FIELD_NUMBER: _builtins.int
+    received_frames: _builtins.int
+    """in this call, also those that stand for chunks which the copy has already"""
+    copied_bytes: _builtins.int
+    is_complete: _builtins.bool
+    """all is on the disk"""
+    def __init__(
+        self,
+        *,
+        received_frames: _builtins.int = ...,
+        copied_bytes: _builtins.int = ...,
+        is_complete: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied_bytes", b"copied_bytes", "is_complete", b"is_complete", "received_frames", b"received_frames"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FetchProgress: _TypeAlias = FetchProgress  # noqa: Y015
+
+@_typing.final
+class CopyCheckpoint(_message.Message):
+    """What a copy has so far. Its node keeps this in a file, to resume from."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
     CHUNKS_FIELD_NUMBER: _builtins.int
     DIGEST_FIELD_NUMBER: _builtins.int
     COPIED_BYTES_FIELD_NUMBER: _builtins.int
     IS_COMPLETE_FIELD_NUMBER: _builtins.int
     chunks: _builtins.int
-    """how many the copy has; before it is complete, how many this call has received"""
     digest: _builtins.bytes
     """of these chunks"""
     copied_bytes: _builtins.int
     is_complete: _builtins.bool
-    """all is on the disk"""
     def __init__(
         self,
         *,
@@ -151,4 +178,4 @@ class FetchProgress(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___FetchProgress: _TypeAlias = FetchProgress  # noqa: Y015
+Global___CopyCheckpoint: _TypeAlias = CopyCheckpoint  # noqa: Y015

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 from swarm_api.defaults import API_PORT, STATE_DIR, TRANSFER_PORT
-from swarm_api.node_volumes_pb2 import FetchProgress
+from swarm_api.node_volumes_pb2 import CopyCheckpoint
 
 from testbed.cluster import Testbed
 from testbed.host import Host
@@ -53,7 +53,7 @@ def ends(swarm: Swarm) -> tuple[Host, Host]:
 
 def checkpoint(host: Host) -> int:
     note = folder_of(host, "db").with_name("incoming.progress")
-    return FetchProgress.FromString(note.read_bytes()).copied_bytes if note.exists() else 0
+    return CopyCheckpoint.FromString(note.read_bytes()).copied_bytes if note.exists() else 0
 
 
 def received_bytes(host: Host) -> int:

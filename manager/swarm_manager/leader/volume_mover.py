@@ -5,6 +5,7 @@ in the same phase.  So a new leader continues where the last one stopped.
 """
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
@@ -48,6 +49,21 @@ _FINAL = {
 }
 
 
+class _Standstill:
+    """Measures for how long something has not got further than it was before."""
+
+    def __init__(self) -> None:
+        self._furthest = (0, 0)
+        self._since = time.monotonic()
+
+    def seconds(self, reached: tuple[int, int], *, is_excused: bool = False) -> float:
+        """Note where it is now.  The time starts again if that is further than ever, or the standstill is excused."""
+        now = time.monotonic()
+        if reached > self._furthest or is_excused:
+            self._furthest, self._since = max(reached, self._furthest), now
+        return now - self._since
+
+
 class VolumeMover:
     """Has a task for each move and each leftover, and does nothing while there are none."""
 
@@ -85,8 +101,7 @@ class VolumeMover:
     # Moves
 
     async def _move(self, move_id: str) -> None:
-        clock = asyncio.get_running_loop().time
-        furthest, advanced_at = (0, 0), clock()
+        standstill = _Standstill()
         while volumes := self._moving(move_id):
             move = volumes[0].move
             try:
@@ -95,10 +110,8 @@ class VolumeMover:
                 reached = (move.phase, sum(volume.move.copied_bytes for volume in self._moving(move_id)))
                 # Without the source its tasks cannot run either, so nothing is gained by giving up.
                 waits = self._is_down(move.source_node_id)
-                if reached > furthest or waits:
-                    furthest, advanced_at = max(reached, furthest), clock()
                 is_final = not (waits or isinstance(error, UnavailableError))
-                gives_up = is_final or clock() - advanced_at > STALL_TIMEOUT_S
+                gives_up = is_final or standstill.seconds(reached, is_excused=waits) > STALL_TIMEOUT_S
                 await self._change(move, partial(fail if gives_up else _hold_up, why=str(error)[:MAX_PROBLEM_LENGTH]))
                 await asyncio.sleep(RETRY_S)
 
@@ -146,7 +159,7 @@ class VolumeMover:
 
     async def _copy(self, volume: Volume) -> None:
         """Return when the target has the whole volume on its disk."""
-        move, clock = volume.move, asyncio.get_running_loop().time
+        move = volume.move
         offer = OfferVolumeRequest(volume=name_of(volume), reader_id=move.target_node_id)
         async with aclosing(self._answers(move.source_node_id, "OfferVolume", offer, TransferSource)) as offered:
             fetch = FetchVolumeRequest(
@@ -154,21 +167,19 @@ class VolumeMover:
                 labels=volume.spec.annotations.labels,
                 source=located(self._store.snapshot, move.source_node_id, await anext(offered)),
             )
-            noted_at, furthest, advanced_at = 0.0, (0, 0), clock()
+            noted_at, standstill = 0.0, _Standstill()
             async with aclosing(self._answers(move.target_node_id, "FetchVolume", fetch, FetchProgress)) as answers:
                 while not (progress := await anext(answers)).is_complete:
                     self._require_up(move.source_node_id)
-                    if (reached := (progress.copied_bytes, progress.chunks)) > furthest:
-                        furthest, advanced_at = reached, clock()
-                    elif clock() - advanced_at > HANG_TIMEOUT_S:
+                    if standstill.seconds((progress.copied_bytes, progress.received_frames)) > HANG_TIMEOUT_S:
                         source, target = map(
                             self._store.snapshot.name_of_node, (move.source_node_id, move.target_node_id)
                         )
                         raise RefusedError(
                             f"The copy from {source} to {target} does not advance; check their disks and their link."
                         )
-                    if clock() - noted_at > _MIN_PROGRESS_INTERVAL_S:
-                        noted_at = clock()
+                    if time.monotonic() - noted_at > _MIN_PROGRESS_INTERVAL_S:
+                        noted_at = time.monotonic()
                         await self._note(move, {volume.id: VolumeMove(copied_bytes=progress.copied_bytes)})
 
     async def _fingerprint(self, volume: Volume) -> str:

@@ -184,7 +184,7 @@ def test_a_copy_that_passes_over_what_it_has_advances(
     swarm: Run, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(volume_mover, "HANG_TIMEOUT_S", 0.01)
-    nodes.progress = (FetchProgress(copied_bytes=1, chunks=count) for count in range(100))
+    nodes.progress = (FetchProgress(copied_bytes=1, received_frames=count) for count in range(100))
     move(swarm, "n3")
     nodes.ends_on("n3")
 

@@ -195,7 +195,7 @@ class VolumeRpcs(ContainerRpcs):
                         await self._receive(receiver, request.source, shown, thread)
                 finally:
                     await _on_thread(receiver.close)
-        return receiver.progress
+        return FetchProgress(copied_bytes=receiver.progress.copied_bytes, is_complete=receiver.progress.is_complete)
 
     async def _receive(
         self, receiver: Receiver, source: TransferSource, shown: FetchProgress, thread: Executor
@@ -211,7 +211,7 @@ class VolumeRpcs(ContainerRpcs):
                     kind = RefusedError if error.code is grpc.StatusCode.FAILED_PRECONDITION else UnavailableError
                     raise kind(f"Reading from {source.node} failed. {error}") from error
                 await _on_thread(receiver.take, frame, thread=thread)
-                shown.chunks += 1  # also those that it has already: to pass over them may take long
+                shown.received_frames += 1  # to pass over what the copy has already may take long
 
     def _stop_fetching(self, copy: VolumeCopy) -> None:
         if (work := self._fetches.get((copy.volume, copy.id))) is not None:

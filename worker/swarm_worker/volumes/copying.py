@@ -17,7 +17,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf.message import DecodeError
 from swarm_api.atomic_file import sync_folder, write_private
-from swarm_api.node_volumes_pb2 import FetchProgress
+from swarm_api.node_volumes_pb2 import CopyCheckpoint
 from swarm_api.volumes_pb2 import VolumeChunk
 
 from swarm_worker.volumes.reader import read_folder
@@ -49,7 +49,7 @@ class Receiver:
     def __init__(self, data: Path) -> None:
         self._staging = Staging(data, "incoming")
         self._note = data.with_name("incoming.progress")
-        self.progress = FetchProgress.FromString(self._note.read_bytes() if self._note.exists() else b"")
+        self.progress = CopyCheckpoint.FromString(self._note.read_bytes() if self._note.exists() else b"")
         self._has_matched = False
         if not self.progress.chunks:
             self._staging.clear()
@@ -71,7 +71,7 @@ class Receiver:
             raise OSError(errno.EBADMSG, "the other node sends something else than files") from error
         self._staging.write(chunk)
         self._has_matched = True
-        self.progress = FetchProgress(
+        self.progress = CopyCheckpoint(
             chunks=progress.chunks + 1,
             digest=digest,
             copied_bytes=progress.copied_bytes + len(frame),
