@@ -1,4 +1,4 @@
 """What several commands do: deploy, list tasks, rebalance, wait.
 
-Imports flags, render and the session; commands import it.
+Imports flags, local, render and the session; commands import it.
 """

@@ -1,4 +1,4 @@
 """Options and arguments that several commands share, and how they change a spec.
 
-Imports the session and the errors; actions and commands import it.
+Imports render, the session and the errors; actions and commands import it.
 """

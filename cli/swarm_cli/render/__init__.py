@@ -1,4 +1,4 @@
 """Output: tables, progress, and documents in JSON and YAML.
 
-Imports nothing else of swarm_cli.
+Of swarm_cli it imports only the errors.
 """

@@ -1,1 +1,4 @@
-"""The audit log: who did what, from where, and what became of it."""
+"""The audit log: who did what, from where, and what became of it.
+
+May import rpc, store and core.
+"""

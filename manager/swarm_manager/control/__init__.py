@@ -1,4 +1,4 @@
 """The Control and CA services: one file for each kind of object, with the rules that users' requests must meet.
 
-May import store, ca, rpc and core.  `all_rpcs` puts the servicers together; `writes` is how each of them writes.
+May import audit, rpc, ca, store and core.  `all_rpcs` puts the servicers together; each of them writes with `writes`.
 """

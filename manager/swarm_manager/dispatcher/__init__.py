@@ -1,4 +1,4 @@
 """The leader's side of the workers: their sessions, heartbeats, assignments and reports.
 
-May import rpc, store and core.
+May import rpc, ca, store and core.
 """

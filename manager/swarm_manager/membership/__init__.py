@@ -1,4 +1,4 @@
 """Who the members of Raft are: joining, leaving, and removing managers that were demoted or are dead.
 
-Imports rpc, control, store and core; `server` and `offline` import it.
+May import control, dispatcher, rpc, ca, store, raft and core; `server` and `offline` import it.
 """

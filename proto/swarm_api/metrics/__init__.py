@@ -1,4 +1,4 @@
 """How managers and workers serve their metrics to Prometheus.
 
-No names are re-exported here: import them from the modules.
+Imports the helpers of swarm_api, none of its other packages.
 """

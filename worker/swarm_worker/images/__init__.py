@@ -1,4 +1,5 @@
 """This node's images: those that it offers to other nodes, fetches from them, and removes.
 
 It is imported when an image is first missing or asked for.
+May import engine, tasks, transfers and manager_link.
 """

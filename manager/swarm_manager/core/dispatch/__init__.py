@@ -1,6 +1,6 @@
 """What each node is sent, computed from a snapshot, and which nodes a commit concerns.
 
-Imports `core.state` only.
+May import core.access, core.allocate and core.state.
 """
 
 from swarm_manager.core.dispatch.affected import affected_nodes, stops_serving

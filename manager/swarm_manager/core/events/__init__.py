@@ -1,1 +1,4 @@
-"""The cluster's events: what a change set means to people."""
+"""The cluster's events: what a change set means to people.
+
+May import core.orchestrate, core.access and core.state.
+"""

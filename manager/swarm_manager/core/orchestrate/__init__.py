@@ -1,6 +1,6 @@
 """The orchestrator: creates, replaces and removes tasks, one service at a time.
 
-May import core.schedule, core.allocate, core.state and swarm_api.
+May import core.schedule, core.access, core.allocate, core.state and swarm_api.
 
 Theory of operation
     A service has *slots*: numbered ones (replicated) or one per node (global).  A slot holds the tasks made for it:
