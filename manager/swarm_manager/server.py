@@ -36,9 +36,8 @@ from swarm_manager.containers.registries import RegistryRpcs
 from swarm_manager.containers.service import ContainerRpcs
 from swarm_manager.containers.transfers import TransferRpcs
 from swarm_manager.containers.volumes import VolumeDataRpcs
-from swarm_manager.control.all_rpcs import ControlRpcs
+from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
-from swarm_manager.control.certificates import CaRpcs
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import DispatcherRpcs

@@ -1,13 +1,17 @@
-"""The Control service: the servicers of all kinds of objects together."""
+"""The Control and Ca services, each put together from its servicers."""
 
 from swarm_manager.control.access import AccessRpcs
 from swarm_manager.control.backup import BackupRpcs
+from swarm_manager.control.ca_rotation import CaRotationRpcs
 from swarm_manager.control.cluster import ClusterRpcs
 from swarm_manager.control.compromised_nodes import CompromisedNodeRpcs
 from swarm_manager.control.data_objects import DataObjectRpcs
 from swarm_manager.control.events import EventRpcs
+from swarm_manager.control.join_tokens import JoinTokenRpcs
 from swarm_manager.control.networks import NetworkRpcs
+from swarm_manager.control.node_certificates import NodeCertificateRpcs
 from swarm_manager.control.nodes import NodeRpcs
+from swarm_manager.control.passwords import PasswordRpcs
 from swarm_manager.control.rebalance import RebalanceRpcs
 from swarm_manager.control.services import ServiceRpcs
 from swarm_manager.control.stacks import StackRpcs
@@ -35,3 +39,7 @@ class ControlRpcs(
     BackupRpcs,
 ):
     """Every RPC of control.proto."""
+
+
+class CaRpcs(NodeCertificateRpcs, PasswordRpcs, CaRotationRpcs, JoinTokenRpcs):
+    """Every RPC of ca.proto."""

@@ -22,9 +22,8 @@ from swarm_manager.containers.service import ContainerRpcs
 from swarm_manager.containers.transfers import TransferRpcs
 from swarm_manager.containers.use_audit import Record
 from swarm_manager.containers.volumes import VolumeDataRpcs
-from swarm_manager.control.all_rpcs import ControlRpcs
+from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
-from swarm_manager.control.certificates import CaRpcs
 from swarm_manager.core.dispatch import Assignments
 from swarm_manager.core.invariants import index_drift, violations
 from swarm_manager.core.planner import ALL, plan

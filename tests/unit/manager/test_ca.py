@@ -17,7 +17,7 @@ from swarm_api.security.reissue_proof import prove
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 from swarm_manager.ca import pki
 from swarm_manager.ca.trust import TrustSource
-from swarm_manager.control.certificates import CaRpcs
+from swarm_manager.control.all_rpcs import CaRpcs
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, USER, Authenticator, Caller, Peer, set_caller

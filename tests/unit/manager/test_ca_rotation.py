@@ -27,7 +27,7 @@ from swarm_api.types_pb2 import NodeRole, NodeState
 from swarm_manager.ca import pki
 from swarm_manager.ca.server_certificate import ServerCertificates
 from swarm_manager.ca.trust import TrustSource
-from swarm_manager.control.certificates import CaRpcs
+from swarm_manager.control.all_rpcs import CaRpcs
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import DispatcherRpcs

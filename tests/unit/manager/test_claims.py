@@ -14,8 +14,7 @@ from swarm_api.spec.constraints import parse_constraint
 from swarm_api.spec.validation import problems
 from swarm_api.states import LEFT
 from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
-from swarm_manager.control.all_rpcs import ControlRpcs
-from swarm_manager.control.certificates import CaRpcs
+from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.core.state import status
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.bounds import MAX_STATUS_BYTES, refuse_description, shorten_texts

@@ -15,7 +15,7 @@ from swarm_api.security.join_token import JoinToken
 from swarm_api.types_pb2 import NodeRole
 from swarm_manager.ca import pki
 from swarm_manager.ca.trust import TrustSource
-from swarm_manager.control.certificates import CaRpcs
+from swarm_manager.control.all_rpcs import CaRpcs
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import USER, Authenticator, Caller, Peer, set_caller

@@ -15,7 +15,7 @@ from swarm_api.types_pb2 import NodeRole
 from swarm_manager.ca import pki, rotation
 from swarm_manager.ca.identity_key import IdentityKey
 from swarm_manager.ca.raft_certificate import RaftCertificates
-from swarm_manager.control.certificates import CaRpcs
+from swarm_manager.control.all_rpcs import CaRpcs
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import DeniedError
