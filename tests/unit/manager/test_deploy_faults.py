@@ -75,6 +75,7 @@ def check_end(cluster: SimulatedCluster, request: DeployStackRequest) -> None:
     assert {one.update_status.message for one in view.services.values()} <= {"", "update completed"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lost", ["leader", "n1", "n2"])
 @pytest.mark.parametrize("files", [(FIRST,), (FIRST, SECOND)], ids=["create", "update"])
 def test_a_fault_after_each_step(

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import pytest
 from jsonschema import Draft202012Validator
 from swarm_api.compose.reader import Octal, Position, parse
 from swarm_api.compose.schema import schema, violations
@@ -55,6 +56,7 @@ def test_the_schema_needs_only_what_we_implement() -> None:
         assert len({name.replace("integer", "number") for name in types}) == len(types)
 
 
+@pytest.mark.long
 def test_any_value_at_any_key_gets_the_same_verdict() -> None:
     (document,) = parse(Path(__file__).with_name("every_key.yaml").read_text(), "every_key.yaml")
     general, verdicts = Draft202012Validator(schema()), []
