@@ -2,6 +2,7 @@
 
 import os
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -11,6 +12,7 @@ from typing import Any, TypeVar, cast
 
 import grpc
 from swarm_api import ca_pb2
+from swarm_api.addresses import split_address
 from swarm_api.ca_pb2_grpc import CaStub
 from swarm_api.client.manager_channel import channel_options
 from swarm_api.control_pb2 import GetInfoRequest, GetInfoResponse
@@ -32,6 +34,8 @@ from swarm_api.security.identity import ROLE_MANAGER, NodeCredentials
 from swarm_api.security.join_token import JoinToken
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import TaskState
+from swarm_manager.config import Settings
+from swarm_manager.offline.init import init
 
 from tests.ports import free_ports
 
@@ -116,11 +120,9 @@ class ManagerProcess:
         return [sys.executable, "-m", "swarm_manager.main", *arguments, "--state-dir", str(self.state_dir)]
 
     def init(self) -> InitResponse:
-        """Make a new cluster."""
+        """Make a new cluster; in this process, because the command spends most of its time on imports."""
         request = InitRequest(advertise_address=self.address, listen_address=self.address)
-        command = self.command("init")
-        done = subprocess.run(command, input=request.SerializeToString(), capture_output=True, check=True, timeout=30)
-        return InitResponse.FromString(done.stdout)
+        return init(Settings(state_dir=self.state_dir), request)
 
     def join(self, via: "ManagerProcess", token: str) -> None:
         """Get a manager's certificate and write down what the node's daemon would."""
@@ -205,7 +207,12 @@ class ManagerProcess:
 
     def wait_until_serving(self) -> None:
         """Wait until its port answers: it knows a leader, and has caught up with it."""
+        wait_for("its port", self._listens)  # a new TLS channel for each try would take the processor from its start
         wait_for("a leader with a cluster", lambda: self.info(stale=False).cluster_id)
+
+    def _listens(self) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(split_address(self.address)) == 0
 
 
 def grow(cluster: list[ManagerProcess]) -> None:
