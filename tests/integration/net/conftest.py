@@ -34,11 +34,12 @@ def cluster(testbed: Testbed, nodes: list[Node]) -> Iterator[Cluster]:
     cluster = Cluster(testbed, World({node.number: node.host.address for node in nodes}), nodes)
     yield cluster
     faults.heal(testbed.switch)
-    for node in nodes:
+
+    def take_down(node: Node) -> None:
         testbed.power_on(node.host)
         node.remove_containers()
-    cluster.world = World(cluster.world.nodes)
-    cluster.apply()
-    for node in nodes:
+        assert node.apply(World(cluster.world.nodes))["problems"] == []
         node.leave()
         assert node.sh("ip -br link | grep -E 'swx?-'; nft list tables | grep sw_; ls /run/raftswarm 2>/dev/null") == ""
+
+    cluster.on_each(take_down)

@@ -49,8 +49,7 @@ def web(cluster: Cluster) -> list[Endpoint]:
         cluster.world.put(Endpoint(f"t{node}", red, red.address(10 + node), node, "web", node))
         tasks.append(cluster.world.put(Endpoint(f"t{node}", ingress, ingress.address(10 + node), node, "web", node)))
     cluster.apply()
-    for node, task in zip(cluster.nodes, tasks, strict=True):
-        node.serve(cluster.world.endpoints[task.task_id, red.id], task)
+    cluster.on_each(Node.serve, [cluster.world.endpoints[task.task_id, red.id] for task in tasks], tasks)
     return tasks
 
 

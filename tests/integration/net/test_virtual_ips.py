@@ -8,7 +8,7 @@ import pytest
 
 from testbed import faults
 from testbed.process import wait_until
-from tests.integration.net.world import Cluster, Endpoint, Net
+from tests.integration.net.world import Cluster, Endpoint, Net, Node
 
 pytestmark = pytest.mark.integration
 
@@ -24,9 +24,8 @@ def web(cluster: Cluster) -> list[Endpoint]:
     tasks = [cluster.world.put(Endpoint(f"t{n}", net, net.address(10 + n), n, "web", n)) for n in (1, 2)]
     clients = [cluster.world.put(Endpoint(f"c{n}", net, net.address(20 + n), n, "c", n)) for n in (1, 2)]
     cluster.apply()
-    for node, task, client in zip(cluster.nodes, tasks, clients, strict=True):
-        node.serve(task)
-        node.idle(client)
+    cluster.on_each(Node.serve, tasks)
+    cluster.on_each(Node.idle, clients)
     return tasks
 
 

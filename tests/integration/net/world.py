@@ -11,7 +11,8 @@ import json
 import shlex
 import subprocess
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -316,6 +317,11 @@ class Cluster:
     testbed: Testbed
     world: World
     nodes: list[Node]
+
+    def on_each(self, work: Callable[..., object], *arguments: Iterable[object]) -> None:
+        """Call `work` for all nodes at once, with the node and its item of each argument."""
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(work, self.nodes, *arguments))
 
     def apply(self, *, problems: bool = False) -> None:
         """Tell all nodes; none may have a problem with it, unless the test is about one."""
