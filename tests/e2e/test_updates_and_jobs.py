@@ -24,6 +24,13 @@ def versions(swarm: Swarm, name: str) -> list[str]:
     return [one["version"]["index"] for one in swarm.ask("service", "history", name)]
 
 
+@pytest.fixture(scope="module", autouse=True)
+def tick(swarm: Swarm) -> None:
+    """A job for every minute, created first: its time comes while the other tests run."""
+    flags = ("--mode", "global-job", "--schedule", "* * * * *", "--name", "tick")
+    swarm.cli("service", "create", *flags, "busybox:local", "true")
+
+
 def test_changing_nothing_restarts_nothing(swarm: Swarm) -> None:
     swarm.cli("service", "create", "--name", "still", "--replicas", "2", "--env", "A=1", *SLEEPER)
     before = task_ids(swarm, "still")
@@ -112,7 +119,7 @@ def test_no_one_notices_a_rolling_update(swarm: Swarm, website: str, order: str)
 def test_a_job_runs_so_often_and_then_is_over(swarm: Swarm) -> None:
     flags = ("--mode", "replicated-job", "--replicas", "5", "--max-concurrent", "2", "--name", "batch")
     swarm.cli("service", "create", *flags, "busybox:local", "sh", "-c", "sleep 1")
-    assert "0/5 (5 completed)" in swarm.cli("service", "ls").stdout
+    assert "0/5 (5 completed)" in swarm.cli("service", "ls", "--filter", "name=batch").stdout
     done = task_ids(swarm, "batch")
     assert len(done) == 5
     swarm.cli("service", "update", "batch", "--force")
@@ -127,16 +134,13 @@ def test_a_job_runs_so_often_and_then_is_over(swarm: Swarm) -> None:
 
 
 def test_a_job_with_a_schedule_runs_when_its_time_comes(swarm: Swarm) -> None:
-    flags = ("--mode", "global-job", "--schedule", "* * * * *", "--name", "tick")
-    swarm.cli("service", "create", *flags, "busybox:local", "true")
-    assert "next run" in swarm.cli("service", "ls").stdout
-
     def has_run() -> bool:
         runs = swarm.ask("service", "runs", "tick").get("runs", [])
         return any(run["outcome"] == "completed" for run in runs)
 
     swarm.wait(has_run, "a run that completed", 90)
-    assert len(task_ids(swarm, "tick")) == len(swarm.hosts)
+    swarm.wait(lambda: "next run" in swarm.cli("service", "ls").stdout, "the time of the next run", 30)
+    swarm.wait(lambda: len(task_ids(swarm, "tick")) == len(swarm.hosts), "a task on each node", 30)
     swarm.cli("service", "update", "tick", "--suspend")
     assert "suspended" in swarm.cli("service", "ls").stdout
 
