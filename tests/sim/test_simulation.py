@@ -11,7 +11,15 @@ from tests.sim.sabotage import SABOTAGES
 
 ROOT = Path(__file__).parents[2]
 REGRESSIONS = Path(__file__).with_name("regressions.txt")
-FIRST_SEEDS = {"snapshot-checks": 370}  # where few histories show the violation, the search begins near one
+#: Where few histories show the violation, the search begins at one. After a change of the simulation it takes longer.
+FIRST_SEEDS = {
+    "barrier": 19,
+    "read-round": 26,
+    "self-count": 169,
+    "snapshot-checks": 376,
+    "sync-before-ack": 19,
+    "vote": 25,
+}
 HAPPENS = (
     "I/O errors hit",
     "blackouts",
