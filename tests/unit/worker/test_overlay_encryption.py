@@ -1,0 +1,45 @@
+"""Whether a new cluster encrypts its networks, by what its first machine has."""
+
+from pathlib import Path
+
+import pytest
+from swarm_api.enums import from_label, label
+from swarm_api.node_pb2 import OverlayEncryption
+from swarm_worker.errors import NodeStateError
+from swarm_worker.net.commands import ENVIRONMENT
+from swarm_worker.node.lifecycle import _decided
+
+pytestmark = pytest.mark.skipif(Path("/sys/module/wireguard").exists(), reason="this kernel has loaded WireGuard")
+
+
+@pytest.fixture
+def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The only folder with commands. A `modprobe` there finds every module."""
+    monkeypatch.setitem(ENVIRONMENT, "PATH", str(tmp_path))
+    return tmp_path
+
+
+def decide(programs: Path, installed: str, wanted: str) -> str:
+    for name in installed.split():
+        (programs / name).symlink_to("/bin/true")
+    return label(OverlayEncryption, _decided(from_label(OverlayEncryption, wanted)))
+
+
+@pytest.mark.parametrize(
+    ("installed", "wanted", "decided"),
+    [
+        ("wg modprobe", "auto", "on"),
+        ("wg modprobe", "off", "off"),
+        ("modprobe", "auto", "off"),
+        ("wg wireguard-go", "auto", "off"),
+        ("wg wireguard-go", "on", "on"),
+    ],
+)
+def test_only_the_kernels_wireguard_is_used_unasked(programs: Path, installed: str, wanted: str, decided: str) -> None:
+    assert decide(programs, installed, wanted) == decided
+
+
+@pytest.mark.parametrize(("installed", "package"), [("modprobe", "wireguard-tools"), ("wg", "wireguard-go")])
+def test_a_machine_that_cannot_encrypt_names_the_package(programs: Path, installed: str, package: str) -> None:
+    with pytest.raises(NodeStateError, match=f"install the package {package}"):
+        decide(programs, installed, "on")
