@@ -10,6 +10,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 
 import pytest
 from swarm_worker.net import forwarding, ingress
@@ -145,6 +146,14 @@ def test_a_local_port_keeps_the_clients_address(node: None) -> None:
     assert ask(CLIENT, "10.9.0.1", 8080) == "10.9.0.2"
     assert ask(NODE, "127.0.0.1", 8080) == "10.128.3.1"
     assert ask(CONTAINER, "10.9.0.1", 8080) in ("10.128.3.1", "10.128.1.1"), "the container itself"
+
+
+def test_a_port_for_programs_on_the_node_is_closed_to_a_neighbour_that_sends_to_loopback(node: None) -> None:
+    write(replace(published(local=False), loopback=frozenset({PORT})))
+    inside(CLIENT, "sysctl", "-w", "net.ipv4.conf.eth0.route_localnet=1")
+    inside(CLIENT, "sh", "-c", "ip address flush dev lo; ip route add 127.0.0.1 via 10.9.0.1")
+    assert ask(NODE, "127.0.0.1", 8080) == "10.128.3.1"
+    assert "timed out" in ask(CLIENT, "127.0.0.1", 8080)
 
 
 @pytest.mark.parametrize("tag", ["", "81000000"], ids=["untagged", "VLAN 0"])

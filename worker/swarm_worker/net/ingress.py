@@ -53,7 +53,8 @@ class Ports(Rules):
                 "  }",
                 "  chain prerouting {",
                 "    type nat hook prerouting priority -105;",
-                "    fib daddr type local jump select",
+                # The kernel refuses a neighbour's packet to 127.0.0.1 only later, if it still has that destination.
+                f"    {ip} daddr != {self.family.loopback} fib daddr type local jump select",
                 "  }",
                 "  chain output {",
                 "    type nat hook output priority -105;",

@@ -52,7 +52,7 @@ table ip sw_ing {
   }
   chain prerouting {
     type nat hook prerouting priority -105;
-    fib daddr type local jump select
+    ip daddr != 127.0.0.0/8 fib daddr type local jump select
   }
   chain output {
     type nat hook output priority -105;
