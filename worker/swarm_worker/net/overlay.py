@@ -26,6 +26,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import lru_cache
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from swarm_api import naming
@@ -38,6 +39,7 @@ from swarm_worker.net.plan import NetworkPlan, NetworkView, mac_of
 from swarm_worker.net.sysctl import merge_tunnelled_segments
 
 _VXLAN_OVERHEAD_BYTES, _WIREGUARD_OVERHEAD_BYTES = 30, 40  # each without its IP header
+_INTERFACES = Path("/sys/class/net")
 _ON_DEVICE, _ON_BRIDGE = 2, 4  # NTF_SELF, NTF_MASTER
 _STATIC, _PERMANENT = 0x40, 0x80  # NUD_NOARP, NUD_PERMANENT
 #: An IPv6 virtual IP works at once (IFA_F_NODAD), and is deprecated: the node never uses it as a source address.
@@ -316,17 +318,19 @@ class Overlays:
             self._ip.addr("replace", index=index, address=address, **(_IPV6_VIRTUAL_IP if ":" in address else {}))
             present.add(address)
         if spec.local:
-            for port in self._ip.get_links(master=index):
-                self._ensure_hairpin(port, spec.device)
+            self._ensure_hairpins(spec)
 
-    def _ensure_hairpin(self, port: Any, device: str) -> None:
-        """Let packets leave by the port they came from: a container may be an endpoint of the service that it calls."""
-        info = port.get_attr("IFLA_LINKINFO")
-        data = info.get_attr("IFLA_INFO_SLAVE_DATA") if info else None
-        if port.get_attr("IFLA_IFNAME") == device or data is None or data.get_attr("IFLA_BRPORT_MODE"):
-            return
-        with ignoring_not_found():  # the container may end meanwhile
-            self._ip.brport("set", index=port["index"], mode=1)
+    def _ensure_hairpins(self, spec: OverlaySpec) -> None:
+        """Let packets leave by the port they came from: a container may be an endpoint of the service that it calls.
+
+        This precedes each change of a local endpoint.  A netlink dump would decode all interfaces of the node, and fail
+        when one comes or goes meanwhile.
+        """
+        for port in (_INTERFACES / spec.bridge / "brif").iterdir():
+            # The container may end meanwhile.
+            with contextlib.suppress(OSError), ignoring_not_found():
+                if port.name != spec.device and (port / "hairpin_mode").read_text() == "0\n":
+                    self._ip.brport("set", index=socket.if_nametoindex(port.name), mode=1)
 
     def _virtual_ips(self, bridge: int) -> set[str]:
         if self._dumped_addresses is None:
