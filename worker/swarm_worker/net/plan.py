@@ -90,6 +90,7 @@ class TaskView:
     addresses: tuple[tuple[str, str], ...]  # (network id, address), in the order of its attachments
     name_servers: tuple[str, ...]  # the user's choice for names outside the cluster; empty: the node's
     aliases: tuple[tuple[str, str], ...] = ()  # (a name that it looks up, the name that is meant)
+    macvlans: tuple[str, ...] = ()  # the ids of those that it is in
 
 
 @dataclass(frozen=True)
@@ -288,12 +289,12 @@ def make_plan(
         if (port.protocol, port.published_port) in own
     ]
     ports = tuple(port for port in ports if (port.protocol, port.published_port) not in own)
-    tasks = tuple(sorted(_task(networks, item.task) for item in items["task"] if item.task.networks))
     macvlans = tuple(
         MacvlanView(network.network_id, network.name, network.subnet, network.gateway, dict(network.driver_opts))
         for item in sorted(items["network"], key=lambda item: item.key)
         if (network := item.network).macvlan
     )
+    tasks = tuple(sorted(_task(networks, macvlans, item.task) for item in items["task"] if item.task.networks))
     return NetworkPlan(node_id, networks, ports, tuple(sorted(refused)), tasks, macvlans)
 
 
@@ -422,10 +423,11 @@ def _endpoint(item: EndpointAssignment, underlay: Family) -> EndpointView:
     )
 
 
-def _task(networks: Mapping[str, NetworkView], task: Task) -> TaskView:
+def _task(networks: Mapping[str, NetworkView], macvlans: Iterable[MacvlanView], task: Task) -> TaskView:
     joined = tuple((a.network_id, a.address) for a in task.networks if a.address and a.network_id in networks)
     dns = task.spec.container.dns_config
-    return TaskView(task.id, joined, tuple(dns.nameservers), tuple(sorted(dns.aliases.items())))
+    direct = tuple(one.network_id for one in macvlans if any(a.network_id == one.network_id for a in task.networks))
+    return TaskView(task.id, joined, tuple(dns.nameservers), tuple(sorted(dns.aliases.items())), direct)
 
 
 def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: str) -> PublishedPort:

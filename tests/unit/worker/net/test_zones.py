@@ -159,6 +159,19 @@ def test_an_internal_network_has_no_way_out_by_dns(zones: Zones) -> None:
     assert zones.find("10.128.3.1", "10.128.3.12", "example.com").name_servers == ["10.128.3.99"]
 
 
+def test_a_macvlan_network_is_a_way_out_next_to_an_internal_one() -> None:
+    zones = zones_of(
+        plan(
+            network("inner", 3, internal=True),
+            network("lan", 4, macvlan=True),
+            task("app1", ("inner", "10.128.3.11"), ("lan", "10.128.4.11")),
+            task("app2", ("inner", "10.128.3.12"), ("lan", "10.128.4.12"), dns=["192.0.2.53"]),
+        )
+    )
+    assert ask(zones, "example.com", "10.128.3.11") is Verdict.FOREIGN
+    assert zones.find("10.128.3.1", "10.128.3.12", "example.com").name_servers == ["192.0.2.53"]
+
+
 def test_a_client_outside_the_network_is_refused_but_not_the_node_itself(zones: Zones) -> None:
     assert zones.find("10.128.1.1", "10.128.2.9", "rr").verdict is Verdict.REFUSED
     assert ask(zones, "rr", client="10.128.1.1") == [PLAIN]

@@ -23,11 +23,12 @@ def zones_of(plan: NetworkPlan) -> Zones:
 def _client(networks: Mapping[str, NetworkView], task: TaskView) -> Client:
     joined = [network_id for network_id, _ in task.addresses]
     servers: Sequence[str] = task.name_servers
-    if all(networks[network_id].internal for network_id in joined):
+    if not task.macvlans and all(networks[network_id].internal for network_id in joined):
         # Its own servers are asked from the node: without this, an internal network would have a way out.
         subnets = [IPv4Network(networks[network_id].subnet) for network_id in joined]
         servers = [server for server in servers if is_in(server, subnets)]
-    return Client(joined, list(servers) or None, {alias.lower(): name.lower() for alias, name in task.aliases})
+    aliases = {alias.lower(): name.lower() for alias, name in task.aliases}
+    return Client([*joined, *task.macvlans], list(servers) or None, aliases)
 
 
 def _zone(network: NetworkView) -> NetworkZone:

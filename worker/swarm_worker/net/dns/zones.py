@@ -30,7 +30,7 @@ _IPV6_REVERSE = re.compile(r"((?:[0-9a-f]\.){32})ip6\.arpa")
 class Client:
     """A task of this node."""
 
-    networks: Sequence[str]  # their ids, in the order in which the task lists them
+    networks: Sequence[str]  # their ids, in the order in which the task lists them; macvlan networks have no zone
     name_servers: Sequence[str] | None = None  # for names outside the cluster; None: the node's
     aliases: Mapping[str, str] = field(default_factory=dict)  # a name that it looks up -> the name that is meant
 
@@ -177,7 +177,8 @@ class Zones:
         else:
             is_ours = "." not in name.removeprefix("tasks.")  # single labels, also after `tasks.`
         name_servers = client.name_servers if client else None
-        has_no_way_out = all(self.networks[network].internal for network in networks)
+        joined = client.networks if client else networks
+        has_no_way_out = all(key in self.networks and self.networks[key].internal for key in joined)
         if is_ours or (has_no_way_out and not name_servers):
             return Lookup(Verdict.UNKNOWN)
         return Lookup(Verdict.FOREIGN, name_servers=name_servers)
