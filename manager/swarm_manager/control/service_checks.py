@@ -133,7 +133,12 @@ def _resolve_references(view: View, spec: ServiceSpec, existing: Service | None)
     user = f"Service {spec.annotations.name}"
     known = set() if existing is None else set(references(existing.spec.task))
     for attachment in cluster_attachments(spec.task):
-        attachment.target = resolve(view, NETWORK, attachment.target, user, known).id
+        network = resolve(view, NETWORK, attachment.target, user, known)
+        if network.spec.ingress and network.id not in known:
+            raise RefusedError(
+                f"{user} names the ingress network, which carries only published ports; name another network."
+            )
+        attachment.target = network.id
     for wanted_secret in spec.task.container.secrets:
         secret = resolve(view, SECRET, wanted_secret.secret_id or wanted_secret.secret_name, user, known)
         wanted_secret.secret_id, wanted_secret.secret_name = secret.id, secret.spec.annotations.name

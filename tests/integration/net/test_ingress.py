@@ -70,6 +70,18 @@ def test_every_address_of_every_node_answers_from_everywhere(cluster: Cluster, w
     assert {line.split()[0] for line in container} == {"t1", "t2"}
 
 
+def test_tasks_do_not_reach_each_other_by_the_ingress_network(cluster: Cluster, web: list[Endpoint]) -> None:
+    n1, n2 = cluster.nodes
+    n1.idle(cluster.world.put(Endpoint("other", INGRESS, INGRESS.address(20), 1, "other")))
+    cluster.apply()
+    for endpoint in web:
+        assert n1.inside("task.other", f"curl -sS -m 1 http://{endpoint.address}/").startswith("curl: (28)")
+    for node in (n1, n2):
+        answers = n1.get("task.other", f"http://{node.host.address}:8080/", times=2)
+        assert {line.split()[0] for line in answers} == {"t1", "t2"}, "by the published port"
+        assert "status: " in n1.inside("task.other", f"dig @{INGRESS.gateway(node.number)} nobody"), "its resolvers"
+
+
 def test_only_serving_endpoints_get_connections(cluster: Cluster, web: list[Endpoint]) -> None:
     cluster.world.serving(web[1], serving=False)
     cluster.apply()

@@ -68,6 +68,12 @@ def test_an_internal_network_works_and_leads_nowhere_else(cluster: Cluster) -> N
     refused = n1.get("task.here", f"http://{n2.host.address}:9/")[0]
     assert refused.startswith(("curl: (7)", "curl: (28)"))
     assert "refused" not in refused
+    for node in cluster.nodes:
+        node.host.spawn(["timeout", "60", "python3", "-m", "http.server", "7001"], node.host.folder / "web.log")
+    for node in cluster.nodes:
+        url = f"http://{net.gateway(node.number)}:7001/"
+        wait_until(lambda node=node, url=url: "html" in node.sh(f"curl -s {url}"), "a program of the node", 30)  # type: ignore[misc]
+        assert n1.get("task.here", url)[0].startswith("curl: (7)"), "nodes are outside, too"
 
 
 def test_an_address_that_moves_between_nodes_is_reached_at_once(cluster: Cluster) -> None:

@@ -31,6 +31,7 @@ from swarm_api.objects_pb2 import Cluster, ObjectKind, Service, Task, UpdateStat
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState, PortConfig, TaskState, Version
 from swarm_manager.control.all_rpcs import ControlRpcs
+from swarm_manager.core.allocate.allocator import new_ingress_network
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import (
     AlreadyExistsError,
@@ -168,6 +169,15 @@ async def test_the_engine_s_own_networks_are_used_by_name(control: ControlRpcs) 
     on_the_node.task.networks.add(target="host")
     with pytest.raises(RefusedError, match="network_mode host, which the policy baseline does not allow"):
         await create(control, on_the_node)
+
+
+async def test_no_service_names_the_ingress_network(control: ControlRpcs, store: MemoryStore) -> None:
+    store.put(new_ingress_network("ingress-id"))
+    for target in ("ingress", "ingress-id"):
+        web = spec("web")
+        web.task.networks.add(target=target)
+        with pytest.raises(RefusedError, match="carries only published ports"):
+            await create(control, web)
 
 
 async def test_a_service_shares_the_network_of_one_that_fits(control: ControlRpcs) -> None:

@@ -1,7 +1,9 @@
 """What this node forwards from and to containers in overlay networks, also where Docker's own rules are gone.
 
     prerouting   what plain containers ask of name servers, by Docker's 127.0.0.11, goes to the node's resolver
-    forward      within a network everything; into it only what a port redirects; nothing out of internal ones
+    forward      within a network everything; into it only what a port redirects; nothing out of internal ones.
+                 The ingress network holds the tasks of all stacks, so there containers talk to gateways only
+    input        containers in internal networks get only names and pings from a node
     postrouting  containers reach other machines under this node's address
 
 A packet must pass every firewall of the node, so acceptance here is not enough: iptables' chain FORWARD, which Docker
@@ -34,6 +36,16 @@ _NO_REDIRECTS = (
     f'    oifname "{BRIDGE_PREFIX}*" icmpv6 type nd-redirect drop',
     "  }",
 )
+#: Every node has an address in the network, its gateway, and programs that listen on all addresses would answer there.
+_NO_PROGRAMS_OF_NODES = (
+    "  chain input {",
+    "    type filter hook input priority -5;",
+    "    iifname != @internal accept",
+    "    meta l4proto { icmp, ipv6-icmp } accept",
+    "    meta l4proto { tcp, udp } th dport 53 fib daddr . iif type local accept",
+    "    ct state new reject",
+    "  }",
+)
 #: A VXLAN device answers a packet that is too large for the path to the other node, but the kernel does not undo NAT
 #: for that answer. So clients of virtual IPs and published ports send TCP segments that fit every path: the smallest
 #: MTU of IPv6, less 60 bytes of headers.
@@ -53,6 +65,8 @@ class Forwarding(Rules):
     subnets: frozenset[str]  # of the others
     lookups: tuple[tuple[str, str, str], ...] = ()  # (addresses of plain containers, their subnet, its gateway here)
     family: Family = IPV4
+    ingress: str = ""  # the bridge of the ingress network
+    gateways: frozenset[str] = frozenset()  # of all nodes in it
 
     def full(self) -> str:
         ip, address_type = self.family.nft, self.family.address_type
@@ -66,6 +80,7 @@ class Forwarding(Rules):
                 f"  set within {{ type ifname . ifname;{elements(within)} }}",
                 f"  set internal {{ type ifname;{elements(internal)} }}",
                 f"  set subnets {{ type {address_type}; flags interval;{elements(self.subnets)} }}",
+                f"  set gateways {{ type {address_type};{elements(self.gateways)} }}",
                 "  chain prerouting {",
                 "    type nat hook prerouting priority -110;",
                 *(
@@ -79,10 +94,12 @@ class Forwarding(Rules):
                 f"    {_SMALL_SEGMENTS}",
                 *(["    iifname @internal iifname . oifname != @within drop"] if internal else []),
                 "    ct state established accept",  # most packets, without a lookup
+                *([f"    {self._between_published_tasks()} drop"] if self.ingress else ()),
                 "    iifname . oifname @within accept",
                 f'    oifname "{BRIDGE_PREFIX}*" ct state {{ invalid, untracked }} drop',
                 f'    oifname "{BRIDGE_PREFIX}*" ct state new ct status & dnat == 0 drop',
                 "  }",
+                *(_NO_PROGRAMS_OF_NODES if self.internal else ()),
                 *(_NO_REDIRECTS if self.family is IPV6 else ()),
                 "  chain postrouting {",
                 "    type nat hook postrouting priority 95;",
@@ -93,19 +110,29 @@ class Forwarding(Rules):
             ]
         )
 
+    def _between_published_tasks(self) -> str:
+        ip = self.family.nft
+        return (
+            f'ct state new iifname "{self.ingress}" oifname "{self.ingress}" ct status & dnat == 0 '
+            f"{ip} saddr != @gateways {ip} daddr != @gateways"
+        )
+
     def change(self, old: Rules) -> str:
-        return "" if self == old else self.full()  # it holds no state, and changes only with the node's networks
+        return "" if self == old else self.full()  # it holds no state, and changes only with networks and nodes
 
 
 def forwarding(plan: NetworkPlan) -> Forwarding:
     """What a node with this plan forwards."""
     networks = plan.networks.values()
+    ingress = next((network for network in networks if network.ingress), None)
     return Forwarding(
         bridges=frozenset(network.bridge for network in networks),
         internal=frozenset(network.bridge for network in networks if network.internal),
         subnets=frozenset(network.subnet for network in networks if not network.internal),
         lookups=tuple((n.attachable_range, n.subnet, n.gateway) for n in networks if n.attachable_range),
         family=plan.family,
+        ingress=ingress.bridge if ingress else "",
+        gateways=ingress.gateway_addresses if ingress else frozenset(),
     )
 
 

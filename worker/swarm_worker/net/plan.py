@@ -133,14 +133,14 @@ class NetworkView:
         return _ipv6(self.subnet, self.ipv6_subnet, address) if self.ipv6_subnet else ""
 
     def in_ipv6(self) -> "NetworkView":
-        """The network's endpoints and services with their IPv6 addresses."""
+        """The network's gateways, endpoints and services with their IPv6 addresses."""
         return replace(
             self,
             subnet=self.ipv6_subnet,
             gateway=self.ipv6(self.gateway),
             endpoints=tuple(endpoint._replace(address=self.ipv6(endpoint.address)) for endpoint in self.endpoints),
             services=tuple(replace(service, virtual_ip=self.ipv6(service.virtual_ip)) for service in self.services),
-            gateways=(),
+            gateways=tuple(GatewayView(g.node_id, self.ipv6(g.address), g.node_address) for g in self.gateways),
             attachable_range="",
             ipv6_subnet="",
         )
@@ -167,6 +167,11 @@ class NetworkView:
                 local.discard(endpoint.address)
                 found[endpoint.address] = way_to(endpoint)
         return {address: node for address, node in found.items() if node and address not in local}
+
+    @property
+    def gateway_addresses(self) -> frozenset[str]:
+        """Those of all nodes, with this one's."""
+        return frozenset([self.gateway, *(gateway.address for gateway in self.gateways)])
 
     def plain_containers(self) -> dict[str, str]:
         """The addresses that plain containers on other nodes may have -> the gateway address of their node."""
