@@ -98,6 +98,9 @@ class Forwarding(Rules):
                 "    iifname . oifname @within accept",
                 f'    oifname "{BRIDGE_PREFIX}*" ct state {{ invalid, untracked }} drop',
                 f'    oifname "{BRIDGE_PREFIX}*" ct state new ct status & dnat == 0 drop',
+                # Without its userland proxy, Docker keeps ports in host mode from the node's other networks.
+                f'    ct state new iifname "{BRIDGE_PREFIX}*" oifname "{BRIDGE_PREFIX}*" '
+                f"ct original {ip} daddr != {self.family.loopback} ct mark set {MARK}",
                 "  }",
                 *(_NO_PROGRAMS_OF_NODES if self.internal else ()),
                 *(_NO_REDIRECTS if self.family is IPV6 else ()),
