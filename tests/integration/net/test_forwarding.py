@@ -136,7 +136,7 @@ def test_other_firewalls_let_pass_what_ours_does(node: None) -> None:
         assert inside(NODE, sys.executable, "-c", PASS_OTHER_FIREWALLS) == "True", "Docker has rules"
         assert ask(CLIENT, "10.9.0.1", 8080) == "10.128.3.1"
     assert "timed out" in ask(CONTAINER, "10.9.0.2", 80), "what Docker drops is dropped"
-    inside(NODE, *"iptables -t nat -A PREROUTING -p tcp --dport 8090 -j DNAT --to 10.128.3.11:80".split())
+    inside(NODE, "sh", "-c", "iptables -t nat -A PREROUTING -p tcp --dport 8090 -j DNAT --to 10.128.3.11:80")
     assert ask(CONTAINER, "10.9.0.1", 8090) == "10.128.3.1", "a port in host mode, from another network of the node"
     inside(NODE, "iptables", "-F", "FORWARD")
     assert inside(NODE, sys.executable, "-c", PASS_OTHER_FIREWALLS) == "False"

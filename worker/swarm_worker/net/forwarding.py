@@ -53,6 +53,9 @@ _SMALL_SEGMENTS = (
     f'tcp flags syn iifname "{BRIDGE_PREFIX}*" ct status dnat ct direction reply '
     f"tcp option maxseg size set {MIN_IPV6_MTU - 60}"
 )
+#: What is left of new connections between two networks goes to published ports. Without its userland proxy, Docker
+#: drops those to ports in host mode, unless they have the mark.
+_TO_HOST_PORTS = f'ct state new iifname "{BRIDGE_PREFIX}*" oifname "{BRIDGE_PREFIX}*"'
 _ANY_RESULT = range(256)
 
 
@@ -98,9 +101,7 @@ class Forwarding(Rules):
                 "    iifname . oifname @within accept",
                 f'    oifname "{BRIDGE_PREFIX}*" ct state {{ invalid, untracked }} drop',
                 f'    oifname "{BRIDGE_PREFIX}*" ct state new ct status & dnat == 0 drop',
-                # Without its userland proxy, Docker keeps ports in host mode from the node's other networks.
-                f'    ct state new iifname "{BRIDGE_PREFIX}*" oifname "{BRIDGE_PREFIX}*" '
-                f"ct original {ip} daddr != {self.family.loopback} ct mark set {MARK}",
+                f"    {_TO_HOST_PORTS} ct original {ip} daddr != {self.family.loopback} ct mark set {MARK}",
                 "  }",
                 *(_NO_PROGRAMS_OF_NODES if self.internal else ()),
                 *(_NO_REDIRECTS if self.family is IPV6 else ()),
