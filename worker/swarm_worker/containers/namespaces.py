@@ -1,7 +1,6 @@
 """A container's view of the network and of /etc, without running anything in it."""
 
 import asyncio
-import ctypes
 import os
 import stat
 from collections.abc import Callable
@@ -12,6 +11,7 @@ from typing import TypeVar
 
 from swarm_api.bounded_file import read_bounded
 
+from swarm_worker.libc import checked, libc
 from swarm_worker.tasks.runtime import UnavailableError
 
 T = TypeVar("T")
@@ -25,8 +25,7 @@ async def in_network_of(pid: int, work: Callable[[], T]) -> T:
     def enter_and_work() -> T:
         try:
             with Path(f"/proc/{pid}/ns/net").open("rb") as namespace:
-                if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET):
-                    raise OSError(ctypes.get_errno(), "setns")
+                checked(libc.setns(namespace.fileno(), _CLONE_NEWNET))
         except OSError as error:
             raise UnavailableError("The task has just ended.") from error
         return work()

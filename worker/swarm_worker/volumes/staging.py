@@ -4,7 +4,6 @@ The engine keeps a volume in `NAME/_data`, and deletes all of `NAME` with it, so
 Files that no later attempt continues have a note, a link to them, by which the next worker finds them if this one dies.
 """
 
-import ctypes
 import os
 import shutil
 from pathlib import Path
@@ -13,12 +12,12 @@ import structlog
 from swarm_api.atomic_file import sync_folder
 from swarm_api.volumes_pb2 import VolumeChunk
 
+from swarm_worker.libc import checked, libc
 from swarm_worker.transfers.disk import require_room
 from swarm_worker.volumes.reader import opened
 from swarm_worker.volumes.writer import write_chunk
 
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
-_libc = ctypes.CDLL(None, use_errno=True)
 
 log = structlog.get_logger(__name__)
 
@@ -58,7 +57,7 @@ class Staging:
 
     def exchange(self) -> None:
         """Make the files the volume's, and keep the volume's here."""
-        _checked(_libc.renameat2(_AT_FDCWD, bytes(self._files), _AT_FDCWD, bytes(self._data), _RENAME_EXCHANGE))
+        checked(libc.renameat2(_AT_FDCWD, bytes(self._files), _AT_FDCWD, bytes(self._data), _RENAME_EXCHANGE))
 
     def sync_name(self) -> None:
         """Have the outcome of `publish` or `exchange` on the disk."""
@@ -83,9 +82,4 @@ def clear_noted(note: Path) -> None:
 def sync_file_system(folder: Path) -> None:
     """Have the folder's files on the disk: one call for the file system is far faster than one for each file."""
     with opened(bytes(folder), os.O_RDONLY) as handle:
-        _checked(_libc.syncfs(handle))
-
-
-def _checked(result: int) -> None:
-    if result:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        checked(libc.syncfs(handle))
