@@ -3,6 +3,7 @@
 import contextlib
 import os
 import random
+import resource
 import signal
 import socket
 import ssl
@@ -28,6 +29,7 @@ from tests.unit.manager.malicious_requests import MaliciousRequests
 pytestmark = pytest.mark.integration
 RULES = read_rules()
 CONNECTIONS = 2400
+HALF_OPEN = 3000
 CALLS = 12  # of each RPC by each caller
 GROWTH_BYTES = 96 << 20
 HELLO = bytes.fromhex("160301020001fc0303")  # the start of a TLS ClientHello that never comes whole
@@ -113,6 +115,25 @@ def test_thousands_of_strangers_at_both_ports(unharmed: ManagerProcess) -> None:
     assert state(unharmed) == before, "and it still answers"
     for connection in held:
         connection.close()
+
+
+def test_half_open_connections_keep_no_one_out_and_are_closed(manager: ManagerProcess) -> None:
+    """Without the node's firewall, which admits 200 of one address."""
+    assert manager.process is not None
+    most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    for pid in (os.getpid(), manager.process.pid):  # a manager has that from the node's daemon
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (most_files, most_files))
+    host, _, port = manager.address.rpartition(":")
+    before = resident_bytes(manager)
+    with contextlib.ExitStack() as crowd:
+        held = [crowd.enter_context(socket.create_connection((host, int(port)), timeout=60)) for _ in range(HALF_OPEN)]
+        for connection in held[::2]:
+            connection.sendall(HELLO)
+        worker = FakeWorker(manager, manager.tokens()["worker"])  # each on a new connection: a user, a joiner, a node
+        worker.open(manager)
+        assert worker.node_id in [node.id for node in manager.control.ListNodes(ListRequest(), timeout=10).nodes]
+        assert resident_bytes(manager) - before < GROWTH_BYTES
+        assert all(connection.recv(1) == b"" for connection in held)
 
 
 def certificates(manager: ManagerProcess) -> dict[str, NodeCredentials]:
