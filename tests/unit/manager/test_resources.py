@@ -638,6 +638,11 @@ async def test_info_counts_the_tasks_that_are_wanted_and_not_their_predecessors(
     assert (info.tasks_running, info.tasks) == (1, 2)
 
 
+async def test_info_says_why_the_log_cannot_be_compacted(control: ControlRpcs, store: MemoryStore) -> None:
+    store.snapshot_error = "no room"
+    assert (await control.GetInfo(GetInfoRequest())).snapshot_error == "no room"
+
+
 # Watching
 
 
