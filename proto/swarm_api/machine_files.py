@@ -3,8 +3,8 @@
 import os
 from pathlib import Path, PurePosixPath
 
-ROOT_VARIABLE = "RAFTSWARM_MACHINE_ROOT"  # the image sets it
-_MAX_LINKS = 40  # as in Linux
+ROOT_VARIABLE = "RAFTSWARM_MACHINE_ROOT"  # the image sets it to /proc/1/root
+MAX_LINKS = 40  # as in Linux
 
 
 def runs_in_image() -> bool:
@@ -22,6 +22,11 @@ def machine_command(*command: str) -> list[str]:
     return ["chroot", os.environ[ROOT_VARIABLE], *command] if runs_in_image() else list(command)
 
 
+def machine_mount_namespace() -> Path | None:
+    """The machine's mount namespace, if this program has another."""
+    return Path(os.environ[ROOT_VARIABLE]).with_name("ns") / "mnt" if runs_in_image() else None
+
+
 def real_path(path: str) -> str:
     """What `os.path.realpath` says of an absolute path on the machine: its links lead to the machine's root."""
     if not runs_in_image():
@@ -31,7 +36,7 @@ def real_path(path: str) -> str:
         name = rest.pop(0)
         found = found.parent if name == ".." else found / name
         seen = f"{os.environ[ROOT_VARIABLE]}{found}"
-        if links < _MAX_LINKS and os.path.islink(seen):  # noqa: PTH114 - this one raises nothing
+        if links < MAX_LINKS and os.path.islink(seen):  # noqa: PTH114 - this one raises nothing
             target = Path(seen).readlink()
             found = PurePosixPath("/") if target.is_absolute() else found.parent
             rest[:0] = str(target).split("/")

@@ -261,6 +261,25 @@ def _check_privileged(swarm: Swarm) -> None:
     swarm.cli("service", "rm", "boss")
 
 
+def test_a_restricted_user_gets_no_other_folder_by_a_link(swarm: Swarm) -> None:
+    """The engine looks up the source of a bind again for each `cp`, so this needs no luck."""
+    host = swarm.hosts[0]
+    host.run(["sh", "-ec", "mkdir -p /run/shop/a /run/private; echo own >/run/shop/a/f; echo private >/run/private/f"])
+    swarm.cli("cluster", "update", "--policy", "restricted", "--bind-root", "/run/shop", "--namespace", "shop")
+    mounts = ["--mount=type=bind,src=/run/shop,dst=/all", "--mount=type=bind,src=/run/shop/a,dst=/a"]
+    flags = ["--init", "--restart-condition=none", f"--constraint=node.hostname=={host.name}"]
+    swarm.cli("service", "create", "--name", "shop", *flags, *mounts, IMAGE, "sleep", "100000")
+    swarm.cli("exec", "shop", "sh", "-c", "mv /all/a /all/moved && ln -s /run/private /all/a")
+    (task,) = swarm.ask("service", "ps", "shop")["tasks"]
+    swarm.cli("cp", "shop:/a/f", "/run/copied")
+    swarm.cli("exec", "shop", "sh", "-c", "kill 1", check=False)  # the command may end with its container
+    swarm.wait(lambda: "failed" in swarm.cli("service", "ps", "shop").stdout.lower(), "the task's end", 20)
+    swarm.cli("cp", f"{task['id']}:/a/f", "/run/later")
+    assert host.run(["cat", "/run/copied", "/run/later"]).stdout.split() == ["own", "own"]
+    swarm.cli("service", "rm", "shop")
+    swarm.wait(lambda: not host.run(["ls", "/run/raftswarm-binds"]).stdout, "the task's mounts to go", 20)
+
+
 def test_every_flag_of_service_create_reaches_the_engine(swarm: Swarm, tmp_path: Path) -> None:
     (tmp_path / "vars.env").write_text("ONLY_FILE=there\n")
     flags = [

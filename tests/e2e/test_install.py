@@ -83,6 +83,7 @@ def test_a_confined_daemon_gives_tasks_their_files_and_enters_them(nodes: list[N
     for node in nodes:
         node.machine.shell("mkdir /srv/real; ln -s /srv/real /srv/data; hostname >/srv/data/name")
     nodes[0].machine.shell("""
+        swarm-cli cluster update --policy restricted --bind-root /srv --namespace files
         printf '#!/bin/sh\\ncat /data/name' | swarm-cli secret create script -
         swarm-cli service create --name files --mode global --user 7 --network rnn_rnn --init \\
             --secret source=script,uid=7,mode=0500 --mount type=bind,source=/srv/data,target=/data \\

@@ -36,6 +36,18 @@ def folder_of(mount: Mount) -> str:
     return options.get("device", "") or "/" if may_bind else ""  # a template may become anything
 
 
+def as_bind(mount: Mount) -> Mount:
+    """A bind that gives the container what a mount with a `folder_of` gives it, and that creates no source."""
+    flags = _local_options(mount).get("o", "").split(",")
+    return Mount(
+        type=Mount.TYPE_BIND,
+        source=canonical(canonical(folder_of(mount)) + canonical(mount.volume_subpath)),
+        target=mount.target,
+        read_only=mount.read_only or "ro" in flags,
+        bind_propagation=mount.bind_propagation,
+    )
+
+
 def trespass(mount: Mount, roots: Iterable[str] | None = None, real: Callable[[str], str] = str) -> str:
     """The forbidden part of the node that the mount gives to the container, as users write it; empty: there is none.
 
@@ -76,11 +88,16 @@ def is_below(path: str, folder: str) -> bool:
     return path == folder or path.startswith(folder.rstrip("/") + "/")
 
 
+def is_unmountable(path: str) -> bool:
+    """Whether the path contains a folder that is out of bounds, as /etc does: no container gets it by any root."""
+    return any(is_below(folder, path) for folder in _OUT_OF_BOUNDS)
+
+
 def _is_out_of_bounds(path: str) -> bool:
     """Whether the path is forbidden, or contains a folder that is."""
     if posixpath.basename(path) == _ENGINE_SOCKET or _PROCESS.match(path):
         return True
-    return any(is_below(path, folder) or is_below(folder, path) for folder in _OUT_OF_BOUNDS)
+    return is_unmountable(path) or any(is_below(path, folder) for folder in _OUT_OF_BOUNDS)
 
 
 def _local_options(mount: Mount) -> dict[str, str]:

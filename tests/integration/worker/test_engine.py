@@ -314,6 +314,9 @@ def test_an_older_volume_opens_no_folder_that_is_out_of_bounds(runtime: DockerRu
     wanted.spec.container.mounts.add(type=Mount.TYPE_VOLUME, source="sockets", target="/c")
     with pytest.raises(RefusedError, match="the mount of sockets leads to /run on this node"):
         runtime.create(CreateOrder(wanted, "cl", "n1"))
+    wanted.restricted = True
+    with pytest.raises(RefusedError, match="the volume logs is the folder /var/log on this node"):
+        runtime.create(CreateOrder(wanted, "cl", "n1"))
 
 
 def test_a_bridge_network_is_created_found_and_removed(host: Host) -> None:

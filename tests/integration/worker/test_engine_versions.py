@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from swarm_api.ids import new_id
+from swarm_api.machine_files import ROOT_VARIABLE
 from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import Mount
 from swarm_worker.core.events import Phase
@@ -15,6 +17,7 @@ from swarm_worker.engine.containers import DockerRuntime
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.net.engine_networks import BRIDGE, EngineNetwork, Interface, Pool
 from swarm_worker.net.plan import mac_of
+from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import CreateOrder, RefusedError, UnavailableError
 
 from testbed.cluster import Testbed
@@ -134,3 +137,47 @@ def test_an_image_is_mounted_or_the_needed_version_is_named(host: Host, runtime:
     runtime.start(made.id)
     assert "busybox" in host.run(["docker", "exec", made.id, "ls", "/other/bin/"]).stdout
     runtime.remove(made.id)
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"type": "none", "o": "bind", "device": "/run/shop/a/b"}], ids=["bind", "volume"]
+)
+def test_a_link_that_comes_after_the_check_gives_a_restricted_task_no_other_folder(
+    host: Host, runtime: DockerRuntime, monkeypatch: pytest.MonkeyPatch, options: dict[str, str]
+) -> None:
+    """The test sees the host as the container image sees its machine: from another mount namespace."""
+    init = host.init()
+    assert init is not None
+    monkeypatch.setenv(ROOT_VARIABLE, f"/proc/{init.pid}/root")
+    prepare = """
+        mkdir -p /run/shop /run/private/b; echo private >/run/private/b/file
+        mount -t tmpfs shop /run/shop; mount --make-shared /run/shop; cd /run/shop
+        mkdir -p a/b/disk; echo own >a/b/file; mount -t tmpfs disk a/b/disk; echo disk >a/b/disk/file; echo one >single
+    """
+    host.run(["sh", "-ec", prepare])
+    task = Task(id=new_id(), slot=1, restricted=True)
+    task.service_annotations.name = "web"
+    spec = task.spec.container
+    spec.image = IMAGE
+    spec.command.extend(["sleep", "1000"])
+    kind, source = (Mount.TYPE_VOLUME, "data") if options else (Mount.TYPE_BIND, "/run/shop/a/b")
+    spec.mounts.add(type=kind, source=source, target="/data", volume_driver_opts=options)
+    spec.mounts.add(type=Mount.TYPE_BIND, source="/run/shop/single", target="/single", read_only=True)
+    files = TaskFiles(Path("/run/node"))
+    files.binds.pin(task)  # an attempt that found no image
+    made = runtime.create(order_for(files.binds.pin(task)))
+
+    host.run(["sh", "-ec", "cd /run/shop; mv a moved; ln -s /run/private a"])
+    runtime.start(made.id)
+    seen = host.run(["docker", "exec", made.id, "cat", "/data/file", "/single"]).stdout
+    assert seen.split() == ["own", "one"]
+    assert host.run(["sh", "-c", f"docker cp {made.id}:/data/file - | tar -xO"]).stdout == "own\n"
+    assert host.run(["docker", "exec", made.id, "cat", "/data/disk/file"]).stdout == "disk\n"
+
+    runtime.remove(made.id)
+    with pytest.raises(RefusedError, match="/run/shop/a is a link to /run/private on this node"):
+        files.binds.pin(task)
+    TaskFiles(Path("/run/node")).close()  # the next daemon's
+    left = host.run(["sh", "-ec", "ls /run; cat /run/shop/moved/b/disk/file; umount -R /run/shop"]).stdout.split()
+    assert "node-binds" not in left
+    assert left[-1] == "disk", "the mounts in the source stay"

@@ -160,6 +160,11 @@ class DockerRuntime:
             with contextlib.suppress(NotFoundError), self._api.call(SHORT_TIMEOUT_S) as client:
                 options = client.inspect_volume(mount.source).get("Options") or {}
                 there = Mount(type=mount.type, source=mount.source, volume_driver_opts=options)
+                if task.restricted and folder_of(there):  # the engine would follow the links of its path
+                    raise RefusedError(
+                        f"the volume {mount.source} is the folder {folder_of(there)} on this node, which the policy "
+                        "restricted allows only to a service that names it: mount the folder instead"
+                    )
                 if folder_of(there):
                     refuse_detour(mount, there, task.bind_roots)
 

@@ -163,6 +163,7 @@ class Agent:
             self._files_swept = True
             records = self._machine.records.items()
             self._spawn(self._executor.sweep_files(frozenset(task_id for task_id, one in records if not one.ended)))
+            self._spawn(self._executor.sweep_binds(frozenset(self._machine.records)))
         return verdict
 
     async def drain(self, timeout_s: float) -> bool:
@@ -206,6 +207,7 @@ class Agent:
                 self._cancel_timer(task_id)
                 self.reports.forget(task_id)
                 self._spawn(self._executor.forget_files(task_id))
+                self._spawn(self._executor.release_binds(task_id))
                 self._reconciler.trigger()  # a network that was kept for the task's container can go
             case effects.Resync():
                 if not self._resyncing:

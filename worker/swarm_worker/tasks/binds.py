@@ -1,8 +1,8 @@
 """Refuses mounts that lead nowhere, or elsewhere than their spec says.
 
 The managers allowed the path as it is written.  A template in it may stand for anything, and a container that may write
-to a folder can make a symbolic link there for the next one to follow.  A link that is made between this check and the
-container's start is not noticed: the engine takes only a path for a bind (docs/security.md).
+to a folder can make a symbolic link there for the next one to follow.  A link that is made after this check is not
+noticed here: pinned_binds.py keeps `restricted` tasks from following it.
 """
 
 from collections.abc import Iterable
@@ -12,6 +12,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec.host_paths import detour, folder_of
 from swarm_api.types_pb2 import Mount
 
+from swarm_worker.tasks.pinned_binds import make_folder
 from swarm_worker.tasks.runtime import RefusedError
 
 
@@ -19,6 +20,12 @@ def refuse_detours(assigned: Task, expanded: Task) -> None:
     """Raise RefusedError when a mount of the task, whose templates are expanded, leads out of what was allowed."""
     for written, mount in zip(assigned.spec.container.mounts, expanded.spec.container.mounts, strict=True):
         refuse_detour(written, mount, assigned.bind_roots)
+        # Also for a task that keeps a mount outside of today's roots, which `detour` cannot hold it to.
+        paths = (folder_of(written), folder_of(mount))
+        if assigned.restricted and paths[0] != paths[1] and any(".." in path.split("/") for path in paths):
+            raise RefusedError(
+                f"the mount of {paths[0]} has a template and '..', which the policy restricted does not allow together"
+            )
 
 
 def refuse_detour(written: Mount, mount: Mount, bind_roots: Iterable[str]) -> None:
@@ -41,6 +48,9 @@ def provide_sources(task: Task, hostname: str) -> None:
                 "constraint such as node.hostname==NAME"
             )
         try:
-            on_machine(mount.source).mkdir(parents=True, exist_ok=True)
+            if task.restricted:
+                make_folder(mount.source)
+            else:
+                on_machine(mount.source).mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise RefusedError(f"{mount.source} could not be created on node {hostname}: {error.strerror}") from error

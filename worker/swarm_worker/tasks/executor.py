@@ -158,6 +158,14 @@ class TaskExecutor:
         """Remove the secrets and configs of all tasks but these."""
         await self._run_in(self._stops, self._files.keep_only, task_ids)
 
+    async def release_binds(self, task_id: str) -> None:
+        """Remove the pinned binds of a task whose container is gone."""
+        await self._run_in(self._stops, self._files.binds.release, task_id)
+
+    async def sweep_binds(self, task_ids: frozenset[str]) -> None:
+        """Remove the pinned binds of all tasks but these."""
+        await self._run_in(self._stops, self._files.binds.keep_only, task_ids)
+
     def close(self) -> None:
         """Start no further calls. Those under way end by themselves."""
         for work, _ in self._providing.values():
@@ -232,7 +240,7 @@ class TaskExecutor:
     def _create(self, task: Task, values: Values) -> Container:
         files = self._files.write(task, lambda key: _file_data(self._content(key), values))
         order = CreateOrder(
-            task,
+            self._files.binds.pin(task),
             self._cluster_id,
             self._node_id,
             tuple(self._addressing.container_dns(task)),

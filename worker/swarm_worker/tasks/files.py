@@ -3,7 +3,7 @@
 Each task has a folder below `<run>/files`, which is on a tmpfs: the run directory usually is on one, else one is
 mounted there.  Containers see single files of it, bind-mounted read-only; only root can read the folder itself.  A file
 is written before its container is created and kept until the task is dropped, so that a container survives a restart
-of the daemon.
+of the daemon.  Its pinned binds (pinned_binds.py) last as long as its container: `cp` needs them.
 """
 
 import os
@@ -16,6 +16,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import FileTarget
 
 from swarm_worker.tasks import resolv_conf
+from swarm_worker.tasks.pinned_binds import PinnedBinds
 from swarm_worker.tasks.runtime import FileMount, RefusedError
 
 SECRETS_FOLDER = PurePosixPath("/run/secrets")
@@ -27,6 +28,7 @@ class TaskFiles:
     """The files of this node's tasks. Methods block briefly, and may run in parallel for different tasks."""
 
     def __init__(self, run_dir: Path) -> None:
+        self.binds = PinnedBinds(run_dir)
         self._folder = run_dir / "files"
         self._resolv_confs = run_dir / "resolv"
 
@@ -85,6 +87,7 @@ class TaskFiles:
         self.keep_only(())
         _remove_folder(self._folder)
         shutil.rmtree(self._resolv_confs, ignore_errors=True)
+        self.binds.close()
 
     def _create_folder(self) -> None:
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -27,6 +27,7 @@ def task_template(txn: PlanningTransaction, service: Service) -> Task:
     task.endpoint.ClearField("virtual_ips")
     policy, bind_roots = policy_of(txn.cluster, service.spec.annotations.name)
     if policy == PrivilegePolicy.PRIVILEGE_POLICY_RESTRICTED:
+        task.restricted = True
         task.bind_roots.extend(bind_roots)
     task.on_only_node = len(txn.nodes) == 1 and any(m.bind_create_on_only_node for m in task.spec.container.mounts)
     task.networks.extend(_attachments(txn, service))
