@@ -19,6 +19,7 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 import click
 
+from swarm_cli.deferred_imports import deferred
 from swarm_cli.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, exit_code, is_expected
 from swarm_cli.flags.output_format import OUTPUT_FORMAT
 from swarm_cli.lazy import Entry, LazyGroup
@@ -26,6 +27,11 @@ from swarm_cli.session import Session
 
 _COMMANDS = "swarm_cli.commands"
 _OBJECTS_OF_IMPORTS = 100_000  # none of them is garbage, so a short command need not look for any
+#: Imported for every command that asks a manager, and used by few. The last is protobuf's fallback in pure Python.
+_RARELY_USED = (
+    "calendar", "hashlib", "secrets", "shutil", "socket", "ssl", "tempfile", "tomllib", "traceback",
+    "google.protobuf.internal.python_message",
+)  # fmt: skip
 #: What other tools call our commands.
 _SYNONYMS = {
     "list": "ls", "delete": "rm", "remove": "rm", "show": "inspect", "describe": "inspect", "get": "inspect",
@@ -203,7 +209,8 @@ def main() -> NoReturn:
     """Run swarm-cli and exit."""
     gc.set_threshold(_OBJECTS_OF_IMPORTS)
     reuse_large_buffers()
-    code = run(sys.argv[1:])
+    with deferred(*_RARELY_USED):
+        code = run(sys.argv[1:])
     # A closed pipe (`| head`) is not an error.
     try:
         sys.stdout.flush()

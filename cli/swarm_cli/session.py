@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from swarm_cli.deferred_imports import deferred
 from swarm_cli.render.output import echo
 
 if TYPE_CHECKING:
@@ -39,7 +40,8 @@ class Session:
     def client(self) -> "Client":
         """The client for the cluster of the options, the environment or this node."""
         if self._client is None:
-            from swarm_api.client.channel import CALL_BUDGET_S
+            with deferred("asyncio", "grpc.aio", "pkgutil"):  # gRPC imports them, and blocking calls use none
+                from swarm_api.client.channel import CALL_BUDGET_S
 
             # On a busy machine, starting Python takes a second.
             left_s = max(_ANSWER_WITHIN_S - (time.monotonic() - _STARTED_S), _MIN_BUDGET_S)

@@ -71,7 +71,7 @@ def open_channel(endpoint: Endpoint) -> grpc.Channel:
     return grpc.secure_channel(endpoint.address, tls_credentials(endpoint.credentials), channel_options(*_KEEPALIVE))
 
 
-def open_async_channel(endpoint: Endpoint) -> grpc.aio.Channel:
+def open_async_channel(endpoint: Endpoint) -> "grpc.aio.Channel":
     """The same for asyncio."""
     if endpoint.credentials is None:
         return grpc.aio.insecure_channel(endpoint.address, channel_options())

@@ -16,8 +16,10 @@ A client is not thread-safe.
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
+from functools import cached_property
+from importlib import import_module
 from types import TracebackType
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -45,17 +47,9 @@ from swarm_api.client.backup_stream import read_backup
 from swarm_api.client.channel import CALL_BUDGET_S, ManagerConnection
 from swarm_api.client.containers import Containers
 from swarm_api.client.context_renewal import is_outdated, renew
-from swarm_api.client.convergence import Convergence, ConvergenceWaiter
 from swarm_api.client.errors import ClientError
 from swarm_api.client.event_stream import read_events
-from swarm_api.client.images import Images
-from swarm_api.client.log_merge import LogOptions
-from swarm_api.client.log_stream import LogStream
-from swarm_api.client.registries import Registries
 from swarm_api.client.stream_retries import TIMEOUT_S
-from swarm_api.client.upgrade import Upgrade
-from swarm_api.client.volumes import Volumes
-from swarm_api.client.watch import Watch
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import (
     Filter,
@@ -78,7 +72,22 @@ from swarm_api.types_pb2 import Annotations, NodeRole
 
 __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "replicated"]
 
-_ALL_LINES = LogOptions()
+# These are imported when they are used: every command of swarm-cli would wait for them.
+if TYPE_CHECKING:
+    from swarm_api.client.convergence import Convergence
+    from swarm_api.client.images import Images
+    from swarm_api.client.log_merge import LogOptions
+    from swarm_api.client.log_stream import LogStream
+    from swarm_api.client.registries import Registries
+    from swarm_api.client.upgrade import Upgrade
+    from swarm_api.client.volumes import Volumes
+    from swarm_api.client.watch import Watch
+else:
+
+    def __getattr__(name):
+        if module := {"Convergence": "convergence", "LogOptions": "log_merge", "Watch": "watch"}.get(name):
+            return getattr(import_module(f"swarm_api.client.{module}"), name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 def replicated(
@@ -118,17 +127,41 @@ class Client:
         self.nodes = resources.Nodes(self.connection)
         self.tasks = resources.Tasks(self.connection)
         self.containers = Containers(self.connection)
-        self.registries = Registries(self.connection)
-        self.images = Images(self.connection)
         self.networks = resources.Networks(self.connection)
-        self.volumes = Volumes(self.connection)
         self.secrets = resources.Secrets(self.connection)
         self.configs = resources.Configs(self.connection)
         self.stacks = resources.Stacks(self.connection)
         self.users = user_resources.Users(self.connection)
         self.groups = user_resources.Groups(self.connection)
         self.roles = user_resources.Roles(self.connection)
-        self.upgrade = Upgrade(self.connection, self.edit_cluster)
+
+    @cached_property
+    def registries(self) -> "Registries":
+        """Requests that a node makes to a registry."""
+        from swarm_api.client.registries import Registries
+
+        return Registries(self.connection)
+
+    @cached_property
+    def images(self) -> "Images":
+        """Requests about the images on the nodes."""
+        from swarm_api.client.images import Images
+
+        return Images(self.connection)
+
+    @cached_property
+    def volumes(self) -> "Volumes":
+        """Requests about volumes and their data."""
+        from swarm_api.client.volumes import Volumes
+
+        return Volumes(self.connection)
+
+    @cached_property
+    def upgrade(self) -> "Upgrade":
+        """The steps of an upgrade."""
+        from swarm_api.client.upgrade import Upgrade
+
+        return Upgrade(self.connection, self.edit_cluster)
 
     @classmethod
     def connect(
@@ -309,18 +342,21 @@ class Client:
     def logs(
         self,
         selection: LogSelection,
-        options: LogOptions = _ALL_LINES,
+        options: "LogOptions | None" = None,
         *,
         on_problem: Callable[[str], None] = lambda _: None,
-    ) -> LogStream:
+    ) -> "LogStream":
         """What the tasks of services or of a stack print, in the order of time; see `LogStream`.
 
         for lines in client.logs(LogSelection(services=["web"]), LogOptions(tail=100)):
             for line in lines:
                 print(line.source.slot, line.text.decode(errors="replace"))
         """
+        from swarm_api.client.log_merge import LogOptions
+        from swarm_api.client.log_stream import LogStream
+
         self._find_manager()
-        return LogStream(self.connection, selection, options, on_problem)
+        return LogStream(self.connection, selection, options or LogOptions(), on_problem)
 
     def events(
         self,
@@ -349,11 +385,13 @@ class Client:
         resume_from: int = 0,
         filter: Filter | None = None,  # noqa: A002 - the field's name in the API
         timeout_s: float = TIMEOUT_S,
-    ) -> Watch:
+    ) -> "Watch":
         """Changes from now on, or after version `resume_from`, of these kinds (`service`, `task`, ...; none: all).
 
         Iterate over it; it reconnects when a manager fails.  `close` it when done.
         """
+        from swarm_api.client.watch import Watch
+
         connection = ManagerConnection(self._access.endpoints, budget_s=self._budget_s)
         return Watch(connection, kinds, resume_from=resume_from, filter=filter, timeout_s=timeout_s)
 
@@ -363,13 +401,15 @@ class Client:
         *,
         timeout_s: float | None = None,
         stable_s: float = 0.0,
-        on_progress: Callable[[list[Convergence]], None] | None = None,
-    ) -> list[Convergence]:
+        on_progress: "Callable[[list[Convergence]], None] | None" = None,
+    ) -> "list[Convergence]":
         """Wait until the services (objects, ids or names) have converged, and stay so for `stable_s` seconds.
 
         `on_progress` is called with the services' progress after every poll.  Raises NotConvergedError after
         `timeout_s` seconds (None: never) and UpdateStoppedError when an update is paused or rolled back.
         """
+        from swarm_api.client.convergence import ConvergenceWaiter
+
         wanted = [services] if isinstance(services, (Service, str)) else services
         ids = [one.id if isinstance(one, Service) else self.services.get(one).id for one in wanted]
         watcher = ManagerConnection(self._access.endpoints, budget_s=self._budget_s)

@@ -130,7 +130,7 @@ def _connect_local(path: str, timeout_s: float) -> ProbeResult:
         return ProbeResult(ProbeOutcome.ANSWERS)
 
 
-def _handshake(connection: socket.socket, credentials: Credentials) -> ProbeResult:
+def _handshake(connection: "socket.socket", credentials: Credentials) -> ProbeResult:
     try:
         context = _tls_context(credentials)
     except ssl.SSLError as error:
@@ -149,7 +149,7 @@ def _handshake(connection: socket.socket, credentials: Credentials) -> ProbeResu
         return _first_bytes(tls)
 
 
-def _first_bytes(tls: ssl.SSLSocket) -> ProbeResult:
+def _first_bytes(tls: "ssl.SSLSocket") -> ProbeResult:
     """In TLS 1.3 the server checks our certificate after our handshake is complete: its first bytes show the result."""
     try:
         if tls.recv(1):
@@ -161,7 +161,7 @@ def _first_bytes(tls: ssl.SSLSocket) -> ProbeResult:
     return ProbeResult(ProbeOutcome.CERTIFICATE_REFUSED, "the connection was closed")
 
 
-def _tls_context(credentials: Credentials) -> ssl.SSLContext:
+def _tls_context(credentials: Credentials) -> "ssl.SSLContext":
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.set_alpn_protocols(["h2"])
