@@ -17,6 +17,7 @@ import structlog
 from google.protobuf.message import Message
 from swarm_api.addresses import on_all_interfaces, raft_address
 from swarm_api.audit_pb2 import RecordCallsRequest
+from swarm_api.client.manager_channel import LARGE_FRAMES
 from swarm_api.dispatcher_pb2 import DialNodeRequest
 from swarm_api.latencies import Latencies
 from swarm_api.metrics.endpoint import Endpoint
@@ -100,6 +101,7 @@ _SERVER_OPTIONS = (
     ("grpc.http2.bdp_probe", 0),  # a ping to measure the line with each heartbeat; a fixed window is enough
     # What a call may send before its request is read (`rpc/gate.py`), so also what each denied one costs for a moment.
     ("grpc.http2.lookahead_bytes", 128 * 1024),
+    LARGE_FRAMES,
     ("grpc.max_concurrent_streams", 256),  # of one connection; more calls wait on their side
     ("grpc.server_handshake_timeout_ms", 10_000),  # a connection that says nothing is closed
 )

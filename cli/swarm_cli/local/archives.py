@@ -21,7 +21,7 @@ from pathlib import Path
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.render.output import echo
 
-_CHUNK_BYTES = 512 * 1024
+_CHUNK_BYTES = 1020 * 1024  # each message costs the same, and managers take up to 1 MiB
 _BLOCK = tarfile.BLOCKSIZE
 
 
@@ -232,10 +232,10 @@ def read_stdin() -> Iterator[bytes]:
     """
     parts: list[bytes] = []
     size = 0
-    while data := os.read(sys.stdin.fileno(), _CHUNK_BYTES):
+    while data := os.read(sys.stdin.fileno(), _CHUNK_BYTES - size):
         parts.append(data)
         size += len(data)
-        if size >= _CHUNK_BYTES // 2:  # a pipe gives little at a time
+        if size >= _CHUNK_BYTES // 4:  # a pipe gives little at a time
             yield b"".join(parts)
             parts, size = [], 0
     yield b"".join(parts)

@@ -213,7 +213,7 @@ class DispatcherRpcs:
         self._sessions.dial(request.node_id, Dial(tunnel_id=request.tunnel_id, address=api_address(manager)))
         return DialNodeResponse()
 
-    async def Tunnel(self, upward: AsyncIterator[TunnelUpward]) -> AsyncIterator[TunnelDownward]:
+    async def Tunnel(self, upward: AsyncIterator[TunnelUpward]) -> AsyncIterator[TunnelDownward | bytes]:
         """Carry one of this manager's calls to the node."""
         async for message in self._tunnels.serve(caller().id, upward):
             yield message

@@ -29,6 +29,7 @@ from swarm_api.cancellation import reraise_if_cancelled
 from swarm_api.dispatcher_pb2 import TunnelDownward, TunnelUpward
 from swarm_api.heap import reuse_large_buffers
 from swarm_api.objects_pb2 import ObjectKind
+from swarm_api.payloads import carrying
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.state.snapshot import View
@@ -156,7 +157,7 @@ class Tunnels:
             del self._tunnels[tunnel.id]
             tunnel.over.set()
 
-    async def serve(self, node_id: str, upward: AsyncIterator[TunnelUpward]) -> AsyncIterator[TunnelDownward]:
+    async def serve(self, node_id: str, upward: AsyncIterator[TunnelUpward]) -> AsyncIterator[TunnelDownward | bytes]:
         """Serve a tunnel that a node has opened, until its call is over; NotFoundError when none waits for it."""
         first = await anext(upward, TunnelUpward())
         tunnel = self._tunnels.get(first.tunnel_id)
@@ -166,7 +167,7 @@ class Tunnels:
         tunnel.upward.set_result(upward)
         yield TunnelDownward(method=tunnel.method)
         async for request in _until(tunnel.over, tunnel.granted_requests()):
-            yield TunnelDownward(message=request)
+            yield carrying(TunnelDownward.MESSAGE_FIELD_NUMBER, request)
         if not tunnel.over.is_set():
             yield TunnelDownward(last=True)
         await tunnel.over.wait()

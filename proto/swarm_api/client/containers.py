@@ -36,7 +36,10 @@ from swarm_api.containers_pb2 import (
     WatchUsageRequest,
 )
 from swarm_api.containers_pb2_grpc import ContainersStub
+from swarm_api.payloads import carrying
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
+
+_PUT_ARCHIVE = "/swarm.v1.Containers/PutArchive"
 
 
 class Containers:
@@ -136,19 +139,19 @@ class Containers:
         return next(chunks).stat, (chunk.data for chunk in chunks)
 
     def put_archive(self, task_id: str, folder: str, chunks: Iterable[bytes]) -> None:
-        """Extract a tar archive in a folder of a task's container.  `chunks`, of at most 1 MiB, may raise."""
+        """Extract a tar archive in a folder of a task's container.  `chunks`, of at most 1020 KiB, may raise."""
         raised: list[Exception] = []
 
-        def requests() -> Iterator[PutArchiveRequest]:
-            yield PutArchiveRequest(start=PutArchiveStart(task_id=task_id, folder=folder))
+        def requests() -> Iterator[bytes]:
+            yield PutArchiveRequest(start=PutArchiveStart(task_id=task_id, folder=folder)).SerializeToString()
             try:
-                yield from (PutArchiveRequest(data=chunk) for chunk in chunks)
+                yield from (carrying(PutArchiveRequest.DATA_FIELD_NUMBER, chunk) for chunk in chunks)
             except Exception as error:  # on another thread, where it would only cancel the call
                 raised.append(error)
                 raise
 
         try:
-            ContainersStub(self._connection.channel(self._connection.current())).PutArchive(requests())
+            self._connection.channel(self._connection.current()).stream_unary(_PUT_ARCHIVE, None, None)(requests())
         except grpc.RpcError as error:
             raise (raised[0] if raised else broken_stream(error)) from None
 

@@ -21,6 +21,8 @@ from swarm_api.releases import USER_AGENT
 Option = tuple[str, str | int]
 
 _RECEIVE_LIMIT: Option = ("grpc.max_receive_message_length", 256 * 1024 * 1024)  # a list of 100,000 tasks
+#: Without its probes of the link, gRPC keeps to frames of 16 KiB, and each costs both ends time.
+LARGE_FRAMES = ("grpc.http2.max_frame_size", 1024 * 1024)
 
 _RETRIED = frozenset({grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED})
 

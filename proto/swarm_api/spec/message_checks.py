@@ -6,6 +6,7 @@ request is handled, so that no other code has to deal with them.
 
 import math
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
@@ -32,6 +33,8 @@ def malformed(message: Message, path: str = "") -> Iterator[str]:
         if not _MIN_TIMESTAMP_S <= message.seconds <= _MAX_TIMESTAMP_S or not 0 <= message.nanos < _NANOS:
             yield f"{path} is not a time: {message.seconds} seconds and {message.nanos} nanoseconds."
         return
+    if not _has_checked_fields(message.DESCRIPTOR):
+        return  # listing the fields would copy each chunk of a stream
     for field, value in message.ListFields():
         name = f"{path}.{field.name}" if path else field.name
         if field.message_type is not None:
@@ -45,6 +48,21 @@ def malformed(message: Message, path: str = "") -> Iterator[str]:
                 for number in _each(field, value)
                 if not math.isfinite(number)
             )
+
+
+@cache
+def _has_checked_fields(kind: Descriptor) -> bool:
+    """Whether a message of this type can hold an invalid value, at any depth."""
+    kinds = [kind]
+    for one in kinds:  # it grows, by each type once: a type may hold itself
+        if one in (Duration.DESCRIPTOR, Timestamp.DESCRIPTOR):
+            return True
+        for field in one.fields:
+            if field.enum_type is not None or field.cpp_type in _FLOATS:
+                return True
+            if field.message_type is not None and field.message_type not in kinds:
+                kinds.append(field.message_type)
+    return False
 
 
 def _messages(field: FieldDescriptor, kind: Descriptor, value: Any) -> Iterator[Message]:

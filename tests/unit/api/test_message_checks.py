@@ -7,6 +7,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from hypothesis import given
 from hypothesis import strategies as st
 from swarm_api.control_pb2 import CreateServiceRequest, ListTasksRequest
+from swarm_api.dispatcher_pb2 import HeartbeatRequest
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.spec.message_checks import malformed
 from swarm_api.specs_pb2 import ClusterSpec
@@ -37,6 +38,7 @@ def revoked(seconds: int) -> Cluster:
         (port(77), "spec.endpoint.ports.protocol is 77; it must be one of tcp, udp, sctp."),
         (ratio(float("nan")), "spec.update.max_failure_ratio is nan; it must be a finite number."),
         (revoked(2**62), "revoked_nodes is not a time"),
+        (HeartbeatRequest(sent_at=Timestamp(nanos=-1)), "sent_at is not a time"),
         (ClusterSpec(heartbeat_period=Duration(seconds=2**50)), "heartbeat_period is not a duration"),
         (ClusterSpec(heartbeat_period=Duration(seconds=1, nanos=-1)), "heartbeat_period is not a duration"),
         (ClusterSpec(heartbeat_period=Duration(nanos=10**9)), "heartbeat_period is not a duration"),

@@ -19,11 +19,13 @@ from swarm_api.containers_pb2 import (
     PutArchiveResponse,
     StatPathRequest,
 )
+from swarm_api.payloads import carrying
 
 from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 
 _CHUNK_BYTES = 1024 * 1024  # managers take up to 4 MiB from a node
+_WRITE_BYTES = 128 * 1024  # what the engine's socket does not take at once, asyncio copies three more times
 _STAT = "X-Docker-Container-Path-Stat"
 _STALL_S = 30.0
 _STALLED = f"The copy stood still for {_STALL_S:.0f} s while it locked the container; use a file, not a slow pipe."
@@ -44,7 +46,7 @@ class ArchiveRpcs(ContainerRpcs):
         except NotFoundError as error:
             raise _missing(request.path) from error
 
-    async def GetArchive(self, request: GetArchiveRequest) -> AsyncGenerator[ArchiveChunk, None]:
+    async def GetArchive(self, request: GetArchiveRequest) -> AsyncGenerator[ArchiveChunk | bytes, None]:
         """A path in a task's container as a tar archive."""
         path = f"/containers/{self._container(request.task_id).id}/archive"
         loop = asyncio.get_running_loop()
@@ -52,9 +54,9 @@ class ArchiveRpcs(ContainerRpcs):
         try:
             async with self._engine.request("GET", path, **options) as response:
                 yield ArchiveChunk(stat=_stat(response.headers[_STAT]))
-                async for data in _in_chunks(response.content):
+                async for parts in _in_chunks(response.content):
                     leaving = loop.call_later(_STALL_S, response.close)
-                    yield ArchiveChunk(data=data)
+                    yield carrying(ArchiveChunk.DATA_FIELD_NUMBER, *parts)
                     leaving.cancel()
                     if loop.time() >= leaving.when():
                         raise RefusedError(_STALLED)
@@ -82,7 +84,7 @@ class ArchiveRpcs(ContainerRpcs):
             raise
 
 
-async def _data(requests: AsyncIterator[PutArchiveRequest], stall: asyncio.Timeout) -> AsyncIterator[bytes]:
+async def _data(requests: AsyncIterator[PutArchiveRequest], stall: asyncio.Timeout) -> AsyncIterator[memoryview]:
     """The archive; `stall` runs while the caller is waited for, and not while the engine is."""
     while True:
         stall.reschedule(asyncio.get_running_loop().time() + _STALL_S)
@@ -90,20 +92,22 @@ async def _data(requests: AsyncIterator[PutArchiveRequest], stall: asyncio.Timeo
         stall.reschedule(None)
         if request is None:
             return
-        yield request.data
+        data = memoryview(request.data)
+        for start in range(0, len(data), _WRITE_BYTES):
+            yield data[start : start + _WRITE_BYTES]
 
 
-async def _in_chunks(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
-    """The content in large parts: the engine sends 32 KiB at a time, and each message costs the same."""
+async def _in_chunks(content: aiohttp.StreamReader) -> AsyncIterator[list[bytes]]:
+    """The parts of large chunks: the engine sends 32 KiB at a time, and each message costs the same."""
     parts: list[bytes] = []
     size = 0
     while data := await content.readany():
         parts.append(data)
         size += len(data)
         if size >= _CHUNK_BYTES:
-            yield b"".join(parts)
+            yield parts
             parts, size = [], 0
-    yield b"".join(parts)
+    yield parts
 
 
 def _missing(path: str) -> NotFoundError:

@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
 
 from swarm_api.containers_pb2 import ForwardRequest, ForwardResponse
+from swarm_api.payloads import carrying
 
 from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.containers.namespaces import in_network_of
@@ -23,7 +24,7 @@ _CONNECT_TIMEOUT_S = 5.0
 class PortRpcs(ContainerRpcs):
     """Forward."""
 
-    async def Forward(self, requests: AsyncIterator[ForwardRequest]) -> AsyncGenerator[ForwardResponse, None]:
+    async def Forward(self, requests: AsyncIterator[ForwardRequest]) -> AsyncGenerator[ForwardResponse | bytes, None]:
         """A connection to a port of a task."""
         start = (await anext(requests)).start
         record = self._record(start.task_id)
@@ -35,7 +36,7 @@ class PortRpcs(ContainerRpcs):
         try:
             yield ForwardResponse()
             while data := await asyncio.get_running_loop().sock_recv(connection, _CHUNK_BYTES):
-                yield ForwardResponse(data=data)
+                yield carrying(ForwardResponse.DATA_FIELD_NUMBER, data)
         except ConnectionError as error:
             raise UnavailableError(f"The task closed the connection to its port {start.port}.") from error
         finally:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 import grpc
 from swarm_api.cancellation import reraise_if_cancelled
 from swarm_api.client.errors import LEADER_ADDRESS
-from swarm_api.client.manager_channel import channel_options, keepalive, tls_credentials
+from swarm_api.client.manager_channel import LARGE_FRAMES, channel_options, keepalive, tls_credentials
 from swarm_api.security.identity import NodeCredentials
 
 from swarm_worker.errors import SessionError
@@ -17,6 +17,7 @@ CONNECT_TIMEOUT_S = 2.0
 _OPTIONS = (
     ("grpc.http2.bdp_probe", 0),  # saves a ping with each heartbeat that measures the link; a fixed window is enough
     ("grpc.http2.lookahead_bytes", 1024 * 1024),
+    LARGE_FRAMES,
 )
 
 

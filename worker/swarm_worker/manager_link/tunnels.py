@@ -18,7 +18,7 @@ import grpc
 import structlog
 from swarm_api.background_tasks import BackgroundTasks
 from swarm_api.dispatcher_pb2 import Dial, TunnelDownward, TunnelStatus, TunnelUpward
-from swarm_api.dispatcher_pb2_grpc import DispatcherStub
+from swarm_api.payloads import carrying
 
 from swarm_worker.errors import CallError
 
@@ -26,6 +26,7 @@ from swarm_worker.errors import CallError
 MAX_TUNNELS = 100
 #: For how long a connection takes new tunnels. Managers close it after about an hour, with all that it carries.
 FRESH_S = 300.0
+_TUNNEL = "/swarm.v1.Dispatcher/Tunnel"
 _WINDOW = 16  # requests that the manager may send ahead
 
 log = structlog.get_logger(__name__)
@@ -72,7 +73,7 @@ class Tunnels:
 
     async def _serve(self, order: Dial) -> None:
         async with self._connections.use(order.address) as channel:
-            open_tunnel: Any = DispatcherStub(channel).Tunnel  # typed as if it needed an iterator of requests
+            open_tunnel: Any = channel.stream_stream(_TUNNEL, None, TunnelDownward.FromString)  # `_Link` serializes
             call = open_tunnel()
             work = asyncio.create_task(self._exchange(call, order.tunnel_id))
             call.add_done_callback(lambda _: work.cancel())  # the manager needs no more answers, or is gone
@@ -105,7 +106,7 @@ class Tunnels:
         try:
             async with aclosing(self._answer(rpc, link.requests())) as answers:
                 async for message in answers:
-                    await link.send(TunnelUpward(message=message))
+                    await link.send(carrying(TunnelUpward.MESSAGE_FIELD_NUMBER, message))
         except CallError as error:
             return TunnelStatus(code=error.code.value[0], text=str(error))
         except grpc.aio.AioRpcError:
@@ -125,10 +126,10 @@ class _Link:
         self._unused: asyncio.Queue[TunnelDownward] = asyncio.Queue()  # never more than were granted
         self._writing = asyncio.Lock()  # gRPC takes one message at a time
 
-    async def send(self, message: TunnelUpward) -> None:
-        """Send a message as soon as the manager has room for it."""
+    async def send(self, message: TunnelUpward | bytes) -> None:
+        """Send a message, which may be serialized, as soon as the manager has room for it."""
         async with self._writing:
-            await self._call.write(message)
+            await self._call.write(message if isinstance(message, bytes) else message.SerializeToString())
 
     async def read(self) -> None:
         """Take in what the manager sends, until the call ends."""
