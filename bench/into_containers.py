@@ -3,6 +3,7 @@
 Measured   `swarm-cli exec TASK true`, asked on a manager: milliseconds more than `docker exec` on the task's node
            `swarm-cli cp` of a file into a container and out of it, against `docker cp` there: MB/s
            a download through `port-forward`, against one from the task's published port: MB/s
+Floor      of the download: the same way with gRPC alone (bench/bare_grpc.py)
 Clock      the whole command, with the start of Python; of a download, what curl says
 Hosts      three managers and a worker, which runs the task; the sides take turns
 """
@@ -16,6 +17,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from bench import bare_grpc
 from bench.arena import IMAGE, hosts_up, parser
 from bench.figures import Figure, Limit, Report
 from bench.raftswarm import Raftswarm
@@ -37,7 +39,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         report.figures += [
             _commands(here, there, container, options.rounds),
             *_copies(here, there, container, options.rounds, options.megabytes),
-            _downloads(here, there, options.rounds),
+            *_downloads(here, there, options.rounds, options.megabytes),
         ]
     report.print()
     return 0
@@ -80,13 +82,15 @@ def _copies(here: Host, there: Host, container: str, rounds: int, megabytes: int
         yield Figure(f"cp of {megabytes} MB {what} a container", "MB/s", ours, peer, "docker cp", limits)
 
 
-def _downloads(here: Host, there: Host, rounds: int) -> Figure:
-    ours, peer = [], []
+def _downloads(here: Host, there: Host, rounds: int, megabytes: int) -> Iterator[Figure]:
+    ours, peer, floor = [], [], []
     with _forwarded(here) as port:
         for _ in range(rounds):
             ours.append(_speed(here, f"http://127.0.0.1:{port}/file"))
             peer.append(_speed(here, f"http://{there.address}:{PORT}/file"))
-    return Figure("download through port-forward", "MB/s", ours, peer, "direct", (Limit("ratio", least=0.4),))
+            floor.append(bare_grpc.megabytes_per_s(megabytes))
+    yield Figure("download through port-forward", "MB/s", ours, peer, "direct", (Limit("ratio", least=0.4),))
+    yield Figure("the same way with gRPC alone", "MB/s", floor, peer, "direct")
 
 
 def _speed(host: Host, url: str) -> float:
