@@ -62,7 +62,7 @@ def new_token(manager: ManagerProcess, before: Cluster) -> str | None:
     return None if token == before.root_ca.join_tokens.manager else token
 
 
-def test_the_thief_is_no_manager_and_the_others_go_on(managers: list[ManagerProcess], tmp_path: Path) -> None:
+def test_the_thief_is_refused_and_the_others_go_on(managers: list[ManagerProcess], tmp_path: Path) -> None:
     leader = leader_of(managers)
     hold_at_first_step(leader)
     stolen, other = (manager for manager in managers if manager is not leader)
