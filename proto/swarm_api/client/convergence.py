@@ -49,6 +49,7 @@ class Convergence:
     is_update: bool = False  #: whether tasks of the earlier version are being replaced; `running` has none of them
     is_scheduled: bool = False  #: whether its tasks run later, so that none is waited for
     finished: int = 0  #: current tasks of a service that ended by themselves with 0, and are not started again
+    paused: int = 0  #: current tasks whose processes are frozen; they are not waited for, and not in `running`
 
     @property
     def count(self) -> str:
@@ -56,9 +57,8 @@ class Convergence:
         if self.is_scheduled:
             return "scheduled"
         counted = "complete" if self.is_job else "updated" if self.is_update else "running"
-        if self.finished:
-            return f"{self.running} of {self.wanted} {counted}, {self.finished} finished"
-        return f"{self.running} of {self.wanted} {counted}"
+        others = ((self.paused, "paused"), (self.finished, "finished"))
+        return f"{self.running} of {self.wanted} {counted}" + "".join(f", {n} {word}" for n, word in others if n)
 
     def __str__(self) -> str:
         tail = f": {self.waiting_for.rstrip('.')}" if self.waiting_for and not self.done else ""
@@ -72,7 +72,7 @@ def judge(service: Service, progress: ServiceProgress | None, tasks: Iterable[Ta
     current = [task for task in wanted_now if is_held or is_current(service, task)]
     wanted = _wanted(service, progress, current)
     is_scheduled = service.spec.HasField("schedule")
-    finished = 0
+    finished = paused = 0
     if is_job(service.spec):
         count = (
             progress.completed if progress else sum(t.status.state == TaskState.TASK_STATE_COMPLETE for t in current)
@@ -81,7 +81,8 @@ def judge(service: Service, progress: ServiceProgress | None, tasks: Iterable[Ta
         wanted = 0 if is_scheduled else wanted  # its runs are in the future
         count = min(count, wanted)  # of a job with fewer replicas than before, more may have completed
     else:
-        count = sum(task.status.state == TaskState.TASK_STATE_RUNNING for task in current)
+        started = [task for task in current if task.status.state == TaskState.TASK_STATE_RUNNING]
+        count, paused = len(started), sum(task.status.container.paused for task in started)
         if service.spec.task.restart.condition != RestartPolicy.CONDITION_ANY:
             finished = sum(task.status.state == TaskState.TASK_STATE_COMPLETE for task in current)
         settled = len(current) == len(wanted_now) and service.update_status.state not in _UNDER_WAY
@@ -91,7 +92,8 @@ def judge(service: Service, progress: ServiceProgress | None, tasks: Iterable[Ta
         name=service.spec.annotations.name,
         is_job=is_job(service.spec),
         wanted=wanted,
-        running=count,
+        running=count - paused,
+        paused=paused,
         waiting_for=_waiting_for(service, progress, current),
         done=count + finished >= wanted and settled and not service.pending_delete,
         finished=finished,

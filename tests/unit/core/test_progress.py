@@ -35,3 +35,14 @@ def test_a_constraint_that_no_node_meets_is_waited_for_with_its_reason() -> None
     cluster.run()
     assert not verdict(cluster).done
     assert "3 nodes fail node.id == n9" in str(verdict(cluster))
+
+
+def test_a_paused_task_is_named_and_not_waited_for() -> None:
+    cluster = SimulatedCluster("n1")
+    cluster.create(service_spec("web", replicas=2))
+    cluster.run()
+    paused = copy_of(cluster.tasks("web")[1])
+    paused.status.container.paused = True
+    cluster.put(paused)
+    assert (str(verdict(cluster)), verdict(cluster).done) == ("web: 1 of 2 running, 1 paused", True)
+    assert progress(cluster.snapshot, paused.service_id).waiting_for == "task 2 is paused"

@@ -50,7 +50,7 @@ def progress(view: View, service_id: str) -> ServiceProgress:
         failed=0 if all(running) else sum(1 for t in wanted if _is_given_up(view, service, t)),
         misplaced=_misplaced(view, service, wanted),
         waiting_for=service.planning_error
-        or (_before_update(view, service) if all(running) else _waiting_for(view, wanted)),
+        or ((_before_update(view, service) or _paused(view, wanted)) if all(running) else _waiting_for(view, wanted)),
     )
 
 
@@ -67,6 +67,12 @@ def _before_update(view: View, service: Service) -> str:
     """What an update in progress waits for before it replaces tasks."""
     is_updating = service.update_status.state == UpdateStatus.STATE_UPDATING
     return missing_dependency(view, service) if is_updating and service.spec.depends_on else ""
+
+
+def _paused(view: View, wanted: list[Task]) -> str:
+    """Name the first paused task: it counts as running, but receives no traffic."""
+    task = min((t for t in wanted if t.status.container.paused), key=lambda t: (t.slot, t.node_id), default=None)
+    return "" if task is None else f"{_place(view, task)} is paused"
 
 
 def _is_given_up(view: View, service: Service, task: Task) -> bool:
