@@ -405,8 +405,9 @@ class Client:
     ) -> "list[Convergence]":
         """Wait until the services (objects, ids or names) have converged, and stay so for `stable_s` seconds.
 
-        `on_progress` is called with the services' progress after every poll.  Raises NotConvergedError after
-        `timeout_s` seconds (None: never) and UpdateStoppedError when an update is paused or rolled back.
+        Unless `stable_s` is 0, a task that replaces a crashed one has to run for 5 seconds.  `on_progress` is called
+        with the services' progress after every poll.  Raises NotConvergedError after `timeout_s` seconds (None: never)
+        and UpdateStoppedError when an update is paused or rolled back.
         """
         from swarm_api.client.convergence import ConvergenceWaiter
 

@@ -10,8 +10,8 @@ import contextlib
 import math
 import threading
 import time
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from typing import Self
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -30,8 +30,10 @@ _UNDER_WAY = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK
 _ROLLED_BACK = frozenset(
     {UpdateStatus.STATE_ROLLBACK_STARTED, UpdateStatus.STATE_ROLLBACK_PAUSED, UpdateStatus.STATE_ROLLBACK_COMPLETED}
 )
+_EXITED = frozenset({TaskState.TASK_STATE_FAILED, TaskState.TASK_STATE_COMPLETE})
 _POLL_INTERVAL_S = 1.0  # if the watch fails
 _COALESCE_S = 0.05  # one read for a burst of changes
+_RESTARTED_STABLE_S = 5.0  # a task whose predecessor crashed is likely to crash, too
 _SILENCE_S = 30.0  # waiting outlives a change of leader, and managers that are busy
 
 
@@ -50,6 +52,7 @@ class Convergence:
     is_scheduled: bool = False  #: whether its tasks run later, so that none is waited for
     finished: int = 0  #: current tasks of a service that ended by themselves with 0, and are not started again
     paused: int = 0  #: current tasks whose processes are frozen; they are not waited for, and not in `running`
+    restarted_at_s: float = 0.0  #: Unix time since which the latest replacement of a crashed task runs; 0: none does
 
     @property
     def count(self) -> str:
@@ -65,7 +68,7 @@ class Convergence:
         return f"{self.name}: {self.count}{tail}"
 
 
-def judge(service: Service, progress: ServiceProgress | None, tasks: Iterable[Task]) -> Convergence:
+def judge(service: Service, progress: ServiceProgress | None, tasks: Sequence[Task]) -> Convergence:
     """The progress of a service, from the manager's counts and the service's tasks."""
     wanted_now = [task for task in tasks if task.desired_state == TaskState.TASK_STATE_RUNNING]
     is_held = service.HasField("canary") and not service.canary.promoted
@@ -99,7 +102,14 @@ def judge(service: Service, progress: ServiceProgress | None, tasks: Iterable[Ta
         finished=finished,
         is_update=service.update_status.state in _UNDER_WAY,
         is_scheduled=is_scheduled,
+        restarted_at_s=0.0 if is_job(service.spec) else _restarted_at_s(service, current, tasks),
     )
+
+
+def _restarted_at_s(service: Service, current: Sequence[Task], tasks: Sequence[Task]) -> float:
+    crashed = {task.id for task in tasks if task.status.state in _EXITED and is_current(service, task)}
+    running = (task for task in current if task.status.state == TaskState.TASK_STATE_RUNNING)
+    return max((_ns(task.status.timestamp) / 1e9 for task in running if task.replaces in crashed), default=0.0)
 
 
 def is_current(service: Service, task: Task) -> bool:
@@ -131,6 +141,34 @@ def _waiting_for(service: Service, progress: ServiceProgress | None, current: Se
         if task.status.state != TaskState.TASK_STATE_RUNNING and not is_over(task):
             return task.status.err or message_of(task.status) or state_name(task.status.state)
     return service.update_status.message if service.update_status.state in _UNDER_WAY else ""
+
+
+class Stability:
+    """Holds `done` back until a service has stayed converged for `stable_s` seconds, or longer after a crash."""
+
+    def __init__(self, stable_s: float) -> None:
+        self._stable_s = stable_s
+        self._due: dict[tuple[str, float], float] = {}  # by service and restart; also one between two reads counts
+
+    def confirmed(self, services: Sequence[Convergence], now: float, unix_time_s: float) -> list[Convergence]:
+        """The services, of which only the stable ones are done; `now` is of a clock that does not go back."""
+        before, self._due = self._due, {}
+        found = list(services)
+        for index, one in enumerate(services):
+            if not one.done or not self._stable_s:
+                continue
+            # The node's clock may be ahead of this one, so the wait has a limit.
+            restart_s = min(one.restarted_at_s - unix_time_s, 0.0) + _RESTARTED_STABLE_S
+            key = (one.service_id, one.restarted_at_s)
+            self._due[key] = before.get(key, now + max(self._stable_s, restart_s))
+            if now < self._due[key]:
+                why = "a task has just been restarted" if restart_s > 0 else ""
+                found[index] = replace(one, done=False, waiting_for=why)
+        return found
+
+    def next_at(self, now: float) -> float:
+        """When the next service is stable, if nothing changes."""
+        return min((due for due in self._due.values() if due > now), default=math.inf)
 
 
 class ConvergenceWaiter:
@@ -168,23 +206,23 @@ class ConvergenceWaiter:
         """Poll after every change, until all have converged for `stable_s` seconds; NotConvergedError on timeout."""
         limit_s = math.inf if timeout_s is None else timeout_s
         deadline = time.monotonic() + limit_s
-        stable_at = math.inf
+        stability = Stability(stable_s)
         with _ChangeSignal(self._watch_connection) as changed:
             while True:
-                services = self.poll()
+                read, now = self.poll(), time.monotonic()
+                services = stability.confirmed(read, now, time.time())
                 if on_progress is not None:
                     on_progress(services)
-                now = time.monotonic()
-                stable_at = min(stable_at, now + stable_s) if all(one.done for one in services) else math.inf
-                if now >= stable_at:
+                if all(one.done for one in services):
                     return services
                 if now >= deadline:
-                    missing = "; ".join(str(one) for one in services if not one.done)
+                    missing = "; ".join(str(one) for one in read if not one.done)
                     raise NotConvergedError(
                         f"Not converged within {limit_s:g} s (it continues in the background): "
                         f"{missing or 'all tasks run, but not for long enough'}."
                     )
-                changed.wait(self._version, max(min(_POLL_INTERVAL_S, stable_at - now, deadline - now), 0.001))
+                wake_at = min(now + _POLL_INTERVAL_S, stability.next_at(now), deadline)
+                changed.wait(self._version, max(wake_at - time.monotonic(), 0.001))
 
     def _check_not_stopped(self, service: Service) -> None:
         """UpdateStoppedError when the update failed: it is paused, or rolled back, which changes the spec."""

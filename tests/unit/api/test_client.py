@@ -263,6 +263,15 @@ def test_waiting_ends_when_all_run(client: Client, cluster: ServedCluster) -> No
     assert (seen[0], standing[0].running, standing[0].done) == (0, 2, True)
 
 
+def test_a_service_is_not_reported_as_done_before_it_is_stable(client: Client) -> None:
+    made = client.services.create(replicated("web", "nginx:1"))
+    client.wait_converged(made, timeout_s=20)
+    seen = []
+    with pytest.raises(errors.NotConvergedError, match="not for long enough"):
+        client.wait_converged(made, timeout_s=0, stable_s=3600, on_progress=seen.extend)
+    assert [(one.running, one.done) for one in seen] == [(1, False)]
+
+
 def test_waiting_outlives_managers_that_are_busy(local: tuple[ServedCluster, Endpoint]) -> None:
     cluster, endpoint = local
     cluster.freeze_node(MANAGER)

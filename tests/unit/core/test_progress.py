@@ -1,6 +1,6 @@
 """What a client that waits for a service concludes from the managers' counts."""
 
-from swarm_api.client.convergence import Convergence, judge
+from swarm_api.client.convergence import Convergence, Stability, judge
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.objects import copy_of
 
@@ -46,3 +46,21 @@ def test_a_paused_task_is_named_and_not_waited_for() -> None:
     cluster.put(paused)
     assert (str(verdict(cluster)), verdict(cluster).done) == ("web: 1 of 2 running, 1 paused", True)
     assert progress(cluster.snapshot, paused.service_id).waiting_for == "task 2 is paused"
+
+
+def test_a_task_that_replaces_a_crashed_one_has_to_run_for_longer() -> None:
+    cluster = SimulatedCluster("n1")
+    cluster.create(service_spec("web"))
+    cluster.run()
+
+    def done_after(seconds: float, clock_ahead_s: float = 0.0) -> bool:
+        stability, began_s = Stability(0.5), cluster.running("web")[0].status.timestamp.seconds + clock_ahead_s
+        stability.confirmed([verdict(cluster)], 0.0, began_s)
+        return stability.confirmed([verdict(cluster)], seconds, began_s + seconds)[0].done
+
+    assert (done_after(0.4), done_after(0.5)) == (False, True)
+    cluster.end_task(cluster.running("web")[0])
+    cluster.run(60)
+    assert (done_after(4), done_after(5)) == (False, True)
+    assert done_after(0.5, clock_ahead_s=3600), "the crash was long ago"
+    assert done_after(5, clock_ahead_s=-3600), "this machine's clock is wrong"
