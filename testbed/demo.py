@@ -25,7 +25,7 @@ from testbed.engine import EngineError
 from testbed.errors import TestbedError
 from testbed.host import Host
 from testbed.images.catalogue import EXAMPLE_IMAGES, build
-from testbed.layout import CHECKOUT
+from testbed.layout import CHECKOUT, default_name
 from testbed.process import wait_until
 from testbed.swarm import Swarm
 
@@ -289,7 +289,7 @@ def _print_answers(answers: Sequence[Answer], places: dict[str, str]) -> None:
 def _print_what_next(testbed: Testbed, swarm: Swarm) -> None:
     name = testbed.layout.name
     on = f"scripts/testbed --name {name}"
-    down = "scripts/demo down" if name == DEFAULT_NAME else f"scripts/demo down --name {name}"
+    down = "scripts/demo down" if name == default_name(DEFAULT_NAME) else f"scripts/demo down --name {name}"
     print(f"""
 It is running. Try:
 
@@ -319,6 +319,10 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("action", nargs="?", choices=["up", "down"], default="up", help="up (the default) or down")
     parser.add_argument("--check", action="store_true", help="assert every step, with a fault in between, and clean up")
-    parser.add_argument("--name", default=DEFAULT_NAME, help="name of the testbed (default: %(default)s)")
+    parser.add_argument(
+        "--name",
+        default=default_name(DEFAULT_NAME),
+        help=f"name of the testbed (default: $TESTBED_NAME or {DEFAULT_NAME})",
+    )
     parser.add_argument("--engine", metavar="VERSION", help="Docker 26 or 28 instead of the installed one")
     return parser

@@ -22,8 +22,8 @@ def root_folder() -> Path:
     return Path(os.environ.get("TESTBED_BASE", "/var/tmp/raftswarm-testbed"))
 
 
-def default_name() -> str:
-    return os.environ.get("TESTBED_NAME", "tb")
+def default_name(otherwise: str = "tb") -> str:
+    return os.environ.get("TESTBED_NAME", otherwise)
 
 
 def default_engine() -> str | None:
