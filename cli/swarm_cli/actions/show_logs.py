@@ -11,13 +11,14 @@ from swarm_api.containers_pb2 import LogSelection
 
 from swarm_cli.errors import IncompleteError
 from swarm_cli.flags.common import filter_option, format_option
-from swarm_cli.flags.param_type import MOMENT, Number
+from swarm_cli.flags.param_type import MOMENT, ParamType
 from swarm_cli.render.logs import LogStyle, LogWriter
 from swarm_cli.render.output import warn
 from swarm_cli.session import Session
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 _STREAMS = ("stdout", "stderr")
+_MAX_TAIL = 2**31 - 1  # every engine can count that far
 
 
 def log_options(command: _Command) -> _Command:
@@ -25,7 +26,10 @@ def log_options(command: _Command) -> _Command:
     options = (
         click.option("--follow", "-f", is_flag=True, help="Continue with new lines, until no more can come."),
         click.option(
-            "--tail", "-n", type=Number(min=0), help="Print at most this many of the last lines of each task."
+            "--tail",
+            "-n",
+            type=ParamType("number", _parse_tail),
+            help="Print at most this many of the last lines of each task. Default: all.",
         ),
         click.option("--since", type=MOMENT, help="Print lines from this time on: 10m (ago), or 2026-12-17T09:00."),
         click.option("--until", type=MOMENT, help="Print lines up to this time."),
@@ -60,6 +64,14 @@ def show_logs(
     if stream.missing:
         count = len(stream.missing)
         raise IncompleteError(f"The lines of {count} task{'' if count == 1 else 's'} are missing; see the warnings.")
+
+
+def _parse_tail(text: str) -> int | None:
+    if text == "all":
+        return None
+    if not text.isdecimal():
+        raise ValueError(f"{text!r} is not a number of lines: write a number, or all")
+    return min(int(text), _MAX_TAIL)
 
 
 def _options(

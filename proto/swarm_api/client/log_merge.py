@@ -27,6 +27,8 @@ REORDER_WINDOW_S = 2.0  # how long a follower's lines wait for an earlier one of
 RETRY_S = 1.0
 GIVE_UP_S = 30.0  # when only logs that cannot be read are left
 _AHEAD_BYTES = 64 * 1024  # a log with so many bytes of lines that wait gets no more chunks
+_NO_MATCH = ("", "")  # the key of this problem, which no service has
+_NAMES_SHOWN = 5
 
 _HEADER, _TIME = 8, 30  # lengths; a space follows the time
 _STDERR, _ENGINE = 2, 3
@@ -241,6 +243,10 @@ class LogMerge:
     def _take_sources(self, named: LogSources, now: float) -> None:
         self._is_complete = named.complete
         new = {source.id: source for source in named.sources if self._options.include(source)}
+        if named.sources and not (new or self._logs) and _NO_MATCH not in self._known_problems:
+            names = sorted(set(map(name_of, named.sources)))
+            shown = ", ".join(names[:_NAMES_SHOWN]) + (" and others" if len(names) > _NAMES_SHOWN else "")
+            self._problems[_NO_MATCH] = f"The filter matches none of the tasks: {shown}."
         if self._resumes:
             self._resumes = False
             for log in self._logs.values():

@@ -81,6 +81,16 @@ def test_a_log_that_cannot_be_read_is_named_and_the_others_come(cluster: ServedC
     assert "Warning: web.1@n1: Its log driver, gelf, keeps no lines.\n" in done.err
 
 
+def test_tail_all_is_dockers_word_for_no_limit(swarm: Run) -> None:
+    assert len(swarm("service", "logs", "web", "--tail", "all").out.splitlines()) == 4
+    assert "write a number, or all" in swarm("service", "logs", "web", "--tail", "-1").err
+
+
+def test_a_filter_that_matches_no_task_is_not_taken_for_an_empty_log(swarm: Run) -> None:
+    done = swarm("service", "logs", "web", "--filter", "node=n11")
+    assert (done.out, done.err) == ("", "Warning: The filter matches none of the tasks: web.1@n1, web.2@n1.\n")
+
+
 def test_wrong_requests_are_refused(swarm: Run) -> None:
     assert "There is no service 'webs'; did you mean 'web'?" in swarm("service", "logs", "webs").err
     assert swarm("service", "logs", "web", "-f", "--until", "1m").code == 2
