@@ -77,7 +77,8 @@ class OwnCommands:
             code = subprocess.run(self._command(arguments), check=False).returncode
         finally:
             signal.signal(signal.SIGINT, before)
-        if code not in (0, _INTERRUPTED) or arguments[1] == "restart":
+        is_left_by_user = code == _INTERRUPTED or (code == 0 and arguments[0] == "exec")
+        if not is_left_by_user:  # the list would cover the output before it is read
             echo("Press Enter to return.", nl=False)
             sys.stdin.readline()
 

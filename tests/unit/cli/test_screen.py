@@ -1,6 +1,7 @@
 """The full-screen view of `swarm-cli top`: real screens, of a cluster in this process."""
 
 import html
+import io
 import re
 import shlex
 import time
@@ -11,8 +12,10 @@ import pytest
 from swarm_api.containers_pb2 import ContainerUsage, NodeUsage
 from swarm_api.control_pb2 import GetInfoResponse, ListNodesResponse
 from swarm_api.objects_pb2 import Node
+from swarm_api.types_pb2 import TaskState
 from swarm_cli.render.nodes import node_table
 from swarm_cli.render.text import Table
+from swarm_cli.screen.actions import OwnCommands, command_for
 from swarm_cli.screen.app import ClusterScreen
 from swarm_cli.screen.feed import Data, Feed
 from swarm_cli.screen.rows import Rows
@@ -179,6 +182,16 @@ async def test_what_was_not_read_is_not_called_empty() -> None:
         for key in "123":
             await pilot.press(key)
             assert "nothing here" not in await shows(pilot, "Reading ...", "no quorum")
+
+
+def test_the_log_of_a_task_that_has_ended_stays_until_enter(
+    cluster: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cluster.end_image("job:1", TaskState.TASK_STATE_COMPLETE)
+    assert swarm("service", "create", "--name", "job", "--mode", "replicated-job", "job:1").code == 0
+    monkeypatch.setattr("sys.stdin", io.StringIO("\n"))
+    OwnCommands(Session()).run(command_for("l", cluster.tasks("job")[0]))
+    assert capsys.readouterr().out.endswith("Press Enter to return.")
 
 
 def test_without_a_terminal_it_says_what_to_use(cluster: ServedCluster, swarm: Run) -> None:
