@@ -81,9 +81,9 @@ def node_name(node: "Node") -> str:
     return node.spec.annotations.name or hostname_of(node) or node.id
 
 
-def task_name(task: "Task") -> str:
-    """`web.3` for a replicated task, `web.NODEID` for a global one; the id is added where uniqueness counts."""
-    return f"{task.service_annotations.name}.{task.slot or task.node_id}"
+def task_name(task: "Task", node: str = "") -> str:
+    """`web.3` for a replicated task; for a global one `web.NODE`, with the node's id unless its name is given."""
+    return f"{task.service_annotations.name}.{task.slot or node or task.node_id}"
 
 
 def container_name(task: "Task") -> str:

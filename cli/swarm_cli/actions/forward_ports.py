@@ -23,7 +23,7 @@ async def forward_ports(find: Find, address: str, ports: Sequence[tuple[int, int
             server = await _listen(forwarder, address, local, remote)
             await stack.enter_async_context(server)
             chosen = server.sockets[0].getsockname()[1]
-            echo(f"{address}:{chosen} leads to port {remote} of {task_name(found.task)} on {found.node}.")
+            echo(f"{address}:{chosen} leads to port {remote} of {task_name(found.task, found.node)} on {found.node}.")
         await asyncio.Event().wait()
 
 

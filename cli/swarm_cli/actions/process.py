@@ -29,7 +29,7 @@ def choose_task(session: Session, name: str) -> Task:
     """The task that the user means; when it was chosen among several, say which on standard error."""
     found = find_task(session, name)
     if found.is_choice:
-        echo(f"Using {task_name(found.task)} on {found.node}.", err=True)
+        echo(f"Using {task_name(found.task, found.node)} on {found.node}.", err=True)
     return found.task
 
 

@@ -82,7 +82,9 @@ def kill(targets: tuple[str, ...], signal: str) -> None:
     def act(name: str) -> None:
         found = find_task(session, name)
         if found.is_choice:
-            raise InputError(f"{name} has several tasks; name one of them, such as {task_name(found.task)}.")
+            raise InputError(
+                f"{name} has several tasks; name one of them, such as {task_name(found.task, found.node)}."
+            )
         session.client.containers.signal(found.task.id, signal)
         echo(found.task.id)
 

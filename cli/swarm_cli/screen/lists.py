@@ -77,7 +77,7 @@ def _trouble(task: Task) -> int:
 
 def _task_text(task: Task, data: Data) -> str:
     node = name_of_node(task.node_id, data.node_of)
-    return f"{task.id} {task_name(task)} {node} {state_name(task.status.state)} {problem_of(task.status)}"
+    return f"{task.id} {task_name(task, node)} {node} {state_name(task.status.state)} {problem_of(task.status)}"
 
 
 def _event_table(events: Sequence[ClusterEvent], _: Data) -> Table:

@@ -235,7 +235,8 @@ class ContainerRpcs:
             why = task.status.err or task.status.message or "it was just created"
             raise RefusedError(f"Task {task_name(task)} is on no node yet: {why}")
         if view.node_is_gone(task.node_id):
-            raise RefusedError(f"Task {task_name(task)} is on node {view.name_of_node(task.node_id)}, which is down.")
+            node = view.name_of_node(task.node_id)
+            raise RefusedError(f"Task {task_name(task, node)} is on node {node}, which is down.")
         return task
 
     async def _relay(

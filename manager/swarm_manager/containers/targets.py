@@ -52,10 +52,12 @@ def _of_service(view: View, name: str) -> Iterable[Task]:
 
 def _running(view: View, name: str, tasks: Sequence[Task]) -> tuple[Task, bool]:
     running = [task for task in tasks if task.status.state == TaskState.TASK_STATE_RUNNING]
+    # A task is starting until its health check passes, and that is when people want to look into it.
+    running = running or [task for task in tasks if task.status.state == TaskState.TASK_STATE_STARTING]
     if not running:
         latest = max(tasks, key=lambda task: task.meta.version.index)
         why = latest.status.err or message_of(latest.status) or "it was just created"
-        raise RefusedError(f"no task of {name} runs; {task_name(latest)}: {why}")
+        raise RefusedError(f"no task of {name} runs; {task_name(latest, view.name_of_node(latest.node_id))}: {why}")
     running.sort(key=lambda task: (view.node_is_gone(task.node_id), not is_wanted(task), task.slot, task.node_id))
     return running[0], len(running) > 1
 

@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Iterable
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.containers_pb2 import NodeUsage, WatchUsageRequest
 from swarm_api.kinds import NODE, SERVICE
+from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.similar_names import did_you_mean
 from swarm_api.states import is_wanted
@@ -109,6 +110,8 @@ class UsageCall:
                 view = self._store.snapshot
                 found = [one for one in answer.containers if self._selection.has(view, node_id, one.task_id)]
                 shown = NodeUsage(node_id=node_id, node=view.name_of_node(node_id), containers=found)
+                for one in shown.containers:
+                    one.name = task_name(view.tasks[one.task_id], shown.node)
                 await self._parts.send(shown)
                 if not self._period_s:
                     return

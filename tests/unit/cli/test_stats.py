@@ -1,5 +1,6 @@
 """What containers use, as `swarm-cli stats` shows it."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -59,3 +60,12 @@ def test_in_a_compose_files_folder_a_service_is_that_projects(
     for name in ("front", "front.1", "shop_front", task.id):
         done = swarm("stats", "--no-stream", "--format", "{{.Task}}", name)
         assert (done.code, done.out) == (0, "shop_front.1\n"), done.err
+
+
+def test_a_task_of_a_global_service_is_named_by_its_host_name(cluster: ServedCluster, swarm: Run) -> None:
+    cluster.add_node("n2")
+    assert swarm("service", "create", "--name", "agent", "--mode", "global", "nginx:1").code == 0
+    for task in cluster.running("agent"):
+        cluster.nodes.usage[task.node_id] = NodeUsage(containers=[ContainerUsage(task_id=task.id)])
+    assert swarm("stats", "--no-stream", "--format", "{{.Task}}").out == "agent.n1\nagent.n2\n"
+    assert re.search(r"such as agent\.n[12]\.$", swarm("task", "kill", "agent").err)

@@ -278,6 +278,13 @@ async def test_a_service_stands_for_a_task_that_runs_on_a_node_that_is_up() -> N
         await found(store, "webb")
 
 
+async def test_a_task_that_is_not_healthy_yet_can_be_entered_if_none_is() -> None:
+    starting = task("web", 1, TaskState.TASK_STATE_STARTING)
+    store = furnished(cluster(), node("w1"), _service("web"), starting, task("web", 2))
+    assert await found(store, "web") == ("web2w1", "host-w1", False)
+    assert await found(store, "web.1") == ("web1w1", "host-w1", False)
+
+
 def _service(name: str) -> Service:
     made = Service(id=f"id-of-{name}")
     made.spec.annotations.name = name
