@@ -1,17 +1,18 @@
 """Show what containers use until the user interrupts: in place on a terminal, again and again when piped."""
 
 import sys
-import time
 from collections.abc import Callable, Iterable, Iterator
 
 from swarm_api.containers_pb2 import NodeUsage
 
-from swarm_cli.render.output import as_json, echo, printable
-from swarm_cli.render.text import Table, fitting, rich_table
+from swarm_cli.render.output import as_json, echo, one_line
+from swarm_cli.render.text import Table, cut_table
 from swarm_cli.render.usage import ClusterUsage, usage_data
 from swarm_cli.session import Session
 
-_REDRAW_S = 0.25
+_REDRAWS_PER_S = 2
+_MAX_PROBLEMS = 5
+_MORE = "{} more; --sort cpu shows the busiest first, and --no-stream shows all."
 
 
 def follow(session: Session, answers: Iterable[NodeUsage], usage: ClusterUsage, table: Callable[[], Table]) -> None:
@@ -44,16 +45,25 @@ def _rounds(answers: Iterable[NodeUsage], usage: ClusterUsage) -> Iterator[None]
 
 
 def _redraw(answers: Iterable[NodeUsage], usage: ClusterUsage, table: Callable[[], Table]) -> None:
-    from rich.console import Group
+    from rich.console import Console, Group
     from rich.live import Live
     from rich.text import Text
 
-    with Live(auto_refresh=False, vertical_overflow="crop") as live:
-        drawn_at = 0.0
+    console = Console(highlight=False)
+
+    def screen() -> Group:
+        """As many rows as fit above the notes."""
+        notes = [Text(one_line(problem), style="red") for problem in usage.problems[:_MAX_PROBLEMS]]
+        shown = table()
+        room = console.height - len(notes) - 2  # less the titles, and the line on which Ctrl-C ends
+        if len(shown.rows) > room:
+            notes.insert(0, Text(_MORE.format(len(shown.rows) - room + 1), style="dim"))
+            shown.rows = shown.rows[: room - 1]
+        for note in notes:
+            note.truncate(console.width, overflow="ellipsis")
+        return Group(cut_table(shown, console.width), *notes)
+
+    # On a timer, not with each answer: nodes answer together, and the last of them must not wait for the next round.
+    with Live(console=console, get_renderable=screen, refresh_per_second=_REDRAWS_PER_S):
         for answer in answers:
             usage.take(answer)
-            if time.monotonic() - drawn_at > _REDRAW_S:
-                width = live.console.width
-                problems = Text(printable("\n".join(usage.problems)), style="red")
-                live.update(Group(rich_table(fitting(table(), width), width), problems), refresh=True)
-                drawn_at = time.monotonic()

@@ -42,7 +42,7 @@ class ClusterUsage:
     @property
     def problems(self) -> list[str]:
         """A sentence for each node that cannot be asked."""
-        failed = (answer for answer in self.answers.values() if answer.problem)
+        failed = (answer for answer in list(self.answers.values()) if answer.problem)
         return [f"{answer.node} is missing: {answer.problem}" for answer in failed]
 
     def tasks(self) -> Iterator["Line"]:

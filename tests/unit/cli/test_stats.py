@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 from swarm_api.containers_pb2 import ContainerUsage, NodeUsage
+from swarm_cli.actions.follow_usage import follow
 from swarm_cli.render.text import plain_lines
 from swarm_cli.render.usage import ClusterUsage, usage_data, usage_table
+from swarm_cli.session import Session
 
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
@@ -69,3 +71,18 @@ def test_a_task_of_a_global_service_is_named_by_its_host_name(cluster: ServedClu
         cluster.nodes.usage[task.node_id] = NodeUsage(containers=[ContainerUsage(task_id=task.id)])
     assert swarm("stats", "--no-stream", "--format", "{{.Task}}").out == "agent.n1\nagent.n2\n"
     assert re.search(r"such as agent\.n[12]\.$", swarm("task", "kill", "agent").err)
+
+
+def test_a_full_screen_still_names_missing_nodes_and_says_what_is_left_out(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for name, value in {"TTY_COMPATIBLE": "1", "TERM": "xterm", "COLUMNS": "80", "LINES": "24"}.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    many = [ContainerUsage(name=f"web.{slot}") for slot in range(40)]
+    answers = [NodeUsage(node="n1", containers=many), NodeUsage(node="n2", problem="It is down.")]
+    found = ClusterUsage()
+    follow(Session(), answers, found, lambda: usage_table(found, "task", "name"))
+    lines = capsys.readouterr().out.rpartition("TASK")[2].splitlines()
+    assert "n2 is missing: It is down." in lines[22]
+    assert "20 more" in lines[21]
