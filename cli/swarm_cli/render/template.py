@@ -28,6 +28,8 @@ _NOT_IN_NAMES = re.compile(r"[\s_-]")
 _TABLE = "table "
 _REMEDY = "use --format json with jq for more"
 _ARGUMENTS = {"json": 1, "join": 2, "index": 2}
+#: Docker's names of the fields that templates name most.
+_DOCKER_NAMES = {"tasktemplate": "task", "containerspec": "container", "addr": "address"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +151,12 @@ def _field(value: Any, name: str, action: _Action) -> Any:
     elif isinstance(value, dict):  # a map, such as labels, of which other objects may have other keys
         return value.get(_same_name(name, value))
     known = _fields(value)
-    found = _same_name(name, known)
+    found = _same_name(name, known) or _same_name(_DOCKER_NAMES.get(_plain(name), ""), known)
+    if not found and isinstance(value, Message):
+        if "annotations" in known and _plain(name) in ("name", "labels"):  # Docker's .Spec.Name
+            return _field(_field(value, "annotations", action), name, action)
+        if _same_name(name, dict(value.DESCRIPTOR.oneofs_by_name)):  # Docker's .Spec.Mode.Replicated
+            return value
     if not found:
         possible = list(dict.fromkeys([*names, *known]))
         hint = did_you_mean(name.lower(), possible) or f"; there are: {', '.join(possible) or 'none'}."
