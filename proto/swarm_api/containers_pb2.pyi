@@ -650,7 +650,7 @@ class LogSelection(_message.Message):
     """with `nodes`: in place of their logs, what their kernels say of addresses, routes and the firewall"""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """names or ids"""
+        """names or ids; where no service has it, that of a task"""
 
     @_builtins.property
     def tasks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

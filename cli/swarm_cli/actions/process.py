@@ -53,7 +53,7 @@ def names_in_project(session: Session, names: Sequence[str]) -> list[str]:
     """The names of services, nodes and tasks, with that of the project's service where there is one (`full_names`)."""
     choices = [full_names(session, name) for name in names]
     if all(len(choice) == 1 for choice in choices):
-        return list(names)
+        return [choice[0] for choice in choices]
     services = {service.spec.annotations.name for service in session.client.services.list()}
     return [next((one for one in choice if {one, one.rpartition(".")[0]} & services), choice[-1]) for choice in choices]
 

@@ -14,7 +14,7 @@ from swarm_api.control_pb2 import StackChange
 from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.enums import from_label
 from swarm_api.kinds import name_of
-from swarm_api.naming import STACK_LABEL, container_name, name_in_stack, task_name
+from swarm_api.naming import STACK_LABEL, container_name, name_in_file, name_in_stack, task_name
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Service, Volume
 from swarm_api.similar_names import did_you_mean
 from swarm_api.spec.modes import is_job, is_scaled_to_zero, is_stopped
@@ -23,6 +23,7 @@ from swarm_api.states import is_over, is_wanted
 from swarm_api.types_pb2 import PortConfig, TaskState
 
 from swarm_cli.actions.deploy import deploy, remove
+from swarm_cli.actions.process import names_in_project
 from swarm_cli.actions.remove_images import pinned_images, remove_images
 from swarm_cli.actions.remove_volumes import remove_volume
 from swarm_cli.actions.scale import parse_targets, scale_one
@@ -161,10 +162,16 @@ def ls(show_all: bool, filters: dict[str, list[str]]) -> None:
 def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> None:
     """Print the logs of this folder's compose project, in order of time.
 
-    SERVICE is a name in the compose file. Default: all services.
+    SERVICE is a name in the compose file, or any service or task of the cluster, such as shop_web.2. Default: all
+    services of the project.
     """
-    selection = LogSelection(services=[one.id for one in deployed_services(project, services)]) if services else None
-    show_logs(current(), selection or LogSelection(stack=project.stack()), **options)
+    session = current()
+    if not services:
+        show_logs(session, LogSelection(stack=project.stack()), **options)
+        return
+    if project != ProjectChoice():
+        session.stack = project.stack()
+    show_logs(session, LogSelection(services=names_in_project(session, services)), **options)
 
 
 @click.command()
@@ -271,7 +278,9 @@ def deployed_services(project: ProjectChoice, names: Sequence[str]) -> list[Serv
 def _require(names: Sequence[str], known: Collection[str], stack: str) -> None:
     for name in names:
         if name not in known:
-            raise CliError(f"There is no service {name!r}{did_you_mean(name, known) or f' in the stack {stack}.'}")
+            short = name_in_file(stack, name)
+            hint = did_you_mean(name_in_file(stack, short), (name_in_file(stack, one) for one in known))
+            raise CliError(f"There is no service {short!r}{hint or f' in the stack {stack}.'}")
 
 
 @click.command()

@@ -11,12 +11,13 @@ from swarm_api.spec.modes import is_job
 from swarm_api.states import is_over
 from swarm_api.types_pb2 import NodeRole, TaskState
 
-from swarm_manager.control.permitted import find, require
+from swarm_manager.control.permitted import find, require, sees
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.authorization import grants
+from swarm_manager.store.lookup import search
 
 
 class Selection(Protocol):
@@ -45,7 +46,7 @@ class TaskLogs:
     def __init__(self, view: View, wanted: LogSelection) -> None:
         self._stack = wanted.stack
         self._follows = wanted.follow
-        self.things: list[Stored] = [find(view, SERVICE, name) for name in wanted.services]
+        self.things: list[Stored] = [_service_or_task(view, name) for name in wanted.services]
         self.things += [find(view, TASK, text) for text in wanted.tasks]
         if self._stack:
             self.things += self._members(view)
@@ -118,6 +119,12 @@ class NodeLogs:
     def is_complete(self, view: View) -> bool:
         del view
         return True
+
+
+def _service_or_task(view: View, name: str) -> Stored:
+    """As in Docker, a task may stand where a service is expected; NotFoundError speaks of services."""
+    found = search(view, SERVICE, name, sees(view)) or search(view, TASK, name, sees(view))
+    return found or find(view, SERVICE, name)
 
 
 def _program(node: Node, name: str) -> LogSource:

@@ -317,7 +317,8 @@ def test_a_task_of_the_project_needs_no_stack_in_its_name(folder: Path, cluster:
 def test_ps_lists_the_services_that_are_named(folder: Path, cluster: ServedCluster, swarm: Run) -> None:
     swarm("up")
     assert [line.split()[1] for line in swarm("ps", "front").out.splitlines()] == ["NAME", "myapp_front.1"]
-    assert swarm("ps", "frnot").err == "Error: There is no service 'myapp_frnot'; did you mean 'myapp_front'?\n"
+    assert swarm("ps", "frnot").err == "Error: There is no service 'frnot'; did you mean 'front'?\n"
+    assert swarm("ps", "myapp_web").err == "Error: There is no service 'myapp_web'; did you mean 'web'?\n"
 
 
 def test_nothing_is_built_for_what_the_managers_refuse(
