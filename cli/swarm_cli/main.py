@@ -45,7 +45,7 @@ ELSEWHERE = {
     "rollback": "service rollback", "update": "service update",
     "rmi": "image rm", "load": "image push", "logout": "registry logout", "image build": "build",
     "image load": "image push", "image pull": "pull", "system events": "events", "system info": "info",
-    "system prune": "image prune",
+    "system prune": "image prune", "task ls": "service ps", "task ps": "service ps",
 }  # fmt: skip
 #: Commands that take the options of a project only before their name.
 _INTO_CONTAINERS = ("exec", "attach", "run", "cp", "port-forward")

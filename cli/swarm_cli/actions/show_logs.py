@@ -10,7 +10,7 @@ from swarm_api.client.log_merge import LogOptions
 from swarm_api.containers_pb2 import LogSelection
 
 from swarm_cli.errors import IncompleteError
-from swarm_cli.flags.common import filter_option, format_option
+from swarm_cli.flags.common import check_filter, check_period, filter_option, format_option
 from swarm_cli.flags.param_type import MOMENT, ParamType
 from swarm_cli.render.logs import LogStyle, LogWriter
 from swarm_cli.render.output import warn
@@ -84,9 +84,9 @@ def _options(
 ) -> LogOptions:
     if follow and until is not None:
         raise click.UsageError("--until cannot be combined with --follow, which has no end")
+    check_period(since, until)
+    check_filter(filters, "stream", _STREAMS)
     streams = filters.get("stream", _STREAMS)
-    if unknown := next((one for one in streams if one not in _STREAMS), None):
-        raise click.UsageError(f"there is no stream {unknown!r}; the filter takes stdout or stderr")
     if unknown := next((one for one in filters.get("slot", ()) if not one.isdecimal()), None):
         raise click.UsageError(f"{unknown!r} is not the number of a slot")
     return LogOptions(

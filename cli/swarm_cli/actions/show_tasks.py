@@ -5,11 +5,13 @@ from typing import Any, TypeVar
 
 import click
 from swarm_api.control_pb2 import ListTasksResponse
-from swarm_api.naming import name_in_file
+from swarm_api.enums import choices
+from swarm_api.naming import name_in_file, task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import state_name
+from swarm_api.types_pb2 import TaskState
 
-from swarm_cli.flags.common import list_options
+from swarm_cli.flags.common import check_filter, list_options
 from swarm_cli.render.output import echo
 from swarm_cli.render.tasks import node_name, task_table
 from swarm_cli.session import Session
@@ -43,16 +45,16 @@ def show_tasks(
     services_of: str = "",
 ) -> None:
     """Print the tasks that match the filters; with `services_of`, only the names of their services in that stack."""
+    check_filter(filters, "desired-state", choices(TaskState))
     nodes = {node.id: node for node in session.client.nodes.list()}
 
     def matches(task: Task) -> bool:
-        name = f"{task.service_annotations.name}.{task.slot or task.node_id}"
         desired = state_name(task.desired_state)
         places = (task.node_id, node_name(task.node_id, nodes))
         return (
             (not running or desired == "running")
             and _any(filters.get("id"), task.id.startswith)
-            and _any(filters.get("name"), name.startswith)
+            and _any(filters.get("name"), lambda start: any(task_name(task, one).startswith(start) for one in places))
             and _any(filters.get("desired-state"), desired.__eq__)
             and _any(filters.get("node"), places.__contains__)
         )

@@ -1,8 +1,6 @@
 """`swarm-cli events`: what happened in the cluster, and what happens now."""
 
-from collections.abc import Iterable
 from datetime import datetime
-from typing import Any
 
 import click
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -10,7 +8,7 @@ from swarm_api.event_text import ACTIONS
 from swarm_api.events_pb2 import EventFilter
 from swarm_api.kinds import KIND_OF_NOUN
 
-from swarm_cli.flags.common import filter_option, reading_options
+from swarm_cli.flags.common import check_filter, check_period, filter_option, reading_options
 from swarm_cli.flags.param_type import MOMENT, Number
 from swarm_cli.render.document import format_item
 from swarm_cli.render.events import event_data, event_line, rfc3339
@@ -34,6 +32,7 @@ def events(since: datetime | None, until: datetime | None, filters: dict[str, li
     A filter may hold several values: '--filter type=task,node'. With --format json each event is one line with a JSON
     object, with yaml a document.
     """
+    check_period(since, until)
     session = current()
     wanted = _event_filter(filters)
     found = session.client.events(since=since, until=until, filter=wanted, on_gap=_say_what_is_missing)
@@ -49,8 +48,8 @@ def events(since: datetime | None, until: datetime | None, filters: dict[str, li
 
 def _event_filter(filters: dict[str, list[str]]) -> EventFilter:
     values = {key: [one for text in texts for one in text.split(",") if one] for key, texts in filters.items()}
-    _check("type", values.get("type", ()), KIND_OF_NOUN)
-    _check("event", values.get("event", ()), ACTIONS)
+    check_filter(values, "type", KIND_OF_NOUN)
+    check_filter(values, "event", ACTIONS)
     return EventFilter(
         kinds=[KIND_OF_NOUN[noun].number for noun in values.get("type", ())],
         actions=values.get("event", ()),
@@ -59,12 +58,6 @@ def _event_filter(filters: dict[str, list[str]]) -> EventFilter:
         nodes=values.get("node", ()),
         stacks=values.get("stack", ()),
     )
-
-
-def _check(key: str, values: Iterable[str], known: dict[str, Any]) -> None:
-    for value in values:
-        if value not in known:
-            raise click.BadParameter(f"{value!r} is not a value of {key}; use one of: {', '.join(sorted(known))}")
 
 
 def _say_what_is_missing(oldest: Timestamp) -> None:

@@ -5,7 +5,7 @@ from typing import Any
 import click
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import ListNodesResponse
-from swarm_api.enums import from_label, label
+from swarm_api.enums import choices, from_label, label
 from swarm_api.objects_pb2 import Node
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import NodeAvailability, NodeRole
@@ -17,6 +17,7 @@ from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import show_tasks, task_options
 from swarm_cli.actions.wait import Wait
 from swarm_cli.flags.common import (
+    check_filter,
     each,
     format_option,
     list_options,
@@ -45,6 +46,8 @@ def node() -> None:
 @list_options("id", "name", "label", "role", "availability")
 def list_(filters: dict[str, list[str]]) -> None:
     """List nodes."""
+    check_filter(filters, "role", choices(NodeRole))
+    check_filter(filters, "availability", choices(NodeAvailability))
     session = current()
     listed = session.client.nodes.list_with_warnings(object_filter(filters))
     nodes = [one for one in listed.nodes if _matches(one, filters)]

@@ -20,6 +20,7 @@ from swarm_cli.commands.service_versions import diff, history, rollback
 from swarm_cli.errors import InputError
 from swarm_cli.flags import service as flags
 from swarm_cli.flags.common import (
+    check_filter,
     each,
     format_option,
     list_options,
@@ -37,6 +38,8 @@ from swarm_cli.render.output import echo
 from swarm_cli.render.runs import run_table
 from swarm_cli.render.services import mode_name, service_table
 from swarm_cli.session import current
+
+_MODES = ("replicated", "global", "replicated-job", "global-job", "cron")
 
 _PORT = "[PORT:]TARGET[/PROTO]"
 _PUBLISH_HELP = (
@@ -129,10 +132,11 @@ def _apply(spec: ServiceSpec, given: dict[str, Any]) -> None:
 @list_options("id", "name", "label", "mode")
 def list_(filters: dict[str, list[str]]) -> None:
     """List services."""
+    check_filter(filters, "mode", _MODES)
     session = current()
     listed = session.client.services.list_with_progress(object_filter(filters))
-    if filters.get("mode"):
-        kept = [one for one in listed.services if mode_name(one).replace(" ", "-") in filters["mode"]]
+    if modes := filters.get("mode"):
+        kept = [one for one in listed.services if mode_name(one).partition(" (")[0].replace(" ", "-") in modes]
         del listed.services[:]
         listed.services.extend(kept)
     session.show(listed, lambda: service_table(listed.services, listed.progress))
@@ -158,10 +162,10 @@ def ps(names: tuple[str, ...], **options: Any) -> None:
 
 
 @service.command("logs")
-@click.argument("names", nargs=-1, required=True, type=SERVICE, metavar="SERVICE...")
+@click.argument("names", nargs=-1, required=True, type=SERVICE, metavar="SERVICE|TASK...")
 @log_options
 def logs(names: tuple[str, ...], **options: Any) -> None:
-    """Print the logs of services, in order of time."""
+    """Print the logs of services or tasks, in order of time."""
     show_logs(current(), LogSelection(services=names), **options)
 
 

@@ -58,7 +58,7 @@ def _version(service: Service, number: int) -> SpecRevision:
     kept = {one.version.index: one for one in revisions(service)}
     if number not in kept:
         known = ", ".join(map(str, kept))
-        raise CliError(f"{service.spec.annotations.name} has no version {number}; there are {known}.")
+        raise CliError(f"{service.spec.annotations.name} has no version {number}; its versions are {known}.")
     return kept[number]
 
 

@@ -1,11 +1,13 @@
 """Options that several commands share."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from datetime import datetime, timedelta
 from typing import Any, TypeVar
 
 import click
 from swarm_api.client.resources import make_filter
 from swarm_api.control_pb2 import Filter
+from swarm_api.similar_names import did_you_mean
 
 from swarm_cli.errors import EXIT_FAILED, CliError
 from swarm_cli.flags.output_format import OUTPUT_FORMAT
@@ -104,6 +106,20 @@ def filter_option(known: Sequence[str], *, has_short: bool = True) -> Callable[[
         metavar="KEY=VALUE",
         help=f"Filter the output by {', '.join(known)}.",
     )
+
+
+def check_filter(filters: Mapping[str, Sequence[str]], key: str, known: Collection[str]) -> None:
+    """Raise a usage error for a value of this key that nothing can have: an empty list would hide the typing error."""
+    for value in filters.get(key, ()):
+        if value not in known:
+            hint = did_you_mean(value, known) or f"; use one of: {', '.join(sorted(known))}"
+            raise click.UsageError(f"{value!r} is not a value of the filter {key}{hint}")
+
+
+def check_period(since: datetime | None, until: datetime | None) -> None:
+    """Raise a usage error for a period that ends before it begins."""
+    if since and until and since - until > timedelta(seconds=1):  # two durations count from two readings of the clock
+        raise click.UsageError("--since is later than --until; a duration such as 10m counts back from now")
 
 
 def wait_options(command: _Command, timeout_flag: str = "--timeout") -> _Command:

@@ -57,9 +57,9 @@ def parse_moment(text: str) -> datetime:
         pass
     try:
         found = datetime.fromisoformat(text)
-    except ValueError:
+        return found.astimezone(UTC) if found.tzinfo else found.replace(tzinfo=UTC)
+    except (ValueError, OverflowError):
         raise ValueError(f"{text!r} is not a time: write 1d, 30m, or a time such as 2026-12-17T09:00") from None
-    return found if found.tzinfo else found.replace(tzinfo=UTC)
 
 
 SIZE = ParamType("bytes", parse_size)

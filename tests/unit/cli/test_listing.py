@@ -37,6 +37,10 @@ def shop(cluster: ServedCluster, swarm: Run) -> ServedCluster:
         ("service ps shop_web", "{{.Name}} {{.Node}} {{.DesiredState}}", "shop_web.1 n1 Running"),
         ("service inspect shop_web", "{{.Name}} {{.Spec.Task.Container.Image}}", "shop_web nginx:1"),
         ("service inspect shop_web", "{{json .Spec.Task.Container.Image}}", '"nginx:1"'),
+        ("service ls", "{{.Spec.Name}} {{.Spec.Labels.team}}", "shop_web a"),
+        ("service inspect shop_web", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "nginx:1"),
+        ("service inspect shop_web", "{{.Spec.Mode.Replicated.Replicas}}", "2"),
+        ("node inspect n1", "{{.Status.Addr}}", "192.168.0.1"),
         ("service ps agent", "{{.Name}}", "agent.n1"),
         ("node ls", "{{.Hostname}} {{.Status}} {{.Status.State}}", "n1 Ready ready"),
         ("node inspect n1", "{{.Name}} {{ .Spec.Availability }}", "n1 active"),
@@ -89,6 +93,30 @@ def test_a_wrong_template_is_a_sentence(shop: ServedCluster, swarm: Run, templat
     done = swarm("service", "ls", "--format", template)
     assert (done.code, done.out) == (2, "")
     assert sentence in done.err
+
+
+@pytest.mark.parametrize(
+    ("command", "meant"),
+    [
+        ("service ls -f mode=globl", "global"),
+        ("node ls -f role=manger", "manager"),
+        ("node ls -f availability=drained", "drain"),
+        ("service ps db -f desired-state=runing", "running"),
+        ("service logs db --filter stream=sterr", "stderr"),
+        ("events -f type=tsak", "task"),
+    ],
+)
+def test_a_mistyped_value_of_a_filter_gets_a_suggestion(
+    shop: ServedCluster, swarm: Run, command: str, meant: str
+) -> None:
+    done = swarm(*command.split())
+    assert (done.code, f"did you mean {meant!r}?" in done.err) == (2, True), done.err
+
+
+def test_scheduled_jobs_are_found_by_the_mode_that_the_list_shows(shop: ServedCluster, swarm: Run) -> None:
+    create = ("service", "create", "-d", "--name", "nightly", "--mode", "replicated-job")
+    assert swarm(*create, "--schedule", "0 3 * * *", "job").code == 0
+    assert swarm("service", "ls", "-f", "mode=cron", "--format", "{{.Name}}").out == "nightly\n"
 
 
 def test_every_list_has_names_only_and_most_have_filters(shop: ServedCluster, swarm: Run) -> None:

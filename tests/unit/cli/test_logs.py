@@ -68,7 +68,11 @@ def test_a_task_and_a_compose_project_have_logs(
         write(cluster, cluster.tasks(f"shop_{name}")[0].id, Frame(5, name.encode() + b"\n"))
     assert sorted(swarm("logs", "--no-prefix").out.split()) == ["back", "front"]
     assert sorted(swarm("stack", "logs", "shop", "--no-prefix").out.split()) == ["back", "front"]
-    assert swarm("logs", "back").out == "shop_back.1@n1 | back\n"
+    for name in ("back", "back.1", "shop_back", "shop_back.1"):
+        assert swarm("logs", name).out == "shop_back.1@n1 | back\n"
+    monkeypatch.chdir("/")
+    for words in ("logs shop_back.1", "service logs shop_back.1", "logs -p shop back"):
+        assert swarm(*words.split()).out == "shop_back.1@n1 | back\n"
     assert swarm("task", "logs", cluster.tasks("web")[1].id[:12], "--tail", "1", "--no-prefix").out == "\x1b[2Jthree\n"
 
 
@@ -96,6 +100,13 @@ def test_wrong_requests_are_refused(swarm: Run) -> None:
     assert swarm("service", "logs", "web", "-f", "--until", "1m").code == 2
     assert swarm("service", "logs", "web", "--filter", "slot=x").code == 2
     assert "did you mean" in swarm("service", "logs", "web", "--folow").err
+
+
+@pytest.mark.parametrize("command", ["service logs web", "events"])
+def test_times_that_cannot_be_are_refused(swarm: Run, command: str) -> None:
+    assert "is not a time" in swarm(*command.split(), "--until", "0001-01-01T00:00+05:00").err
+    assert "--since is later than --until" in swarm(*command.split(), "--since", "1m", "--until", "2m").err
+    assert swarm(*command.split(), "--until", "1m", "--since", "1m").code == 0
 
 
 def during(monkeypatch: pytest.MonkeyPatch, steps: dict[str, Callable[[], object]]) -> list[str]:
