@@ -46,6 +46,12 @@ def test_lines_of_all_tasks_come_in_order_of_time(swarm: Run) -> None:
     assert done.out == "web.1@n1 | one\nweb.2@n1 | two\nweb.2@n1 | \x1b[2Jthree\nweb.1@n1 | four\n"
 
 
+def test_on_a_terminal_each_task_has_a_colour(swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    one, two, *_ = swarm("service", "logs", "web").out.splitlines()
+    assert (one, two) == ("\x1b[36mweb.1@n1 | \x1b[0mone", "\x1b[33mweb.2@n1 | \x1b[0mtwo")
+
+
 def test_what_is_printed_of_each_line(swarm: Run) -> None:
     logs = ("service", "logs", "web", "--filter", "slot=1")
     assert swarm(*logs, "--no-prefix").out == "one\nfour\n"
