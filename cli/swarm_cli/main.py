@@ -3,6 +3,7 @@
 It imports little, so that `swarm-cli --help` is fast.
 """
 
+import errno
 import gc
 import os
 import sys
@@ -215,8 +216,9 @@ def main() -> NoReturn:
     try:
         sys.stdout.flush()
         sys.stderr.flush()
-    except BrokenPipeError:
-        pass
+    except OSError as error:
+        if not (code or isinstance(error, BrokenPipeError)):
+            code = _unexpected(error)
     os._exit(code)  # taking Python and gRPC apart would take a fifth of a short command's time
 
 
@@ -275,6 +277,8 @@ def _unexpected(error: Exception) -> int:
         for problem in getattr(error, "problems", (in_flags(str(error)),)):
             _fail(problem, EXIT_FAILED)
         return exit_code(error)
+    if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return _fail(f"{error.filename or 'A file'} cannot be written: {error.strerror}.", EXIT_FAILED)
     text = " ".join(str(error).split())
     return _fail(
         f"Unexpected {type(error).__name__}: {text or 'no details'}. This is a bug; SWARM_DEBUG=1 shows where.",

@@ -46,15 +46,21 @@ def cp(source: str, target: str, keep_owner: bool, follow: bool) -> None:
 def _split(text: str) -> tuple[str, str]:
     """The task, empty for this machine, and the path."""
     task, colon, path = text.partition(":")
-    return (task, path) if colon and not text.startswith((".", "/")) else ("", text)
+    if not colon or text.startswith((".", "/")):
+        return "", text
+    if not path:
+        raise InputError(f"A path is missing after {text!r}; write one such as {text}/srv.")
+    return task, path
 
 
 def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bool) -> None:
+    if not local_place(parent := Place(target).parts[0]).is_folder:
+        raise InputError(f"There is no folder {parent} on this machine; create it first.")
     containers, task_id = current().client.containers, choose_task(current(), name).id
     if follow:
         path = _resolved(task_id, path)[0]
     own_name = top_entry(path)
-    if path and own_name == "." and Place(path).parts[1] != ".":
+    if own_name == "." and Place(path).parts[1] != ".":
         path = "/."  # the engine's archive of "/" has absolute names
     found, chunks = containers.get_archive(task_id, path)
     if target == "-":

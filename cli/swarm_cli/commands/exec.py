@@ -3,30 +3,57 @@
 import os
 import shlex
 import sys
-from collections.abc import Iterable
 
 import click
 from swarm_api.containers_pb2 import AttachStart, ExecStart, RunStart
 
 from swarm_cli.actions.process import check_terminal, choose_task, connect_streams, full_names, start_detached
+from swarm_cli.flags.param_type import ParamType
 from swarm_cli.local.terminal import terminal_size
 from swarm_cli.session import current
 
 
+def _command(ctx: click.Context, param: click.Parameter, words: tuple[str, ...]) -> tuple[str, ...]:
+    """The words after the task, without the `--` that users of kubectl put there."""
+    if words[:1] == ("--",):
+        words = words[1:]
+    elif words and words[0].startswith("-") and param.required:  # those of `run` may be arguments of an entrypoint
+        raise click.UsageError(f"Options come before the task: put {words[0]} in front of {ctx.params['target']}.")
+    if param.required and not words:
+        raise click.MissingParameter(ctx=ctx, param=param)
+    return words
+
+
+def _folder(text: str) -> str:
+    if text and not text.startswith("/"):
+        raise ValueError(f"{text!r} is not an absolute path")
+    return text
+
+
+def _variable(text: str) -> str:
+    """KEY=VALUE; KEY alone has the value that it has here."""
+    if not text.partition("=")[0]:
+        raise ValueError(f"{text!r} has no name; write KEY=VALUE")
+    return text if "=" in text else f"{text}={os.environ.get(text, '')}"
+
+
+_FOLDER, _VARIABLE = ParamType("dir", _folder), ParamType("key[=value]", _variable)
+
+
 @click.command("exec", context_settings={"allow_interspersed_args": False})
 @click.argument("target", metavar="TASK|SERVICE[.SLOT]")
-@click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED, metavar="COMMAND...")
+@click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED, callback=_command, metavar="COMMAND...")
 @click.option("--interactive", "-i", is_flag=True, help="Pass standard input to the command.")
 @click.option("--tty", "-t", "terminal", is_flag=True, help="Give the command a terminal.")
 @click.option("--no-tty", "-T", is_flag=True, help="Pass standard input without a terminal, as docker compose exec -T.")
 @click.option("--detach", "-d", is_flag=True, help="Return when the command has started, and discard its output.")
 @click.option("--user", "-u", default="", metavar="NAME|UID[:GROUP|GID]", help="User to run the command as.")
-@click.option("--workdir", "-w", default="", metavar="DIR", help="Working directory in the container.")
+@click.option("--workdir", "-w", default="", type=_FOLDER, help="Working directory in the container.")
 @click.option(
     "--env",
     "-e",
     multiple=True,
-    metavar="KEY[=VALUE]",
+    type=_VARIABLE,
     help="Environment variable; KEY alone takes its value from here.",
 )
 @click.option("--privileged", is_flag=True, help="Give the command power over the node, if the policy allows it.")
@@ -62,7 +89,7 @@ def exec_(
     start = ExecStart(
         task_id=choose_task(session, target).id,
         command=command,
-        env=_with_values(env),
+        env=env,
         user=user,
         working_dir=workdir,
         privileged=privileged,
@@ -99,20 +126,22 @@ def attach(target: str, no_stdin: bool) -> int:
 
 @click.command(context_settings={"allow_interspersed_args": False})
 @click.argument("service", metavar="SERVICE")
-@click.argument("command", nargs=-1, type=click.UNPROCESSED, metavar="[COMMAND...]")
+@click.argument("command", nargs=-1, type=click.UNPROCESSED, callback=_command, metavar="[COMMAND...]")
 @click.option("--rm", is_flag=True, expose_value=False, help="Remove the task when the command ends, as always.")
 @click.option("--no-tty", "-T", is_flag=True, help="Give the command no terminal. Default: one if there is one here.")
 @click.option("--detach", "-d", is_flag=True, help="Return when the command has started, and print its task's ID.")
-@click.option("--entrypoint", metavar="PROGRAM", help="Program to run in place of the service's entrypoint.")
+@click.option(
+    "--entrypoint", type=ParamType("program", shlex.split), help="Program to run in place of the service's entrypoint."
+)
 @click.option("--user", "-u", default="", metavar="NAME|UID[:GROUP|GID]", help="User to run the command as.")
-@click.option("--workdir", "-w", default="", metavar="DIR", help="Working directory in the container.")
-@click.option("--env", "-e", multiple=True, metavar="KEY[=VALUE]", help="Further environment variable.")
+@click.option("--workdir", "-w", default="", type=_FOLDER, help="Working directory in the container.")
+@click.option("--env", "-e", multiple=True, type=_VARIABLE, help="Further environment variable.")
 def run(
     service: str,
     command: tuple[str, ...],
     no_tty: bool,
     detach: bool,
-    entrypoint: str | None,
+    entrypoint: list[str] | None,
     user: str,
     workdir: str,
     env: tuple[str, ...],
@@ -129,8 +158,8 @@ def run(
     start = RunStart(
         services=full_names(current(), service),
         command=command,
-        entrypoint=shlex.split(entrypoint or ""),
-        env=_with_values(env),
+        entrypoint=entrypoint,
+        env=env,
         user=user,
         working_dir=workdir,
         stdin=not detach,
@@ -142,8 +171,3 @@ def run(
     if detach:
         return start_detached(client.containers.run(start))
     return connect_streams(lambda inputs: client.containers.run(start, inputs), stdin=True, terminal=terminal)
-
-
-def _with_values(variables: Iterable[str]) -> list[str]:
-    """The variables, those without a value with the one that they have here."""
-    return [text if "=" in text else f"{text}={os.environ.get(text, '')}" for text in variables]

@@ -141,6 +141,31 @@ def test_a_reader_that_goes_away_is_not_an_error() -> None:
         assert process.stderr.read() == b""
 
 
+def test_output_to_a_full_disk_is_not_called_a_bug(cluster: ServedCluster) -> None:
+    command = [sys.executable, "-c", "from swarm_cli.main import main; main()", "node", "ls"]
+    with Path("/dev/full").open("w") as full:
+        done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
+    assert (done.returncode, done.stderr) == (1, "Error: A file cannot be written: No space left on device.\n")
+
+
+@pytest.mark.parametrize(
+    ("line", "sentence"),
+    [
+        ("exec web -it sh", "Options come before the task: put -it in front of web."),
+        ("exec web --", "Missing argument"),
+        ("exec -w srv web ls", "'srv' is not an absolute path"),
+        ("exec -e =1 web ls", "'=1' has no name"),
+        ("run --entrypoint ' web", "No closing quotation"),
+        ("cp web: .", "A path is missing after 'web:'"),
+        ("cp . web:", "A path is missing after 'web:'"),
+        ("cp web:/etc/hosts no/such/file", "There is no folder no/such"),
+    ],
+)
+def test_a_wrong_way_into_a_container_is_a_usage_error(line: str, sentence: str, swarm: Run) -> None:
+    done = swarm(*line.split())
+    assert (done.code, sentence in done.err) == (2, True), done.err
+
+
 def test_help_imports_neither_grpc_nor_the_commands() -> None:
     """What keeps `swarm-cli --help` quick; timings themselves are the benchmark's."""
     code = (
