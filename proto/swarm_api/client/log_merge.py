@@ -165,7 +165,7 @@ class LogMerge:
         self._options = options
         self._logs: dict[str, _Log] = {}
         self._requests: list[ReadLogsRequest] = []
-        self._problems: dict[tuple[str, str], str] = {}  # new ones, by service and text
+        self._problems: dict[tuple[str, str], str] = {}  # new ones, by service or node, and text
         self._known_problems: set[tuple[str, str]] = set()
         self._is_complete = False  # no other logs will be named
         self._resumes = False  # the next message says which logs are left
@@ -292,9 +292,10 @@ class LogMerge:
             if log.failed_at is None or now > log.waited_for_since + GIVE_UP_S / 2:
                 log.failed_at = now
             log.retry_at = now + RETRY_S
-            self._note(log, end.problem)
+            self._note(log, end.problem, of_node=True)
         elif end.problem and not log.has_ended:
-            self._fail(log, end.problem)
+            log.finish()
+            self._note(log, end.problem, of_node=end.again)
         elif self._options.follow and (end.again or log.is_followed) and not log.has_ended:
             log.has_ended = log.is_followed
             log.is_followed, log.drops = True, False
@@ -308,9 +309,10 @@ class LogMerge:
         if problem:
             self._note(log, problem)
 
-    def _note(self, log: _Log, problem: str) -> None:
+    def _note(self, log: _Log, problem: str, *, of_node: bool = False) -> None:
+        """Report a problem once for each service; one of a node, once for each node."""
         log.problem = problem
-        log.noted = key = (log.source.service, problem)
+        log.noted = key = (f"@{log.source.node}" if of_node else log.source.service, problem)
         if key not in self._known_problems:
             self._problems.setdefault(key, f"{name_of(log.source)}: {problem}")
 

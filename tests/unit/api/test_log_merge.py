@@ -182,18 +182,27 @@ def test_a_log_that_does_not_answer_holds_a_follower_up_for_a_moment_only() -> N
 def test_a_problem_is_reported_once_and_the_log_is_read_again() -> None:
     reader = Reader(FOLLOW, "1", "2")
     for log in "12":
-        reader.end(log, "Node n1 is down.", again=True)
-    assert reader.merge.problems() == ["web.1@n1: Node n1 is down."]
+        reader.end(log, "It is down.", again=True)
+    assert reader.merge.problems() == ["web.1@n1: It is down.", "web.2@n2: It is down."]
     del reader.reads["1"]
     reader.now += 1
     reader.merge.tick(reader.now)
     reader.send()
     assert "1" in reader.reads
-    reader.end("1", "Node n1 is down.", again=True)
+    reader.end("1", "It is down.", again=True)
     assert reader.merge.problems() == []
     reader.merge.tick(reader.now + 1)
     reader.chunk("1", line(1))
     assert reader.merge.missing == [] or [one.id for one in reader.merge.missing] == ["2"]
+
+
+def test_each_node_that_cannot_be_asked_is_named_and_a_problem_of_the_service_once() -> None:
+    reader = Reader(LogOptions(), "1", "2", "3", "4")
+    for log in "12":
+        reader.end(log, "It is down.", again=True)
+    for log in "34":
+        reader.end(log, "No log.")
+    assert reader.merge.problems() == ["web.1@n1: It is down.", "web.2@n2: It is down.", "web.3@n3: No log."]
 
 
 def test_a_follower_gives_up_when_nothing_else_is_left() -> None:
