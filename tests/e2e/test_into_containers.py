@@ -31,8 +31,17 @@ def test_a_command_has_its_streams_and_its_exit_code(web: Swarm) -> None:
         ["swarm-cli", "exec", "-i", "web", "sh", "-c", "cat; echo e >&2; exit 7"], check=False, stdin="in"
     )
     assert (done.returncode, done.stdout, done.stderr) == (7, "in", "e\n")
+    assert "it was killed" in web.cli("exec", "web", "sh", "-c", "kill -9 $$", check=False).stderr
     missing = web.cli("exec", "web.1", "bash", check=False)
     assert (missing.returncode, missing.stderr) == (127, "Error: The container has no program 'bash'.\n")
+
+
+def test_a_command_may_print_what_docker_prints_when_it_refuses_one(web: Swarm) -> None:
+    assert web.cli("exec", "web", "--", "echo", "unable to find user eve").stdout == "unable to find user eve\n"
+    for command in ("exec", "run"):
+        refused = web.cli(command, "-u", "eve", "web", "true", check=False)
+        assert (refused.returncode != 0, refused.stdout) == (True, "")
+        assert "unable to find user eve" in refused.stderr
 
 
 def test_a_tree_comes_back_from_a_container_as_it_went_there(web: Swarm, tmp_path: Path) -> None:

@@ -73,6 +73,8 @@ def containers_removed(streams: Streams, _: Testbed) -> None:
     with ThreadPoolExecutor() as pool:
         removal = pool.submit(streams.node.run, ["docker", "rm", "-f", *containers], check=False)
         assert [one.wait() for one in streams.processes] == [_KILLED] * 3, [one.errors for one in streams.processes]
+        for one in streams.processes:
+            one.fails("The process ended with exit code 137|The task ended")
         streams.connection.wait()
         streams.copies_complete()  # the engine waits for them
         removal.result()

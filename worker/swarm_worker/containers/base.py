@@ -88,6 +88,8 @@ class ContainerRpcs:
     def _container(self, task_id: str) -> Container:
         """The task's container, whether it runs or has ended."""
         record = self._record(task_id)
+        if record.container is None and record.ended:
+            raise NotFoundError(f"The task has ended, and has no container: {record.err or record.message}")
         if record.container is None:
             raise RefusedError(
                 f"The task has no container yet: {record.err or record.message or 'it was just assigned'}"

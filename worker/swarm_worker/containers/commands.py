@@ -27,15 +27,13 @@ from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.containers.hang_up import hang_up, mark
 from swarm_worker.containers.streams import Input, outputs
 from swarm_worker.core.events import UserConnected
+from swarm_worker.core.record import TaskRecord
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 
-_NOT_EXECUTABLE, _NOT_FOUND = _NOT_STARTED = (126, 127)  # exit codes, as a shell has them; some engines know only one
-_REFUSALS = (
-    b"OCI runtime exec failed",
-    b"cannot exec in",
-    b"unable to find user",
-    b"exec attach failed",
-)  # come in place of output
+_NOT_EXECUTABLE, _NOT_FOUND = 126, 127  # exit codes, as a shell has them; some engines know only one
+_START_FAILED = 128  # the engine's exit code for a container that it could not start for another reason
+_ATTACH_FAILED = b"exec attach failed"
+_REFUSALS = (b"OCI runtime exec failed", b"cannot exec in", b"unable to find user", _ATTACH_FAILED)  # come as output
 _KILLED = 137
 _START_TIMEOUT_S, _START_POLL_INTERVAL_S = 60.0, 0.1
 _POLL_INTERVAL_S = 1.0
@@ -62,8 +60,9 @@ class CommandRpcs(ContainerRpcs):
             ):
                 yield ProcessOutput(started=True)
                 async for output in outputs(reader, terminal=terminal):
-                    if refusal or (output.stdout or output.stderr).startswith(_REFUSALS):
-                        refusal += output.stdout or output.stderr
+                    data = output.stdout or output.stderr
+                    if refusal or (data.startswith(_REFUSALS) and await self._is_of_engine(path, data)):
+                        refusal += data
                     else:
                         yield output
             end = ProcessEnd(detached=True) if given.detached else await self._end(path, start, refusal)
@@ -82,7 +81,7 @@ class CommandRpcs(ContainerRpcs):
             yield ProcessOutput(end=await self._begin_detached(start.task_id))
             return
         container = self._container(start.task_id) if start.begin else self._running(start.task_id)
-        path = f"/containers/{container.id}"
+        record, path = self._record(start.task_id), f"/containers/{container.id}"
         has_terminal = bool((await self._engine.get(f"{path}/json"))["Config"]["Tty"])
         wanted = {"stream": "1", "stdout": "1", "stderr": "1", "stdin": str(int(start.stdin))}
         exit_of = {"condition": "next-exit" if start.begin else "not-running"}
@@ -99,7 +98,7 @@ class CommandRpcs(ContainerRpcs):
                     async for output in outputs(reader, terminal=has_terminal):
                         yield output
                 may_go_on = True
-                end = ProcessEnd(detached=True) if given.detached else await self._exit(start.task_id, path, exited)
+                end = ProcessEnd(detached=True) if given.detached else await self._exit(record, path, exited)
         finally:
             if not may_go_on:
                 self._background.start(self._stop(path))
@@ -155,6 +154,11 @@ class CommandRpcs(ContainerRpcs):
     async def _resize(self, path: str, size: TerminalSize) -> None:
         await self._engine.post(f"{path}/resize", h=str(size.rows), w=str(size.columns))
 
+    async def _is_of_engine(self, path: str, data: bytes) -> bool:
+        """Whether output that looks like a refusal is one: a command may print the same words."""
+        found = await self._engine.get(f"{path}/json")
+        return not found["Running"] and (found["Pid"] <= 0 or data.startswith(_ATTACH_FAILED))
+
     async def _end(self, path: str, start: ExecStart, refusal: bytes) -> ProcessEnd:
         """How the command ended, after its output did."""
         found = await self._engine.get(f"{path}/json")
@@ -165,7 +169,7 @@ class CommandRpcs(ContainerRpcs):
             return _refused(refusal, start.command[0])
         if code == _KILLED and not await self._still_runs(found["ContainerID"]):
             return ProcessEnd(exit_code=code, error="The task ended, and the command with it.")
-        return ProcessEnd(exit_code=code)
+        return _exited(code)
 
     async def _still_runs(self, container_id: str) -> bool:
         try:
@@ -173,18 +177,20 @@ class CommandRpcs(ContainerRpcs):
         except NotFoundError:
             return False
 
-    async def _exit(self, task_id: str, path: str, exited: aiohttp.ClientResponse) -> ProcessEnd:
+    async def _exit(self, record: TaskRecord, path: str, exited: aiohttp.ClientResponse) -> ProcessEnd:
         """How the first process ended; some engines report no exit of one that they could not start."""
         answer = asyncio.ensure_future(exited.json())
         try:
             while not answer.done():
                 await asyncio.wait({answer}, timeout=_POLL_INTERVAL_S)
-                record = self._tasks.record(task_id)
-                if record is not None and record.ended and not answer.done():
+                if record.ended and not answer.done():
                     return ProcessEnd(exit_code=_NOT_EXECUTABLE, error=record.err or record.message)
-            end = ProcessEnd(exit_code=answer.result()["StatusCode"])
-            if end.exit_code in _NOT_STARTED:
-                end.error = (await self._engine.get(f"{path}/json"))["State"]["Error"]
+            end = _exited(answer.result()["StatusCode"])
+            if end.exit_code in (_NOT_EXECUTABLE, _NOT_FOUND, _START_FAILED):
+                try:
+                    end.error = (await self._engine.get(f"{path}/json"))["State"]["Error"]
+                except NotFoundError:  # the container of a one-off task is removed as soon as it has ended
+                    end.error = record.err
             return end
         finally:
             answer.cancel()
@@ -221,6 +227,12 @@ async def _inputs(requests: AsyncIterator[ExecRequest] | AsyncIterator[AttachReq
 def _is_in(pid: int, container_id: str) -> bool:
     """Whether this process, as the node numbers them, belongs to the container."""
     return pid > 1 and container_id in Path(f"/proc/{pid}/cgroup").read_text()
+
+
+def _exited(code: int) -> ProcessEnd:
+    """The end of a process; one that is killed cannot say so itself."""
+    why = f"The process ended with exit code {code}: it was killed, its container was removed, or it ran out of memory."
+    return ProcessEnd(exit_code=code, error=why if code == _KILLED else "")
 
 
 def _refused(refusal: bytes, program: str) -> ProcessEnd:
