@@ -181,7 +181,7 @@ def test_down_removes_orphans_on_request(cluster: ServedCluster, swarm: Run) -> 
 
 
 def test_down_removes_the_services_that_are_named_and_their_dependents(cluster: ServedCluster, swarm: Run) -> None:
-    assert "did you mean 'shop_web'" in swarm("down", "wbe").err
+    assert "did you mean 'web'" in swarm("down", "wbe").err
     assert swarm("down", "side").code == swarm("down", "side").code == 0
     assert sorted(map(name_of, cluster.snapshot.services.values())) == ["shop_agent", "shop_db", "shop_web"]
     assert cluster.snapshot.secrets
