@@ -133,12 +133,13 @@ async def test_the_busiest_task_comes_first_and_leads_to_its_log(cluster: Served
     tasks = [*cluster.tasks("web"), *cluster.tasks("db")]
     for node in ("n1", "n2"):
         there = [(number, task) for number, task in enumerate(tasks) if task.node_id == node]
-        uses = [ContainerUsage(task_id=task.id, name=f"busy{number}", cpus=number) for number, task in there]
+        uses = [ContainerUsage(task_id=task.id, cpus=number) for number, task in there]
         cluster.nodes.usage[node] = NodeUsage(containers=uses)
     async with app.run_test(size=(80, 24)) as pilot:
         await pilot.press("5")
-        shown = await shows(pilot, "by cpu", *(f"busy{number}" for number in range(4)))
-        assert re.findall(r"busy\d", shown) == ["busy3", "busy2", "busy1", "busy0"]
+        names = ["db.2", "db.1", "web.2", "web.1"]
+        shown = await shows(pilot, "by cpu", *names)
+        assert re.findall(r"(?:db|web)\.\d", shown) == names
         await pilot.press("l")
         await shows(pilot, f"swarm-cli task logs -f --tail 100 {tasks[3].id}")
 
