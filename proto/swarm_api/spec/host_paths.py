@@ -11,10 +11,13 @@ from collections.abc import Callable, Iterable
 from swarm_api.defaults import CONFIG_FILE, RUN_DIR, STATE_DIR
 from swarm_api.types_pb2 import Mount
 
+#: Makes the run directory's name that of the folder with the pinned binds of restricted tasks.
+BINDS_SUFFIX = "-binds"
 #: The cluster's own folders and the engines' sockets: a container that can write there controls the cluster.
 _OUT_OF_BOUNDS = (
     STATE_DIR,
     RUN_DIR,
+    RUN_DIR + BINDS_SUFFIX,
     posixpath.dirname(CONFIG_FILE),
     "/run/docker.sock",
     "/run/docker",

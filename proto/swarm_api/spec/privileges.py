@@ -68,6 +68,9 @@ def _settings_of_node(task: TaskSpec) -> Iterator[str]:
             yield f"devices {','.join(request.device_ids)}"
     if spec.runtime not in _RESTRICTED_RUNTIMES:
         yield f"runtime {spec.runtime}"
+    for mount in spec.mounts:
+        if mount.volume_driver not in ("", "local") and mount.volume_driver_opts:  # they may name a folder of the node
+            yield f"volumes {mount.source} with options for the driver {mount.volume_driver}"
     if spec.cgroup_parent:
         yield f"cgroup_parent {spec.cgroup_parent}"
     yield from (f"annotations {name}" for name in sorted(spec.annotations))

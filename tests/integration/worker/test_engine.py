@@ -317,6 +317,10 @@ def test_an_older_volume_opens_no_folder_that_is_out_of_bounds(runtime: DockerRu
     wanted.restricted = True
     with pytest.raises(RefusedError, match="the volume logs is the folder /var/log on this node"):
         runtime.create(CreateOrder(wanted, "cl", "n1"))
+    docker(host, "volume", "create", "-o", "type=ext4", "-o", "device=/dev/sda1", "disk")
+    wanted.spec.container.mounts[0].source = "disk"
+    with pytest.raises(RefusedError, match="the volume disk with the volume option type=ext4"):
+        runtime.create(CreateOrder(wanted, "cl", "n1"))
 
 
 def test_a_bridge_network_is_created_found_and_removed(host: Host) -> None:

@@ -84,6 +84,7 @@ def refused(mount: Mount, *roots: str) -> bool:
     [
         *("/", "//", "/.", "/srv/..", "/var", "/var/lib", "/var/lib/", "/run", "/var/run", "/etc"),
         *("/run/raftswarm", "/run/raftswarm/", "/var/run/raftswarm/manager.sock", "/run//raftswarm/secrets"),
+        "/run/raftswarm-binds",
         *("/var/lib/raftswarm/manager", "/srv/../var/lib/raftswarm", "/etc/raftswarm/raftswarm.toml"),
         *("/run/docker.sock", "/var/run/docker.sock", "/run/containerd", "/run/user/1000/docker.sock"),
         *("/proc/1/root", "/proc/self/root/run", "/proc/1"),
@@ -154,6 +155,9 @@ def test_what_only_looks_like_a_bind_mounts_no_other_file_system(flags: str) -> 
     assert refused(mount) and refused(mount, "/srv/a")
 
 
+PLUGIN_VOLUME = Mount(type=Mount.TYPE_VOLUME, source="v", volume_driver="persist", volume_driver_opts={"at": "/"})
+
+
 @pytest.mark.parametrize(
     ("task", "named"),
     [
@@ -165,6 +169,10 @@ def test_what_only_looks_like_a_bind_mounts_no_other_file_system(flags: str) -> 
         ({"container": {"ulimits": [{"name": "rtprio", "soft": 99, "hard": 99}]}}, "ulimits rtprio"),
         ({"log_driver": {"options": {"max-size": "1m", "syslog-address": "unix:///run/x"}}}, "logging syslog-address"),
         ({"container": {"oom_kill_disable": True}}, "oom_kill_disable"),
+        (
+            {"container": {"mounts": [PLUGIN_VOLUME]}},
+            "volumes v with options for the driver persist",
+        ),
         ({"log_driver": {"name": "syslog", "options": {"syslog-address": "unix:///run/x"}}}, "logging syslog"),
     ],
 )

@@ -260,6 +260,7 @@ class NodeLifecycle:
             node = None
         if node is None and not force:
             raise NodeStateError("This machine is not part of a cluster.")
+        await asyncio.to_thread(TaskFiles(self._config.run_dir).close)
         await asyncio.to_thread(self._store.forget_everything)
         self._damage = ""
 

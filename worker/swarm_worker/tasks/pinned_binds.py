@@ -23,7 +23,7 @@ from pathlib import Path
 
 from swarm_api.machine_files import MAX_LINKS, machine_mount_namespace, on_machine
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec.host_paths import as_bind, canonical, folder_of, is_below, is_unmountable
+from swarm_api.spec.host_paths import BINDS_SUFFIX, as_bind, canonical, folder_of, is_below, is_unmountable
 
 from swarm_worker.libc import checked, libc
 from swarm_worker.tasks.runtime import RefusedError
@@ -38,7 +38,7 @@ class PinnedBinds:
 
     def __init__(self, run_dir: Path) -> None:
         # Not in the run directory: `rm -r` of that would delete the files of users.
-        self._folder = run_dir.with_name(f"{run_dir.name}-binds")
+        self._folder = run_dir.with_name(run_dir.name + BINDS_SUFFIX)
         self._releasing = threading.Lock()  # a task's removal and a sweep may both ask for it
 
     def pin(self, task: Task) -> Task:
