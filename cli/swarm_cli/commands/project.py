@@ -162,8 +162,8 @@ def ls(show_all: bool, filters: dict[str, list[str]]) -> None:
 def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> None:
     """Print the logs of this folder's compose project, in order of time.
 
-    SERVICE is a name in the compose file, or any service or task of the cluster, such as shop_web.2. Default: all
-    services of the project.
+    SERVICE is a name in the compose file; default: all. Unless options choose a project, it may also be any service
+    or task of the cluster, such as shop_web.2.
     """
     session = current()
     if not services:

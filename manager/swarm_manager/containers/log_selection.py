@@ -19,6 +19,8 @@ from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.lookup import search
 
+_MIN_TASK_ID = 6  # characters: a missing service `db` must not mean a task whose id begins so
+
 
 class Selection(Protocol):
     """Some logs.  To make one raises NotFoundError, DeniedError, and BadRequestError when nothing is selected."""
@@ -123,7 +125,9 @@ class NodeLogs:
 
 def _service_or_task(view: View, name: str) -> Stored:
     """As in Docker, a task may stand where a service is expected; NotFoundError speaks of services."""
-    found = search(view, SERVICE, name, sees(view)) or search(view, TASK, name, sees(view))
+    found: Stored | None = search(view, SERVICE, name, sees(view))
+    if found is None and ("." in name or len(name) >= _MIN_TASK_ID):
+        found = search(view, TASK, name, sees(view))
     return found or find(view, SERVICE, name)
 
 

@@ -246,7 +246,7 @@ class LogMerge:
         if named.sources and not (new or self._logs) and _NO_MATCH not in self._known_problems:
             names = sorted(set(map(name_of, named.sources)))
             shown = ", ".join(names[:_NAMES_SHOWN]) + (" and others" if len(names) > _NAMES_SHOWN else "")
-            self._problems[_NO_MATCH] = f"The filter matches none of the tasks: {shown}."
+            self._problems[_NO_MATCH] = f"No task matches the filter; there are {shown}."
         if self._resumes:
             self._resumes = False
             for log in self._logs.values():
