@@ -63,7 +63,7 @@ class _Lines(_Silent):
     def show(self, services: Sequence[Convergence]) -> None:
         for one in services:
             line = f"{one}{' (done)' if one.done else ''}"
-            if self._last.get(one.service_id) != line:
+            if self._last.get(one.service_id) != line and not one.is_settling:
                 self._last[one.service_id] = line
                 self._echo(line)
 

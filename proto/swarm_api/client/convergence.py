@@ -30,7 +30,6 @@ _UNDER_WAY = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK
 _ROLLED_BACK = frozenset(
     {UpdateStatus.STATE_ROLLBACK_STARTED, UpdateStatus.STATE_ROLLBACK_PAUSED, UpdateStatus.STATE_ROLLBACK_COMPLETED}
 )
-_EXITED = frozenset({TaskState.TASK_STATE_FAILED, TaskState.TASK_STATE_COMPLETE})
 _POLL_INTERVAL_S = 1.0  # if the watch fails
 _COALESCE_S = 0.05  # one read for a burst of changes
 _RESTARTED_STABLE_S = 5.0  # a task whose predecessor crashed is likely to crash, too
@@ -62,6 +61,11 @@ class Convergence:
         counted = "complete" if self.is_job else "updated" if self.is_update else "running"
         others = ((self.paused, "paused"), (self.finished, "finished"))
         return f"{self.running} of {self.wanted} {counted}" + "".join(f", {n} {word}" for n, word in others if n)
+
+    @property
+    def is_settling(self) -> bool:
+        """Whether nothing is missing but a moment's proof that its tasks keep running."""
+        return not (self.done or self.waiting_for or self.is_update) and self.running == self.wanted
 
     def __str__(self) -> str:
         tail = f": {self.waiting_for.rstrip('.')}" if self.waiting_for and not self.done else ""
@@ -107,7 +111,8 @@ def judge(service: Service, progress: ServiceProgress | None, tasks: Sequence[Ta
 
 
 def _restarted_at_s(service: Service, current: Sequence[Task], tasks: Sequence[Task]) -> float:
-    crashed = {task.id for task in tasks if task.status.state in _EXITED and is_current(service, task)}
+    failed = (task for task in tasks if task.status.state == TaskState.TASK_STATE_FAILED)
+    crashed = {task.id for task in failed if is_current(service, task)}
     running = (task for task in current if task.status.state == TaskState.TASK_STATE_RUNNING)
     return max((_ns(task.status.timestamp) / 1e9 for task in running if task.replaces in crashed), default=0.0)
 
@@ -216,10 +221,13 @@ class ConvergenceWaiter:
                 if all(one.done for one in services):
                     return services
                 if now >= deadline:
-                    missing = "; ".join(str(one) for one in read if not one.done)
+                    missing = "; ".join(
+                        f"{one}, but not for long enough" if one.is_settling else str(one)
+                        for one in services
+                        if not one.done
+                    )
                     raise NotConvergedError(
-                        f"Not converged within {limit_s:g} s (it continues in the background): "
-                        f"{missing or 'all tasks run, but not for long enough'}."
+                        f"Not converged within {limit_s:g} s (it continues in the background): {missing}."
                     )
                 wake_at = min(now + _POLL_INTERVAL_S, stability.next_at(now), deadline)
                 changed.wait(self._version, max(wake_at - time.monotonic(), 0.001))

@@ -1,6 +1,7 @@
 """What a client that waits for a service concludes from the managers' counts."""
 
 from swarm_api.client.convergence import Convergence, Stability, judge
+from swarm_api.types_pb2 import TaskState
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.objects import copy_of
 
@@ -46,6 +47,15 @@ def test_a_paused_task_is_named_and_not_waited_for() -> None:
     cluster.put(paused)
     assert (str(verdict(cluster)), verdict(cluster).done) == ("web: 1 of 2 running, 1 paused", True)
     assert progress(cluster.snapshot, paused.service_id).waiting_for == "task 2 is paused"
+
+
+def test_a_task_that_replaces_one_that_ended_well_counts_at_once() -> None:
+    cluster = SimulatedCluster("n1")
+    cluster.create(service_spec("web"))
+    cluster.run()
+    cluster.end_task(cluster.running("web")[0], TaskState.TASK_STATE_COMPLETE)
+    cluster.run(60)
+    assert (verdict(cluster).done, verdict(cluster).restarted_at_s) == (True, 0.0)
 
 
 def test_a_task_that_replaces_a_crashed_one_has_to_run_for_longer() -> None:
