@@ -90,8 +90,7 @@ def _outdated(tasks: Iterable[Task]) -> dict[str, set[int]]:
 
 
 def _name(task: Task, nodes: Mapping[str, Node], *, is_older: bool) -> str:
-    place = str(task.slot) if task.slot else node_name(task.node_id, nodes) or task.id[:12]
-    name = f"{task.service_annotations.name}.{place}"
+    name = naming.task_name(task, node_name(task.node_id, nodes) or task.id[:12])
     return f" \\_ {name}" if is_older else name
 
 

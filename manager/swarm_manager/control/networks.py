@@ -63,13 +63,14 @@ class NetworkRpcs(ResourceServicer):
 
 def _endpoint(view: View, network: Network, task: Task, may_see: Callable[[Node], bool]) -> NetworkEndpoint:
     node = view.nodes.get(task.node_id)
+    shown_node = node_name(node) if node is not None and may_see(node) else task.node_id
     return NetworkEndpoint(
         address=next((a.address for a in task.networks if a.network_id == network.id), ""),
         ipv6_address=next((a.ipv6_address for a in task.networks if a.network_id == network.id), ""),
         task_id=task.id,
-        name=task_name(task),
+        name=task_name(task, shown_node),
         node_id=task.node_id,
-        node=node_name(node) if node is not None and may_see(node) else task.node_id,
+        node=shown_node,
         state=task.status.state,
         serving=is_serving(task) and not view.node_is_gone(task.node_id),
     )
