@@ -62,7 +62,8 @@ def _poison_map(message: Message, field: FieldDescriptor, depth: int) -> None:
     if value.message_type is not None:
         poison(values[POISON], depth + 1)
     else:
-        values[POISON] = POISON if value.type == FieldDescriptor.TYPE_STRING else 1
+        texts = {FieldDescriptor.TYPE_STRING: POISON, FieldDescriptor.TYPE_BYTES: POISON.encode()}
+        values[POISON] = texts.get(value.type, 1)
 
 
 @pytest.fixture
