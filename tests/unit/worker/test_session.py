@@ -36,6 +36,11 @@ class Node:
     network: FakeNetwork
     managers: list[tuple[str, ...]] = field(default_factory=list)
     specs: list[NodeSpec] = field(default_factory=list)
+    channels: int = 0  # that were opened
+
+    def open_channel(self, address: str) -> grpc.aio.Channel:
+        self.channels += 1
+        return grpc.aio.insecure_channel(address)
 
 
 @contextlib.asynccontextmanager
@@ -46,7 +51,7 @@ async def node(folder: Path, *managers: str, engine: FakeEngine | None = None) -
     told = Node(agent, None, fake, network)  # type: ignore[arg-type]  # set below
     told.session = Session(
         agent,
-        ChannelPool(grpc.aio.insecure_channel),
+        ChannelPool(told.open_channel),
         managers,
         node_address="10.0.0.9",
         on_managers=told.managers.append,
@@ -343,6 +348,18 @@ async def test_a_renewed_certificate_opens_a_new_session_and_touches_no_task(tmp
         worker.session.renew()
         await leader.until(lambda: len(leader.requests) == 2)
         assert worker.engine.calls == ["create t1", "start c-t1"]
+
+
+async def test_a_certificate_that_is_renewed_between_sessions_is_used_too(tmp_path: Path) -> None:
+    """A channel keeps the certificate that it was opened with, and the managers refuse that one when its CA ends."""
+    leader = FakeLeader()
+    leader.leads = False
+    async with served(leader) as address, node(tmp_path, address) as worker:
+        await until(lambda: worker.session.last_error)
+        before = worker.channels
+        worker.session.renew()
+        leader.leads = True
+        await until(lambda: worker.channels > before and worker.session.connected.is_set())
 
 
 async def test_without_any_manager_the_reason_is_kept_for_people(tmp_path: Path) -> None:

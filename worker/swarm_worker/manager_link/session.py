@@ -122,6 +122,9 @@ class Session:
         await self._agent.described.wait()
         clock, backoff_s, max_backoff_s = asyncio.get_running_loop().time, MIN_BACKOFF_S, MAX_STARTUP_BACKOFF_S
         while True:
+            if self._renew.is_set():  # a channel keeps the certificate that it was opened with
+                self._renew.clear()
+                await self._pool.close()
             began = clock()
             try:
                 candidates = [address for address in (self.leader, *self._managers) if address]
@@ -210,7 +213,6 @@ class Session:
     # ------------------------------------------------------------------------------------------- serving
 
     async def _serve(self, session: OpenSession) -> None:
-        self._renew.clear()
         try:
             self._take(session.first)
             self.leader, self.last_error = session.address, ""
@@ -271,7 +273,6 @@ class Session:
 
     async def _until_renewed(self) -> None:
         await self._renew.wait()
-        await self._pool.close()
         raise SessionError("the certificate was renewed")
 
     # ----------------------------------------------------------------------------------------- reporting
