@@ -26,7 +26,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import lru_cache
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from swarm_api import naming
@@ -36,10 +35,9 @@ from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import IPV4, IPV6, Family, family_of
 from swarm_worker.net.netlink import IPRoute, exists, ignoring_not_found, kernel_errors
 from swarm_worker.net.plan import NetworkPlan, NetworkView, mac_of
-from swarm_worker.net.sysctl import merge_tunnelled_segments
+from swarm_worker.net.sysctl import DEVICES, merge_tunnelled_segments
 
 _VXLAN_OVERHEAD_BYTES, _WIREGUARD_OVERHEAD_BYTES = 30, 40  # each without its IP header
-_INTERFACES = Path("/sys/class/net")
 _ON_DEVICE, _ON_BRIDGE = 2, 4  # NTF_SELF, NTF_MASTER
 _STATIC, _PERMANENT = 0x40, 0x80  # NUD_NOARP, NUD_PERMANENT
 #: An IPv6 virtual IP works at once (IFA_F_NODAD), and is deprecated: the node never uses it as a source address.
@@ -326,7 +324,7 @@ class Overlays:
         This precedes each change of a local endpoint.  A netlink dump would decode all interfaces of the node, and fail
         when one comes or goes meanwhile.
         """
-        for port in (_INTERFACES / spec.bridge / "brif").iterdir():
+        for port in (DEVICES / spec.bridge / "brif").iterdir():
             # The container may end meanwhile.
             with contextlib.suppress(OSError), ignoring_not_found():
                 if port.name != spec.device and (port / "hairpin_mode").read_text() == "0\n":

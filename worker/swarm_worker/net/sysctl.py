@@ -13,7 +13,7 @@ from swarm_worker.net.families import IPV4, Family
 from swarm_worker.net.host import autoconfigured_interfaces
 
 _PROC = Path("/proc/sys/net")
-_DEVICES = Path("/sys/class/net")
+DEVICES = Path("/sys/class/net")
 _NEXT_SEGMENT_TIMEOUT_NS = 50_000
 
 
@@ -103,9 +103,9 @@ def merge_tunnelled_segments(device: str) -> None:
     The program delivers packets one by one, so each would pass the bridge and the firewall, and be acknowledged through
     the tunnel.  The last segment of a message does not wait, and neither do other protocols.
     """
-    if (_DEVICES / WIREGUARD_DEVICE / "tun_flags").exists():
+    if (DEVICES / WIREGUARD_DEVICE / "tun_flags").exists():
         with contextlib.suppress(OSError):  # where /sys is read-only, the network is only slower
-            (_DEVICES / device / "gro_flush_timeout").write_text(str(_NEXT_SEGMENT_TIMEOUT_NS))
+            (DEVICES / device / "gro_flush_timeout").write_text(str(_NEXT_SEGMENT_TIMEOUT_NS))
 
 
 def _ensure(name: str, value: str, purpose: str) -> str:
