@@ -76,7 +76,17 @@ def issue_from_csr(
 
     PkiError when the request is not valid.
     """
-    return _issue(ca, requested_key(csr_pem), node_id, role, cluster_id, now, validity, uri)
+    public_key = requested_key(csr_pem)
+    if role not in ROLES:
+        raise PkiError(f"{role!r} is not a role; the roles are {', '.join(sorted(ROLES))}")
+    issuer, key = load_certificate(ca.certificate_pem), load_key(ca.key_pem)
+    until = min(now + validity, issuer.not_valid_after_utc)
+    if until <= now:
+        raise PkiError("the certificate would be expired at birth: check the validity and the CA's own end")
+    builder = certificate_builder(_name(node_id, role, cluster_id), issuer.subject, public_key, now, until)
+    for extension, critical in _leaf_extensions(node_id, role, key.public_key(), uri):
+        builder = builder.add_extension(extension, critical=critical)
+    return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
 
 
 def requested_key(csr_pem: bytes) -> ec.EllipticCurvePublicKey:
@@ -95,28 +105,6 @@ def requested_key(csr_pem: bytes) -> ec.EllipticCurvePublicKey:
 def new_secret() -> str:
     """A fresh secret for a join token: 25 base-36 digits, 128 bits of randomness."""
     return base36(secrets.randbits(128), SECRET_DIGITS)
-
-
-def _issue(
-    ca: CertificateAuthority,
-    public_key: ec.EllipticCurvePublicKey,
-    node_id: str,
-    role: str,
-    cluster_id: str,
-    now: datetime,
-    validity: timedelta,
-    uri: str,
-) -> bytes:
-    if role not in ROLES:
-        raise PkiError(f"{role!r} is not a role; the roles are {', '.join(sorted(ROLES))}")
-    issuer, key = load_certificate(ca.certificate_pem), load_key(ca.key_pem)
-    until = min(now + validity, issuer.not_valid_after_utc)
-    if until <= now:
-        raise PkiError("the certificate would be expired at birth: check the validity and the CA's own end")
-    builder = certificate_builder(_name(node_id, role, cluster_id), issuer.subject, public_key, now, until)
-    for extension, critical in _leaf_extensions(node_id, role, key.public_key(), uri):
-        builder = builder.add_extension(extension, critical=critical)
-    return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
 
 
 def _leaf_extensions(

@@ -88,6 +88,7 @@ class Admission:
         return self._joined
 
     def _admits(self, node_id: str, certificate_der: bytes) -> bool:
-        joined = self._joined
-        is_behind = joined is not None and self._store.snapshot.index < joined.cluster.meta.version.index
-        return may_link(joined.cluster if joined and is_behind else self.cluster(), self._own, node_id, certificate_der)
+        cluster, joined = self.cluster(), self._joined
+        if joined is not None and self._store.snapshot.index < joined.cluster.meta.version.index:
+            cluster = joined.cluster  # the state has not arrived yet
+        return may_link(cluster, self._own, node_id, certificate_der)
