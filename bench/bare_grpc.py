@@ -16,9 +16,9 @@ from typing import Any
 
 import grpc
 from swarm_api.client.manager_channel import LARGE_FRAMES, channel_options
-from swarm_api.heap import reuse_large_buffers
 from swarm_api.naming import ROLE_SERVER
 from swarm_api.security.identity import new_key_and_csr, utc_now
+from swarm_api.streams.heap import reuse_large_buffers
 from swarm_manager.ca.pki import create_ca, issue_from_csr
 
 from tests.integration.manager.processes import api_ports

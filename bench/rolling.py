@@ -16,7 +16,7 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 
-from swarm_api.enums import label
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import UpdateConfig
 
 from bench.arena import HOSTS, hosts_up, parser

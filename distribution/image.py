@@ -5,7 +5,7 @@ import tarfile
 from pathlib import Path
 
 from swarm_api.defaults import STATE_DIR
-from swarm_api.machine_files import ROOT_VARIABLE
+from swarm_api.files.machine_files import ROOT_VARIABLE
 
 from distribution import deb, environment
 from distribution.environment import Wheel, link, write

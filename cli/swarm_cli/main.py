@@ -9,8 +9,8 @@ import os
 import sys
 from typing import Any, NoReturn, cast
 
-from swarm_api.heap import reuse_large_buffers
-from swarm_api.similar_names import did_you_mean
+from swarm_api.streams.heap import reuse_large_buffers
+from swarm_api.text.similar_names import did_you_mean
 
 from swarm_cli.render.output import echo
 

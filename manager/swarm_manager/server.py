@@ -19,8 +19,8 @@ from swarm_api.addresses import on_all_interfaces, raft_address
 from swarm_api.audit_pb2 import RecordCallsRequest
 from swarm_api.client.manager_channel import LARGE_FRAMES
 from swarm_api.dispatcher_pb2 import DialNodeRequest
-from swarm_api.latencies import Latencies
 from swarm_api.metrics.endpoint import Endpoint
+from swarm_api.runtime.latencies import Latencies
 from swarm_api.security.identity import ROLE_MANAGER, CertificateError
 
 from swarm_manager.audit import confidential_reads

@@ -65,7 +65,7 @@ class ClusterEvent(_message.Message):
     kind: _objects_pb2.ObjectKind.ValueType
     """of the object that it is about"""
     action: _builtins.str
-    """such as `start` or `oom`; `swarm_api/event_text.py` has all"""
+    """such as `start` or `oom`; `swarm_api/text/event_text.py` has all"""
     id: _builtins.str
     """of the object"""
     name: _builtins.str

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.addresses import split_address
-from swarm_api.atomic_file import write_private
+from swarm_api.files.atomic_file import write_private
 from swarm_api.naming import ROLE_MANAGER
 
 _NAME = "node.json"

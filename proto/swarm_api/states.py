@@ -3,8 +3,8 @@
 A task's states are SwarmKit's; they only move forward (types.proto, TaskState).
 """
 
-from swarm_api.enums import label
 from swarm_api.objects_pb2 import Node, Task, TaskStatus, Volume, VolumeMove
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY, TaskState
 
 LEFT = "It left the cluster."  # the message of such a node's status

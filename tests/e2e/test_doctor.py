@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from swarm_api.doctor_pb2 import Check
-from swarm_api.enums import choices
+from swarm_api.text.enums import choices
 
 from testbed.cluster import Testbed
 from testbed.host import Host

@@ -10,8 +10,8 @@ import grpc
 from swarm_api import control_pb2 as api
 from swarm_api.client.manager_channel import is_retried
 from swarm_api.control_pb2_grpc import ControlStub
-from swarm_api.enums import label
 from swarm_api.objects_pb2 import ObjectKind
+from swarm_api.text.enums import label
 
 from tests.linearizability.watches import Change, Seen
 from tests.nemesis.reach import Managers, Settings

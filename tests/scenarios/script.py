@@ -45,13 +45,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial, reduce
 
-from swarm_api.enums import from_label, label
 from swarm_api.objects_pb2 import ScheduledRun, Task, UpdateStatus
 from swarm_api.spec.affinities import affinity_from_text
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import CronSchedule, Placement, ServiceDependency, ServiceSpec, TaskSpec
 from swarm_api.states import state_name
 from swarm_api.syntax.quantities import parse_share
+from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import Mount, NodeAvailability, PortConfig, RestartPolicy, TaskState, UpdateConfig
 from swarm_manager.control.service_updates import paused, promoted, restarted, restarted_task, resumed, rolled_back
 from swarm_manager.core.orchestrate.progress import progress

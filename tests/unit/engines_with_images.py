@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from google.protobuf.message import Message
 from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildStart
 from swarm_api.containers_pb2 import DeleteVolumeDataResponse
-from swarm_api.image_names import pinned_name
+from swarm_api.images.image_names import pinned_name
 from swarm_api.images_pb2 import Image, NodeImages
 from swarm_api.registries_pb2 import CheckLoginResponse, PublishImageResponse, ResolveImageRequest, ResolveImageResponse
 from swarm_manager.errors import RefusedError

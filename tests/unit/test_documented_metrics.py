@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from prometheus_client.core import Metric
-from swarm_api.latencies import Latencies
 from swarm_api.metrics.exposition import Collector
 from swarm_api.metrics.loop_lag import LoopLag
+from swarm_api.runtime.latencies import Latencies
 from swarm_manager.http.cluster import ClusterCollector
 from swarm_manager.http.metrics import LeaderCollector, Measured
 from swarm_manager.http.raft import RaftCollector

@@ -9,7 +9,7 @@ import signal
 import sys
 import threading
 
-from swarm_api import logs  # before structlog
+from swarm_api.runtime import logs  # before structlog
 
 # isort: split
 import structlog

@@ -9,7 +9,7 @@ from swarm_api.client.builds import build_image
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.paths import is_remote
-from swarm_api.image_names import DIGEST, DOCKER_HUB, parse_image, pinned_name
+from swarm_api.images.image_names import DIGEST, DOCKER_HUB, parse_image, pinned_name
 from swarm_api.types_pb2 import RegistrySource
 
 from swarm_cli.actions.pin_images import Pins

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 
-from swarm_api.background_tasks import connection_handler
 from swarm_api.client.port_forwarder import CHUNK_BYTES, Find, PortForwarder
 from swarm_api.naming import task_name
+from swarm_api.runtime.background_tasks import connection_handler
 
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.render.output import echo

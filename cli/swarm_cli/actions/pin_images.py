@@ -14,7 +14,7 @@ from functools import cached_property
 
 from swarm_api.client.errors import DeniedError, PreconditionError, StreamBrokenError
 from swarm_api.client.resources import make_filter
-from swarm_api.image_names import (
+from swarm_api.images.image_names import (
     all_names,
     digest_in,
     is_digest,

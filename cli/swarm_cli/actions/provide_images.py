@@ -7,7 +7,7 @@ from swarm_api.compose.convert import Conversion
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.paths import is_remote
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.image_names import local_name, make_pin, pinned_digest
+from swarm_api.images.image_names import local_name, make_pin, pinned_digest
 from swarm_api.kinds import name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec

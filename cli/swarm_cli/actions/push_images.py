@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from swarm_api.client.errors import NotFoundError
-from swarm_api.image_names import digest_of
+from swarm_api.images.image_names import digest_of
 from swarm_api.images_pb2 import ImageOnNode
 from swarm_api.naming import node_name
 from swarm_api.states import has_engine
@@ -47,7 +47,7 @@ def _push(session: Session, name: str) -> str:
 
 def _upload(session: Session, name: str) -> str:
     """Send an image to one node, a manager if possible; its id."""
-    from swarm_api.image_archive import SavedImage  # tarfile takes a while to import
+    from swarm_api.images.image_archive import SavedImage  # tarfile takes a while to import
 
     nodes = list(filter(has_engine, session.client.nodes.list()))
     if not nodes:

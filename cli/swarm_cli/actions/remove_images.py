@@ -6,7 +6,7 @@ from swarm_api.client.errors import NoManagerError, PreconditionError
 from swarm_api.client.resources import make_filter
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import built_image
-from swarm_api.image_names import local_name, pinned_name
+from swarm_api.images.image_names import local_name, pinned_name
 from swarm_api.images_pb2 import ImageOnNode
 from swarm_api.kinds import name_of
 from swarm_api.naming import STACK_LABEL, name_in_stack, node_name

@@ -5,10 +5,10 @@ from typing import Any, TypeVar
 
 import click
 from swarm_api.control_pb2 import ListTasksResponse
-from swarm_api.enums import choices
 from swarm_api.naming import name_in_file, task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import state_name
+from swarm_api.text.enums import choices
 from swarm_api.types_pb2 import TaskState
 
 from swarm_cli.flags.common import check_filter, list_options

@@ -9,10 +9,10 @@ import click
 from google.protobuf.duration_pb2 import Duration
 from swarm_api import defaults
 from swarm_api.backup_pb2 import BackupHead
-from swarm_api.enums import from_label
 from swarm_api.epochs import epoch_of
 from swarm_api.node_pb2 import RestoreRequest, RestoreResponse
 from swarm_api.syntax.quantities import parse_duration
+from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import NodeAvailability
 
 from swarm_cli.commands.cluster import (

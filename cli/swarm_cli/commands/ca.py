@@ -2,7 +2,7 @@
 
 import click
 from swarm_api.ca_pb2 import GetCaRotationResponse
-from swarm_api.enums import label
+from swarm_api.text.enums import label
 
 from swarm_cli.actions.ca_rotation import follow, names
 from swarm_cli.actions.wait import Wait

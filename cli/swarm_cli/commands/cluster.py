@@ -8,8 +8,8 @@ from swarm_api import defaults
 from swarm_api.addresses import outgoing_address
 from swarm_api.checks import ESSENTIAL
 from swarm_api.doctor_pb2 import Check
-from swarm_api.enums import from_label, label
 from swarm_api.node_pb2 import InitRequest, JoinRequest, JoinResponse, LeaveRequest, OverlayEncryption, StatusRequest
+from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import NodeAvailability, NodeRole
 
 from swarm_cli.commands.join_token import join_text, read_token, token_options

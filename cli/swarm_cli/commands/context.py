@@ -4,9 +4,9 @@ import json
 from pathlib import Path
 
 import click
-from swarm_api.bounded_file import read_bounded
 from swarm_api.client.access import Context, contexts_folder, current_context, find_access, parse_addresses
 from swarm_api.client.access import context as find_context
+from swarm_api.files.bounded_file import read_bounded
 
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, quiet_option, wide_option
@@ -153,7 +153,7 @@ def export(name: str, file: str) -> None:
 
     The file contains the private key of the context. Use - for standard output.
     """
-    from swarm_api.atomic_file import write_private
+    from swarm_api.files.atomic_file import write_private
 
     one = find_context(name)
     document: dict[str, object] = {"managers": list(one.managers)}

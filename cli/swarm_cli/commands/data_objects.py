@@ -5,8 +5,8 @@ from typing import Any
 
 import click
 from swarm_api import defaults
-from swarm_api.bounded_file import read_bounded
 from swarm_api.control_pb2 import ListConfigsResponse, ListSecretsResponse
+from swarm_api.files.bounded_file import read_bounded
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 
 from swarm_cli.actions.wait import Wait, wait_for

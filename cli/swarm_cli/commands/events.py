@@ -4,9 +4,9 @@ from datetime import datetime
 
 import click
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.event_text import ACTIONS
 from swarm_api.events_pb2 import EventFilter
 from swarm_api.kinds import KIND_OF_NOUN
+from swarm_api.text.event_text import ACTIONS
 
 from swarm_cli.flags.common import check_filter, check_period, filter_option, reading_options
 from swarm_cli.flags.param_type import MOMENT, Number

@@ -6,10 +6,10 @@ from fnmatch import fnmatchcase
 
 import click
 from swarm_api.client.errors import PreconditionError
-from swarm_api.image_names import all_names, digest_in, listed_name, parse_image
+from swarm_api.images.image_names import all_names, digest_in, listed_name, parse_image
 from swarm_api.images_pb2 import Image, ImageOnNode, NodeImages
 from swarm_api.naming import node_name
-from swarm_api.similar_names import did_you_mean
+from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_cli.actions.list_images import is_unused, list_images

@@ -5,11 +5,11 @@ import time
 import click
 from swarm_api.client.errors import AccessError
 from swarm_api.control_pb2 import GetInfoResponse, ManagerInfo
-from swarm_api.enums import label
 from swarm_api.epochs import election_of, epoch_of
 from swarm_api.node_pb2 import StatusRequest, StatusResponse
 from swarm_api.objects_pb2 import Reachability
 from swarm_api.states import quorum_of
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.actions.quorum_warning import count_voters

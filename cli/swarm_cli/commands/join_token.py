@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
-from swarm_api.bounded_file import read_bounded
-from swarm_api.enums import from_label, label, labels
+from swarm_api.files.bounded_file import read_bounded
+from swarm_api.text.enums import from_label, label, labels
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.errors import CliError, InputError

@@ -5,9 +5,9 @@ from typing import Any
 import click
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import ListNodesResponse
-from swarm_api.enums import choices, from_label, label
 from swarm_api.objects_pb2 import Node
 from swarm_api.specs_pb2 import NodeSpec
+from swarm_api.text.enums import choices, from_label, label
 from swarm_api.types_pb2 import NodeAvailability, NodeRole
 
 from swarm_cli.actions.quorum_warning import cost_of_demotion, warning_of_promotion

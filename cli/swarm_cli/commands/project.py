@@ -12,14 +12,14 @@ from swarm_api.compose.selection import pulled, selected, with_settings
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import StackChange
 from swarm_api.defaults import MAX_STOP_TIMEOUT_S
-from swarm_api.enums import from_label
 from swarm_api.kinds import name_of
 from swarm_api.naming import STACK_LABEL, container_name, name_in_file, name_in_stack, task_name
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Service, Volume
-from swarm_api.similar_names import did_you_mean
 from swarm_api.spec.modes import is_job, is_scaled_to_zero, is_stopped
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_over, is_wanted
+from swarm_api.text.enums import from_label
+from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import PortConfig, TaskState
 
 from swarm_cli.actions.deploy import deploy, remove

@@ -12,7 +12,7 @@ from swarm_api.compose import DEFAULT_FILES, ComposeError
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.selection import selected
 from swarm_api.defaults import BUILD_TIMEOUT_S
-from swarm_api.image_names import local_name, pinned_digest, pinned_name
+from swarm_api.images.image_names import local_name, pinned_digest, pinned_name
 from swarm_api.kinds import name_of
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER

@@ -3,10 +3,10 @@
 import click
 from swarm_api.client.errors import AlreadyExistsError
 from swarm_api.client.resources import make_filter
-from swarm_api.image_names import DOCKER_HUB, registry_host
+from swarm_api.images.image_names import DOCKER_HUB, registry_host
+from swarm_api.images.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name, login_namespace, login_secret
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Secret
-from swarm_api.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name, login_namespace, login_secret
 
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import quiet_option, reading_options, wide_option

@@ -1,8 +1,8 @@
 """`rejoin`: bringing this machine back into its cluster when it cannot come back by itself."""
 
 import click
-from swarm_api.enums import label
 from swarm_api.node_pb2 import RejoinRequest, RejoinResponse
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.commands.cluster import config_option, data_path_option, listen_option, with_port

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 import click
-from swarm_api.enums import from_label, label
 from swarm_api.objects_pb2 import Service
+from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import PortConfig, TaskState
 
 from swarm_cli.actions.wait import Wait, wait_for, wait_until_stopped

@@ -5,10 +5,10 @@ from typing import Any
 import click
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.defaults import MAINTENANCE_GRACE_S, NODE_DOWN_AFTER_S, RESTART_GRACE_S
-from swarm_api.enums import from_label
-from swarm_api.image_names import DOCKER_HUB, registry_host
+from swarm_api.images.image_names import DOCKER_HUB, registry_host
 from swarm_api.specs_pb2 import ClusterSpec, NamespacePolicy, Placement, PrivilegePolicy, RegistryMirror
 from swarm_api.syntax.quantities import parse_duration
+from swarm_api.text.enums import from_label
 
 from swarm_cli.commands import machines
 from swarm_cli.commands.cluster_version import finalize, versions

@@ -12,7 +12,7 @@ from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import ListStacksResponse
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
-from swarm_api.similar_names import did_you_mean
+from swarm_api.text.similar_names import did_you_mean
 
 from swarm_cli.actions.deploy import conclude, remove
 from swarm_cli.actions.deploy import deploy as deploy_project

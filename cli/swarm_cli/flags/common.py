@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 import click
 from swarm_api.client.resources import make_filter
 from swarm_api.control_pb2 import Filter
-from swarm_api.similar_names import did_you_mean
+from swarm_api.text.similar_names import did_you_mean
 
 from swarm_cli.errors import EXIT_FAILED, CliError
 from swarm_cli.flags.output_format import OUTPUT_FORMAT

@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 import click
-from swarm_api.enums import from_label
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.syntax.container_options import parse_device, parse_gpus, parse_security_option, parse_ulimit
 from swarm_api.syntax.csv_fields import split_pair
 from swarm_api.syntax.quantities import parse_size
+from swarm_api.text.enums import from_label
 
 from swarm_cli.flags.param_type import SIZE, Number, ParamType, enum_choice
 from swarm_cli.render.output import warn

@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 import click
-from swarm_api.enums import choices
 from swarm_api.syntax.csv_fields import split_pair
 from swarm_api.syntax.quantities import parse_duration, parse_duration_ns, parse_nano_cpus, parse_size
+from swarm_api.text.enums import choices
 
 if TYPE_CHECKING:
     _ParamType = click.ParamType[Any]

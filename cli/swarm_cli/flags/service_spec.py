@@ -9,12 +9,12 @@ import shlex
 from collections.abc import Mapping
 from typing import Any
 
-from swarm_api.bounded_file import ENV_FILE_BYTES, read_bounded
-from swarm_api.enums import from_label, label
+from swarm_api.files.bounded_file import ENV_FILE_BYTES, read_bounded
 from swarm_api.spec.affinities import affinity_text
 from swarm_api.spec.constraints import parse_constraints, without_spacing
 from swarm_api.specs_pb2 import Placement, ServiceSpec, TaskSpec
 from swarm_api.syntax.placement import take_placement
+from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import (
     EndpointSpec,
     PortConfig,

@@ -8,9 +8,9 @@ import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from swarm_api.bounded_file import read_bounded
 from swarm_api.compose.convert_build import Build
 from swarm_api.defaults import MAX_SECRET_SIZE_BYTES
+from swarm_api.files.bounded_file import read_bounded
 
 from swarm_cli.errors import InputError
 

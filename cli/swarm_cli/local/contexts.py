@@ -12,7 +12,7 @@ FILES = ("ca.crt", "client.crt", "client.key")
 
 def store(made: Context, addresses: tuple[str, ...], files: dict[str, bytes]) -> None:
     """Write a context's folder, 0700, its files 0600; of one that exists, replace the files."""
-    from swarm_api.atomic_file import write_private
+    from swarm_api.files.atomic_file import write_private
 
     is_new = not made.folder.exists()
     try:

@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from swarm_api import defaults
-from swarm_api.atomic_file import open_log
 from swarm_api.defaults import SYSTEMD_UNIT
-from swarm_api.machine_files import runs_in_image
+from swarm_api.files.atomic_file import open_log
+from swarm_api.files.machine_files import runs_in_image
 from swarm_api.node_file import NodeFile, NodeFileError
 from swarm_api.node_paths import NodePaths
 

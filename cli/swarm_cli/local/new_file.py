@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO
 
-from swarm_api.atomic_file import replacing
+from swarm_api.files.atomic_file import replacing
 
 from swarm_cli.errors import CliError
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
-from swarm_api.bounded_file import read_bounded
+from swarm_api.files.bounded_file import read_bounded
 
 from swarm_cli.errors import InputError
 

@@ -3,8 +3,8 @@
 import sys
 
 import click
-from swarm_api.bounded_file import read_bounded
 from swarm_api.defaults import MAX_PASSWORD_BYTES
+from swarm_api.files.bounded_file import read_bounded
 
 from swarm_cli.errors import InputError
 

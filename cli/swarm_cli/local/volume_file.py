@@ -14,7 +14,7 @@ from decimal import Decimal
 from itertools import chain, groupby
 from typing import IO, Any
 
-from swarm_api.volume_chunks import PART_BYTES, chunks_of, parts_of
+from swarm_api.streams.volume_chunks import PART_BYTES, chunks_of, parts_of
 from swarm_api.volumes_pb2 import FilePart, VolumeChunk
 
 from swarm_cli.errors import CliError

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from swarm_api.client.access import parse_addresses
 from swarm_api.client.client import Client
 from swarm_api.client.readiness import what_is_missing
-from swarm_api.enums import from_label
 from swarm_api.releases import Release
+from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.errors import CliError, InputError, MachineError, MachinesError

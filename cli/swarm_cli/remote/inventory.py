@@ -8,10 +8,10 @@ from collections.abc import Collection, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from swarm_api.atomic_file import write_private
 from swarm_api.client.access import Context, context, contexts_folder
 from swarm_api.client.client import Client
 from swarm_api.client.errors import AccessError, ClientError
+from swarm_api.files.atomic_file import write_private
 from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import REACHABILITY_REACHABLE
 from swarm_api.security.identity import identify

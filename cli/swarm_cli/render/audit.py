@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
-from swarm_api.enums import in_words
+from swarm_api.text.enums import in_words
 
 from swarm_cli.render.output import one_line
 from swarm_cli.render.text import Cell, Column, Table

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from itertools import groupby
 
 from swarm_api.doctor_pb2 import Check
-from swarm_api.enums import label
+from swarm_api.text.enums import label
 
 from swarm_cli.render.output import echo, one_line
 from swarm_cli.render.trace import fitted

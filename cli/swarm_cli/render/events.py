@@ -4,10 +4,10 @@ from datetime import UTC, datetime
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.enums import label
-from swarm_api.event_text import task_name_in
 from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.kinds import KINDS, TASK
+from swarm_api.text.enums import label
+from swarm_api.text.event_text import task_name_in
 
 from swarm_cli.render.output import one_line
 

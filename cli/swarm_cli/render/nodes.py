@@ -4,11 +4,11 @@ import time
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 
-from swarm_api.enums import label
 from swarm_api.naming import node_name
 from swarm_api.node_claims import usable_resources
 from swarm_api.objects_pb2 import Node, Reachability
 from swarm_api.states import is_rebooting, is_restarting
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 
 from swarm_cli.render.text import Cell, Column, Table

@@ -11,7 +11,7 @@ from typing import Any
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.enums import label_of
+from swarm_api.text.enums import label_of
 
 
 def to_data(message: Any, *, with_empty: bool = True) -> Any:

@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Mapping
 
 from swarm_api import naming
-from swarm_api.enums import label
 from swarm_api.objects_pb2 import Node, Task
 from swarm_api.spec.task_template import container_fields
 from swarm_api.states import is_over, is_wanted, message_of, problem_of, state_name
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
 
 from swarm_cli.render.text import Cell, Column, Table

@@ -15,7 +15,7 @@ from typing import Any
 from google.protobuf.message import Message
 from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import Node, Task
-from swarm_api.similar_names import did_you_mean
+from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import Annotations
 
 from swarm_cli.errors import InputError

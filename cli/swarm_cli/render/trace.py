@@ -4,7 +4,7 @@ import shutil
 import sys
 import textwrap
 
-from swarm_api.enums import label
+from swarm_api.text.enums import label
 from swarm_api.trace_pb2 import TraceStep
 
 from swarm_cli.render.output import echo, one_line

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import BinaryIO, NoReturn, Protocol
 
 import structlog
-from swarm_api.atomic_file import write_private
+from swarm_api.files.atomic_file import write_private
 
 from swarm_manager.core.state.audit_log import AuditLog
 from swarm_manager.errors import ManagerError

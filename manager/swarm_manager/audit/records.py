@@ -18,11 +18,11 @@ from urllib.parse import unquote
 
 from google.protobuf.descriptor import EnumDescriptor, FieldDescriptor
 from google.protobuf.message import Message
-from swarm_api.enums import label_of
 from swarm_api.kinds import KINDS, Stored, is_leaving, kind_of
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.field_diff import differences
 from swarm_api.store_pb2 import Change, ChangeSet
+from swarm_api.text.enums import label_of
 
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc.auth import Caller

@@ -14,7 +14,7 @@ from contextlib import aclosing
 
 from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildStart
 from swarm_api.defaults import BUILD_TIMEOUT_S
-from swarm_api.image_names import digest_in, listed_name
+from swarm_api.images.image_names import digest_in, listed_name
 from swarm_api.kinds import NODE
 from swarm_api.namespaces import namespace_of
 from swarm_api.naming import BUILDER_LABEL, node_name

@@ -13,7 +13,6 @@ from ipaddress import ip_address
 import structlog
 from google.protobuf.message import DecodeError
 from swarm_api.addresses import is_ip, join_address
-from swarm_api.background_tasks import BackgroundTasks
 from swarm_api.checks import check_list, clock_ahead_s
 from swarm_api.defaults import API_PORT
 from swarm_api.doctor_pb2 import (
@@ -29,6 +28,7 @@ from swarm_api.naming import node_name
 from swarm_api.node_doctor_pb2 import ExamineRequest, ExamineResponse, Prober, SendProbesRequest, SendProbesResponse
 from swarm_api.objects_pb2 import Node
 from swarm_api.releases import VERSION, cluster_version
+from swarm_api.runtime.background_tasks import BackgroundTasks
 from swarm_api.security.identity import JOINER_MANAGER
 from swarm_api.spec.networks import is_macvlan
 from swarm_api.spec.validation_network import is_encrypted

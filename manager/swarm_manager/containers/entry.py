@@ -6,11 +6,11 @@ Theory of operation
     own services.  So only those may enter it who may change policies.  The same holds for a privileged command.
 """
 
-from swarm_api.enums import label
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.privileges import privileges
 from swarm_api.specs_pb2 import PrivilegePolicy, TaskSpec
+from swarm_api.text.enums import label
 
 from swarm_manager.control.permitted import require
 from swarm_manager.control.references import macvlans_of

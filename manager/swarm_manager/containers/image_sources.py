@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 
 from google.protobuf.message import DecodeError
-from swarm_api.image_names import DOCKER_HUB, digest_in, is_digest, parse_image
+from swarm_api.images.image_names import DOCKER_HUB, digest_in, is_digest, parse_image
 from swarm_api.images_pb2 import FindImageResponse, ImageOnNode
 from swarm_api.node_images_pb2 import OfferImageRequest
 from swarm_api.objects_pb2 import Node

@@ -6,9 +6,8 @@ from contextlib import aclosing, asynccontextmanager, nullcontext
 from math import inf
 from weakref import WeakValueDictionary
 
-from swarm_api.background_tasks import SharedTasks
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.image_names import all_names, engine_name, is_digest, listed_name, needed_images
+from swarm_api.images.image_names import all_names, engine_name, is_digest, listed_name, needed_images
 from swarm_api.images_pb2 import (
     FindImageRequest,
     FindImageResponse,
@@ -25,6 +24,7 @@ from swarm_api.images_pb2 import (
 from swarm_api.kinds import NODE, SERVICE
 from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
 from swarm_api.objects_pb2 import Node, Service
+from swarm_api.runtime.background_tasks import SharedTasks
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NodeState

@@ -1,7 +1,7 @@
 """The Registries service: adds the logins that the caller may use, and has a node's engine ask the registry."""
 
 from google.protobuf.message import Message
-from swarm_api.image_names import is_registry, parse_image
+from swarm_api.images.image_names import is_registry, parse_image
 from swarm_api.kinds import NODE
 from swarm_api.naming import name_error
 from swarm_api.objects_pb2 import Node

@@ -7,7 +7,6 @@ from functools import partial
 from typing import TypeVar
 
 from google.protobuf.message import Message
-from swarm_api.background_tasks import BackgroundTasks
 from swarm_api.containers_pb2 import (
     AttachRequest,
     AttachStart,
@@ -34,6 +33,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import TASK, VOLUME, redacted
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.runtime.background_tasks import BackgroundTasks
 from swarm_api.states import has_options
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 

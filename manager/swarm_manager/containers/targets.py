@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from swarm_api.kinds import NODE, SERVICE, TASK
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
-from swarm_api.similar_names import did_you_mean
 from swarm_api.states import is_wanted, message_of
+from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import TaskState
 
 from swarm_manager.control.permitted import find, sees

@@ -12,8 +12,8 @@ from swarm_api.containers_pb2 import NodeUsage, WatchUsageRequest
 from swarm_api.kinds import NODE, SERVICE
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
-from swarm_api.similar_names import did_you_mean
 from swarm_api.states import is_wanted
+from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import TaskState
 
 from swarm_manager.containers.fan_out import FanOut

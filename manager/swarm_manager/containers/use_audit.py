@@ -9,9 +9,9 @@ from functools import partial
 from weakref import WeakValueDictionary
 
 import structlog
-from swarm_api.background_tasks import BackgroundTasks
 from swarm_api.kinds import Stored
 from swarm_api.objects_pb2 import Task
+from swarm_api.runtime.background_tasks import BackgroundTasks
 
 from swarm_manager.audit import records
 from swarm_manager.rpc.auth import Caller, caller, method

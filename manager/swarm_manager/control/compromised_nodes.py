@@ -11,10 +11,10 @@ from swarm_api.control_pb2 import (
     RemoveCompromisedNodeRequest,
     RemoveCompromisedNodeResponse,
 )
-from swarm_api.image_names import DOCKER_HUB, parse_image
+from swarm_api.images.image_names import DOCKER_HUB, parse_image
+from swarm_api.images.registry_logins import REGISTRY_LABEL
 from swarm_api.kinds import NODE
 from swarm_api.objects_pb2 import Node
-from swarm_api.registry_logins import REGISTRY_LABEL
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.control.nodes import revoking

@@ -13,9 +13,9 @@ from contextlib import aclosing
 from itertools import islice
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.event_text import describe, task_name_in
 from swarm_api.events_pb2 import ClusterEvent, EventFilter, ReadEventsRequest, ReadEventsResponse
 from swarm_api.kinds import KINDS, NODE, SERVICE, TASK
+from swarm_api.text.event_text import describe, task_name_in
 
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.state.bounded_log import BoundedLog

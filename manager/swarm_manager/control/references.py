@@ -6,9 +6,9 @@ from typing import Any
 from swarm_api.kinds import Kind, O, Stored, is_leaving, kind_of, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
-from swarm_api.similar_names import did_you_mean
 from swarm_api.spec.networks import is_macvlan
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
+from swarm_api.text.similar_names import did_you_mean
 
 from swarm_manager.control.permitted import described, sees, visible
 from swarm_manager.core.orchestrate.task_template import cluster_attachments

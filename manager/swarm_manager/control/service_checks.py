@@ -4,7 +4,6 @@ from collections.abc import Iterable, Sequence
 from shlex import quote
 
 from swarm_api.defaults import MAX_TASKS_SIZE_BYTES
-from swarm_api.enums import label
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.host_paths import folder_of, trespass
@@ -13,6 +12,7 @@ from swarm_api.spec.network_modes import is_network, shared_service
 from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_common import cycle_problem, find_cycle
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec, TaskSpec
+from swarm_api.text.enums import label
 
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.port_checks import refuse_taken_ports

@@ -16,11 +16,11 @@ from collections.abc import Collection, Sequence
 
 from swarm_api.control_pb2 import DeployStackRequest, StackChange
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, STACK_HISTORY_LIMIT
-from swarm_api.enums import label
 from swarm_api.kinds import NETWORK, name_of
 from swarm_api.objects_pb2 import Stack, StackRevision
 from swarm_api.spec.modes import start
 from swarm_api.spec.validation_network import effective
+from swarm_api.text.enums import label
 
 from swarm_manager.control.references import members_of, with_names
 from swarm_manager.core.access.changes import permission_name

@@ -25,11 +25,11 @@ from weakref import WeakValueDictionary
 
 import grpc
 from google.protobuf.message import Message
-from swarm_api.cancellation import reraise_if_cancelled
 from swarm_api.dispatcher_pb2 import TunnelDownward, TunnelUpward
-from swarm_api.heap import reuse_large_buffers
 from swarm_api.objects_pb2 import ObjectKind
-from swarm_api.payloads import carrying
+from swarm_api.runtime.cancellation import reraise_if_cancelled
+from swarm_api.streams.heap import reuse_large_buffers
+from swarm_api.streams.payloads import carrying
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.state.snapshot import View

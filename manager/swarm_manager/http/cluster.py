@@ -5,11 +5,11 @@ from collections import Counter
 from collections.abc import Iterator
 
 from prometheus_client.core import GaugeMetricFamily, Metric
-from swarm_api.enums import label
 from swarm_api.metrics.exposition import gauge, gauges
 from swarm_api.objects_pb2 import TaskStatus, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.states import state_name
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.cluster.warnings import problems

@@ -9,10 +9,10 @@ from typing import Any
 
 from aiohttp import web
 from swarm_api.addresses import join_address, split_address
-from swarm_api.enums import label
 from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import NetworkAttachment, Node, Service, Task
 from swarm_api.states import is_wanted, state_name
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeAvailability, NodeRole, NodeState
 
 from swarm_manager.core.state.snapshot import View

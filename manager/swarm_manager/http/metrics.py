@@ -8,11 +8,11 @@ from pathlib import Path
 from aiohttp import web
 from prometheus_client import PROCESS_COLLECTOR
 from prometheus_client.core import Metric
-from swarm_api.latencies import Latencies
 from swarm_api.metrics.endpoint import Endpoint
 from swarm_api.metrics.exposition import CONTENT_TYPE, gauge, histogram, render
 from swarm_api.metrics.loop_lag import LoopLag
 from swarm_api.metrics.server import serve as serve_http
+from swarm_api.runtime.latencies import Latencies
 
 from swarm_manager.http.cluster import ClusterCollector
 from swarm_manager.http.discovery import Discovery

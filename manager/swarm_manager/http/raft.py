@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, Metric
 from swarm_api.epochs import election_of, epoch_of
-from swarm_api.latencies import Latencies
 from swarm_api.metrics.exposition import gauge, histogram
+from swarm_api.runtime.latencies import Latencies
 
 from swarm_manager.store.interface import Store
 

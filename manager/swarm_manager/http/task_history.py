@@ -5,9 +5,9 @@ from collections import Counter
 from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, Metric
-from swarm_api.latencies import Latencies
 from swarm_api.metrics.exposition import histogram
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.runtime.latencies import Latencies
 from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
 )

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 import structlog
-from swarm_api.cancellation import reraise_if_cancelled
+from swarm_api.runtime.cancellation import reraise_if_cancelled
 
 from swarm_manager.errors import JournalFullError, ManagerError, UnavailableError
 

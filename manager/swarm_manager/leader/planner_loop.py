@@ -21,7 +21,7 @@ from collections.abc import Iterator, Sequence
 
 import structlog
 from swarm_api.ids import new_id
-from swarm_api.latencies import Latencies
+from swarm_api.runtime.latencies import Latencies
 
 from swarm_manager.core.orchestrate.dirty import dirty_ids, scheduled
 from swarm_manager.core.planner import ALL, All, Covers, Dirty, Plan, Timers, plan, split_dirty

@@ -7,8 +7,8 @@ worker.  The leader counts only what it has seen itself: a new one starts to cou
 import asyncio
 
 import structlog
-from swarm_api.durations import duration
 from swarm_api.objects_pb2 import Node
+from swarm_api.text.durations import duration
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.core.cluster.quorum import dead_to_remove

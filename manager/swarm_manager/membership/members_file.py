@@ -8,7 +8,7 @@ import json
 import shutil
 from collections.abc import Sequence
 
-from swarm_api.atomic_file import write_private
+from swarm_api.files.atomic_file import write_private
 
 from swarm_manager.config import Settings
 from swarm_manager.errors import StartError

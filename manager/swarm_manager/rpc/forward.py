@@ -26,8 +26,8 @@ from typing import Any
 
 import grpc
 from google.protobuf.message import Message
-from swarm_api.cancellation import reraise_if_cancelled
 from swarm_api.client.manager_channel import may_be_done
+from swarm_api.runtime.cancellation import reraise_if_cancelled
 
 from swarm_manager.errors import (
     JournalFullError,

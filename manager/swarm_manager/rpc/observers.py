@@ -8,7 +8,7 @@ from typing import Protocol
 
 import grpc
 import structlog
-from swarm_api.latencies import Latencies
+from swarm_api.runtime.latencies import Latencies
 
 from swarm_manager.rpc.auth import Caller
 

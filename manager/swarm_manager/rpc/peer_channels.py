@@ -5,8 +5,8 @@ import contextlib
 from collections.abc import Callable
 
 import grpc
-from swarm_api.background_tasks import BackgroundTasks
 from swarm_api.client.manager_channel import channel_options, keepalive, tls_credentials
+from swarm_api.runtime.background_tasks import BackgroundTasks
 from swarm_api.security.identity import NodeCredentials
 
 _OPTIONS = channel_options(*keepalive(3, 2))  # a connection across a broken link is not reset, it only goes silent

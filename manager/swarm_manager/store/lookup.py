@@ -8,8 +8,8 @@ from swarm_api.control_pb2 import Filter
 from swarm_api.kinds import SERVICE, TASK, Kind, O, is_leaving
 from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import Node, Stack, Task
-from swarm_api.similar_names import did_you_mean
 from swarm_api.states import is_wanted
+from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import Annotations
 
 from swarm_manager.core.state.snapshot import View

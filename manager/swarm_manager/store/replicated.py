@@ -19,7 +19,7 @@ from typing import TypeVar
 import structlog
 from google.protobuf.message import DecodeError
 from swarm_api.kinds import Stored
-from swarm_api.latencies import Latencies
+from swarm_api.runtime.latencies import Latencies
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import NodeRole
 

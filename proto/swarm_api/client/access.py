@@ -25,7 +25,7 @@ from swarm_api.client.errors import AccessError
 from swarm_api.client.user_token import read_user_token
 from swarm_api.node_file import NodeFile, NodeFileError
 from swarm_api.node_paths import NodePaths
-from swarm_api.similar_names import did_you_mean
+from swarm_api.text.similar_names import did_you_mean
 
 CONTEXT_VARIABLE = "SWARM_CONTEXT"
 MANAGERS_VARIABLE = "SWARM_MANAGERS"

@@ -36,7 +36,7 @@ from swarm_api.containers_pb2 import (
     WatchUsageRequest,
 )
 from swarm_api.containers_pb2_grpc import ContainersStub
-from swarm_api.payloads import carrying
+from swarm_api.streams.payloads import carrying
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 
 _PUT_ARCHIVE = "/swarm.v1.Containers/PutArchive"

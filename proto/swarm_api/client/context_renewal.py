@@ -5,11 +5,11 @@ certificate for its key, and the CA certificates with it.  The key stays, so tha
 whichever of them are new after a crash, the context can be used.
 """
 
-from swarm_api.atomic_file import write_private
 from swarm_api.ca_pb2 import RenewUserCertificateRequest
 from swarm_api.ca_pb2_grpc import CaStub
 from swarm_api.client.access import Context, Credentials, Endpoint
 from swarm_api.client.channel import ManagerConnection
+from swarm_api.files.atomic_file import write_private
 from swarm_api.ids import new_id
 from swarm_api.security.trust_digest import trust_digest
 

@@ -18,7 +18,7 @@ from swarm_api.images_pb2 import (
 from swarm_api.images_pb2_grpc import ImagesStub
 
 if TYPE_CHECKING:
-    from swarm_api.image_archive import SavedImage
+    from swarm_api.images.image_archive import SavedImage
 
 
 class Images:

@@ -4,13 +4,13 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from swarm_api.compose.section import Section, scalar_text, texts, texts_by_key
-from swarm_api.enums import parse_choice
 from swarm_api.spec.affinities import affinity_from_text
 from swarm_api.spec.crontab import parse_crontab
 from swarm_api.specs_pb2 import CronSchedule, DeviceRequest, Placement, ServiceSpec, SpreadPreference, TaskSpec
 from swarm_api.syntax.placement import parse_platform
 from swarm_api.syntax.quantities import parse_duration, parse_nano_cpus, parse_share, parse_size, parse_whole
 from swarm_api.syntax.schedules import fill_schedule
+from swarm_api.text.enums import parse_choice
 from swarm_api.types_pb2 import EndpointSpec, Resources, RestartPolicy, UpdateConfig
 
 _CPU_PERIOD_US = 100_000  # the kernel's default

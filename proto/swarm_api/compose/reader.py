@@ -14,8 +14,8 @@ from typing import Any
 import yaml
 from yaml.composer import Composer
 
-from swarm_api.bounded_file import read_bounded
 from swarm_api.compose import ComposeError, TooLargeError
+from swarm_api.files.bounded_file import read_bounded
 
 Position = tuple[str | int, ...]
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.compose.reader import Position
-from swarm_api.similar_names import did_you_mean
+from swarm_api.text.similar_names import did_you_mean
 
 _Schema = dict[str, Any]
 #: A part of the data, and the words that follow its path in a sentence.

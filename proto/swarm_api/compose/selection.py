@@ -7,7 +7,7 @@ from typing import Any
 from swarm_api.compose import ComposeError
 from swarm_api.compose.load import Project
 from swarm_api.compose.validate import dependencies
-from swarm_api.similar_names import did_you_mean
+from swarm_api.text.similar_names import did_you_mean
 
 
 def selected(project: Project, names: Sequence[str], *, with_dependencies: bool) -> Project:

@@ -12,9 +12,9 @@ from swarm_api.compose import MAX_PROBLEMS, ComposeError
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.reader import Document, Position
 from swarm_api.compose.schema import kind_of, lacks, violations
-from swarm_api.similar_names import did_you_mean
 from swarm_api.spec.validation_common import find_cycle
 from swarm_api.syntax.mounts import parse_short_volume
+from swarm_api.text.similar_names import did_you_mean
 
 _SECTIONS = ("services", "include", "networks", "volumes", "secrets", "configs")
 _MAX_COMPARED_CHARACTERS = 500_000

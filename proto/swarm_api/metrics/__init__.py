@@ -1,4 +1,4 @@
 """How managers and workers serve their metrics to Prometheus.
 
-Imports the helpers of swarm_api, none of its other packages.
+Imports the modules of swarm_api and `runtime`.
 """

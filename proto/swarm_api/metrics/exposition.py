@@ -12,7 +12,7 @@ from prometheus_client import generate_latest
 from prometheus_client.core import GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector as LibraryCollector
 
-from swarm_api.latencies import Latencies
+from swarm_api.runtime.latencies import Latencies
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 SLICE_S = 0.005

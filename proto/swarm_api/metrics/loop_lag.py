@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 from prometheus_client.core import Metric
 
-from swarm_api.latencies import Latencies
 from swarm_api.metrics.exposition import histogram
+from swarm_api.runtime.latencies import Latencies
 
 INTERVAL_S = 1.0
 

@@ -1,4 +1,4 @@
 """Certificates, join tokens, and the encryption of backups.
 
-Imports the messages and helpers of swarm_api, none of its other packages.
+Imports the modules of swarm_api, `files` and `text`.
 """

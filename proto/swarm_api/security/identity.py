@@ -41,7 +41,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from swarm_api.atomic_file import write_private
+from swarm_api.files.atomic_file import write_private
 from swarm_api.naming import ROLE_ADMIN as ROLE_ADMIN  # who reads certificates finds the roles here
 from swarm_api.naming import ROLE_MANAGER as ROLE_MANAGER
 from swarm_api.naming import ROLE_RAFT as ROLE_RAFT

@@ -1,6 +1,6 @@
 """When a node renews its certificate, and when that is overdue.  Pure: the managers' core uses it, too."""
 
-from swarm_api.durations import duration
+from swarm_api.text.durations import duration
 
 #: Shares of the validity.  A node renews at a random point between the first two, which spreads the nodes.
 EARLIEST, LATEST, _OVERDUE = 0.5, 0.8, 0.9

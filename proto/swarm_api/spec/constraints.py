@@ -8,10 +8,10 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from swarm_api.enums import label
 from swarm_api.node_claims import address_of, hostname_of
 from swarm_api.objects_pb2 import Node
 from swarm_api.spec.patterns import Pattern, PatternError, parse_pattern
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeRole
 
 

@@ -14,7 +14,7 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from swarm_api.enums import label_of
+from swarm_api.text.enums import label_of
 
 _MAX_DURATION_S = 315_576_000_000  # 10,000 years, as google/protobuf/duration.proto says
 _MIN_TIMESTAMP_S, _MAX_TIMESTAMP_S = -62_135_596_800, 253_402_300_799  # the years 1 to 9999

@@ -26,8 +26,7 @@ from swarm_api.defaults import (
     MAX_ROUTES,
     MAX_SECRET_SIZE_BYTES,
 )
-from swarm_api.enums import label
-from swarm_api.image_names import is_registry
+from swarm_api.images.image_names import is_registry
 from swarm_api.naming import MAX_NAME_LENGTH, STACK_LABEL, name_error
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.spec.host_paths import trespass
@@ -64,6 +63,7 @@ from swarm_api.specs_pb2 import (
     UserSpec,
     VolumeSpec,
 )
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import (
     Annotations,
     EndpointSpec,

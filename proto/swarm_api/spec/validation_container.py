@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from swarm_api.addresses import is_ip
-from swarm_api.image_names import DIGEST
+from swarm_api.images.image_names import DIGEST
 from swarm_api.spec.templates import TemplateError, sample
 from swarm_api.spec.validation_common import MAX_TEXT_LENGTH, duration_problems
 from swarm_api.specs_pb2 import ContainerSpec

@@ -4,7 +4,7 @@ import csv
 import json
 from pathlib import Path
 
-from swarm_api.bounded_file import read_bounded
+from swarm_api.files.bounded_file import read_bounded
 from swarm_api.spec.privileges import ENGINE_PROFILES, split_option
 from swarm_api.specs_pb2 import Device, DeviceRequest, Ulimit
 from swarm_api.syntax.csv_fields import parse_fields, split_pair

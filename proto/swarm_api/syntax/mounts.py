@@ -3,9 +3,9 @@
 import re
 from dataclasses import dataclass
 
-from swarm_api.enums import from_label
 from swarm_api.syntax.csv_fields import parse_fields, split_pair
 from swarm_api.syntax.quantities import parse_bool, parse_mode, parse_size
+from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import Mount
 
 PROPAGATIONS = ("rprivate", "private", "rshared", "shared", "rslave", "slave")

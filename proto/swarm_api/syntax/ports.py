@@ -4,8 +4,8 @@ import ipaddress
 import re
 
 from swarm_api.addresses import LOOPBACK
-from swarm_api.enums import from_label, parse_choice
 from swarm_api.syntax.csv_fields import parse_fields
+from swarm_api.text.enums import from_label, parse_choice
 from swarm_api.types_pb2 import PortConfig
 
 _MAX_RANGE = 1024

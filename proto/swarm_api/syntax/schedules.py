@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
-from swarm_api.enums import from_label
 from swarm_api.specs_pb2 import CronSchedule
+from swarm_api.text.enums import from_label
 
 
 def fill_schedule(schedule: CronSchedule, given: Mapping[str, Any]) -> None:

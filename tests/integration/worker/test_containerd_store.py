@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from swarm_api.image_archive import sizes_of
-from swarm_api.image_names import digest_of
+from swarm_api.images.image_archive import sizes_of
+from swarm_api.images.image_names import digest_of
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.images import DockerImages
 from swarm_worker.images.store import ImageStore

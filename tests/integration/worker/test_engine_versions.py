@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from swarm_api.files.machine_files import ROOT_VARIABLE
 from swarm_api.ids import new_id
-from swarm_api.machine_files import ROOT_VARIABLE
 from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import Mount
 from swarm_worker.core.events import Phase

@@ -5,7 +5,7 @@ import stat
 from pathlib import Path
 
 import pytest
-from swarm_api.atomic_file import replacing, write_private
+from swarm_api.files.atomic_file import replacing, write_private
 
 
 def test_a_failed_write_leaves_the_old_file_and_no_debris(tmp_path: Path) -> None:

@@ -48,7 +48,7 @@ def test_a_mistake_is_named(tmp_path: Path, text: str, complaint: str) -> None:
 
 def test_logs_have_the_events_of_libraries_too() -> None:
     script = """
-from swarm_api import logs
+from swarm_api.runtime import logs
 import logging, structlog
 logs.configure("info", "json")
 structlog.get_logger("ours").info("baked", loaves=3)

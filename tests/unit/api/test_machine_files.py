@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from swarm_api.machine_files import ROOT_VARIABLE, on_machine, real_path
+from swarm_api.files.machine_files import ROOT_VARIABLE, on_machine, real_path
 from swarm_api.types_pb2 import Mount
 from swarm_worker.tasks.binds import refuse_detour
 from swarm_worker.tasks.runtime import RefusedError

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 from aiohttp import ClientConnectorError, ClientSession, web
-from swarm_api.latencies import Latencies
 from swarm_api.metrics import server
 from swarm_api.metrics.endpoint import EndpointError, endpoint_at
 from swarm_api.naming import NODE_SERVER_NAME
+from swarm_api.runtime.latencies import Latencies
 from swarm_api.security.identity import ROLE_WORKER, NodeCredentials, new_key_and_csr, utc_now
 from swarm_manager.ca import pki
 

@@ -2,7 +2,7 @@
 
 import pytest
 from swarm_api.dispatcher_pb2 import TunnelUpward
-from swarm_api.payloads import carrying
+from swarm_api.streams.payloads import carrying
 
 
 @pytest.mark.parametrize("size", [0, 1, 127, 128, 16_383, 16_384, 2**21 - 1, 2**21])

@@ -1,7 +1,7 @@
 """Which name someone meant."""
 
 import pytest
-from swarm_api.similar_names import closest, did_you_mean
+from swarm_api.text.similar_names import closest, did_you_mean
 
 
 @pytest.mark.parametrize(

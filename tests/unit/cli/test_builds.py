@@ -12,7 +12,7 @@ import pytest
 from swarm_api.builds_pb2 import AgentRequest
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
-from swarm_api.image_names import local_name
+from swarm_api.images.image_names import local_name
 from swarm_cli.local.build_context import BuildContext, Ignored
 from swarm_cli.local.ssh_agents import ssh_agents
 from swarm_manager.core.state.objects import copy_of

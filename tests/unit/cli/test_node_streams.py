@@ -13,8 +13,8 @@ from pathlib import Path
 import grpc
 import pytest
 from swarm_api.builds_pb2 import BuildImageRequest, BuildStart
-from swarm_api.image_archive import PIECE_BYTES, loadable
-from swarm_api.image_names import digest_of, id_bytes, pinned_name
+from swarm_api.images.image_archive import PIECE_BYTES, loadable
+from swarm_api.images.image_names import digest_of, id_bytes, pinned_name
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_manager.containers import volumes as volume_rpcs
 from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller

@@ -2,11 +2,11 @@
 
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.event_text import ACTIONS, describe
 from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.kinds import KIND_OF_NOUN
 from swarm_api.objects_pb2 import Config, ContainerStatus, Restoration, TaskStatus
 from swarm_api.store_pb2 import Change
+from swarm_api.text.event_text import ACTIONS, describe
 from swarm_api.types_pb2 import NodeAvailability, TaskState
 from swarm_manager.control.service_updates import restarted
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster

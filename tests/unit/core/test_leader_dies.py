@@ -11,10 +11,10 @@ from contextlib import contextmanager
 
 import pytest
 from google.protobuf.duration_pb2 import Duration
-from swarm_api.enums import label
 from swarm_api.objects_pb2 import Task
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.store_pb2 import Change
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeAvailability, Share, TaskState, UpdateConfig
 from swarm_manager.control.service_updates import promoted, rolled_back
 from swarm_manager.core import planner

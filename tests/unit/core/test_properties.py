@@ -9,10 +9,10 @@ from collections.abc import Callable
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from swarm_api.enums import label
 from swarm_api.objects_pb2 import Network, Object, ObjectKind, Secret, Service, Task, UpdateStatus
 from swarm_api.specs_pb2 import Placement, ServiceSpec
 from swarm_api.store_pb2 import Change, ChangeSet
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeAvailability, Share, TaskState, UpdateConfig
 from swarm_manager.control.service_updates import promoted, rolled_back
 from swarm_manager.core.cluster import absence

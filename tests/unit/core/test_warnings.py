@@ -1,8 +1,8 @@
 """Warnings about what needs a person's attention."""
 
 import pytest
-from swarm_api.durations import duration
 from swarm_api.objects_pb2 import Cluster, Node
+from swarm_api.text.durations import duration
 from swarm_api.types_pb2 import NodeState
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.cluster.warnings import cluster_warnings, node_warnings

@@ -5,9 +5,9 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 from swarm_api.builds_pb2 import BuildOptions, BuildStart
 from swarm_api.defaults import BUILD_TIMEOUT_S
+from swarm_api.images.registry_logins import login_secret
 from swarm_api.naming import BUILDER_LABEL
 from swarm_api.objects_pb2 import Secret
-from swarm_api.registry_logins import login_secret
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER, RegistrySource
 from swarm_manager.containers.builds import admit

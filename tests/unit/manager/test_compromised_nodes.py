@@ -3,9 +3,9 @@
 import pytest
 from swarm_api.ca_pb2 import RenewNodeCertificateRequest
 from swarm_api.control_pb2 import RemoveCompromisedNodeRequest, RemoveCompromisedNodeResponse
+from swarm_api.images.registry_logins import REGISTRY_LABEL
 from swarm_api.naming import BUILDER_LABEL
 from swarm_api.objects_pb2 import Secret, Service, Task, User
-from swarm_api.registry_logins import REGISTRY_LABEL
 from swarm_api.security.identity import utc_now
 from swarm_api.security.trust_digest import trust_digest
 from swarm_api.types_pb2 import NodeRole

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.image_names import id_bytes
+from swarm_api.images.image_names import id_bytes
 from swarm_api.images_pb2 import (
     FindImageRequest,
     FindImageResponse,

@@ -20,7 +20,7 @@ from swarm_api.dispatcher_pb2 import (
     WaitAppliedResponse,
 )
 from swarm_api.dispatcher_pb2_grpc import DispatcherServicer, add_DispatcherServicer_to_server
-from swarm_api.image_names import needed_images
+from swarm_api.images.image_names import needed_images
 from swarm_api.objects_pb2 import NodeDescription, ReportedImage, Task
 from swarm_api.types_pb2 import RegistrySource
 from swarm_worker.core.events import Container, ContainerExited, EngineDown, EngineUp, Phase

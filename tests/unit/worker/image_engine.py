@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import cast
 
-from swarm_api.image_archive import layers_of
-from swarm_api.image_names import digest_of, listed_name
+from swarm_api.images.image_archive import layers_of
+from swarm_api.images.image_names import digest_of, listed_name
 from swarm_api.images_pb2 import Image, ImageManifest
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.engine.images import Inspected, Storage

@@ -16,7 +16,7 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.checks import check_list, clock_ahead_s
 from swarm_api.doctor_pb2 import Check, ClusterFacts
-from swarm_api.machine_files import ROOT_VARIABLE
+from swarm_api.files.machine_files import ROOT_VARIABLE
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, JoinRequest
 from swarm_api.releases import RELEASE, VERSION

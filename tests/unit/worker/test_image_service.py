@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import cast
 
 import pytest
-from swarm_api.image_archive import loadable
-from swarm_api.image_names import digest_of
+from swarm_api.images.image_archive import loadable
+from swarm_api.images.image_names import digest_of
 from swarm_api.images_pb2 import ImageManifest, ImageOnNode, UploadImageRequest
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.engine.api import DockerApi

@@ -14,7 +14,7 @@ from typing import Any
 
 import grpc
 import pytest
-from swarm_api.image_names import digest_of, pinned_name
+from swarm_api.images.image_names import digest_of, pinned_name
 from swarm_api.images_pb2 import FindImageResponse
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.images import download, supply

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import grpc
 import pytest
-from swarm_api.image_archive import BadImageError, SavedImage, layers_of, loadable
-from swarm_api.image_names import digest_of
+from swarm_api.images.image_archive import BadImageError, SavedImage, layers_of, loadable
+from swarm_api.images.image_names import digest_of
 from swarm_api.images_pb2 import ImageManifest
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.engine.overlay2 import Overlay2Image

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from swarm_api.enums import from_label, label
 from swarm_api.node_pb2 import OverlayEncryption
+from swarm_api.text.enums import from_label, label
 from swarm_worker.errors import NodeStateError
 from swarm_worker.net.commands import ENVIRONMENT
 from swarm_worker.node.lifecycle import _decided

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from swarm_api.machine_files import ROOT_VARIABLE
+from swarm_api.files.machine_files import ROOT_VARIABLE
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.host_paths import as_bind
 from swarm_api.types_pb2 import Mount

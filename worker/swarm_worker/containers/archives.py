@@ -19,7 +19,7 @@ from swarm_api.containers_pb2 import (
     PutArchiveResponse,
     StatPathRequest,
 )
-from swarm_api.payloads import carrying
+from swarm_api.streams.payloads import carrying
 
 from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Protocol
 
-from swarm_api.background_tasks import BackgroundTasks
 from swarm_api.node_paths import NodePaths
+from swarm_api.runtime.background_tasks import BackgroundTasks
 
 from swarm_worker.core.events import Container, Event, Phase, Step
 from swarm_worker.core.record import TaskRecord

@@ -13,8 +13,8 @@ from typing import Any
 from swarm_api.buildkit_pb2 import Status
 from swarm_api.builds_pb2 import AgentRequest, BuildImageRequest, BuildImageResponse, BuildStart
 from swarm_api.defaults import BUILD_CACHE_BYTES, BUILD_DISK_RESERVE_BYTES, BUILD_TIMEOUT_S
-from swarm_api.image_names import pinned_name
-from swarm_api.machine_files import on_machine
+from swarm_api.files.machine_files import on_machine
+from swarm_api.images.image_names import pinned_name
 from swarm_api.namespaces import namespace_of
 
 from swarm_worker.containers.base import ContainerRpcs

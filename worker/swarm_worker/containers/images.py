@@ -2,7 +2,7 @@
 
 from urllib.parse import quote
 
-from swarm_api.image_names import engine_name
+from swarm_api.images.image_names import engine_name
 from swarm_api.images_pb2 import (
     RemoveImageRequest,
     RemoveImageResponse,

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TypeVar
 
-from swarm_api.bounded_file import read_bounded
+from swarm_api.files.bounded_file import read_bounded
 
 from swarm_worker.libc import checked, libc
 from swarm_worker.tasks.runtime import UnavailableError

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
 
 from swarm_api.containers_pb2 import ForwardRequest, ForwardResponse
-from swarm_api.payloads import carrying
+from swarm_api.streams.payloads import carrying
 
 from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.containers.namespaces import in_network_of

@@ -3,7 +3,7 @@
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
-from swarm_api.image_names import DIGEST, DOCKER_HUB, parse_image, pinned_name
+from swarm_api.images.image_names import DIGEST, DOCKER_HUB, parse_image, pinned_name
 from swarm_api.registries_pb2 import (
     CheckLoginRequest,
     CheckLoginResponse,

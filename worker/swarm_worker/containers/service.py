@@ -6,8 +6,8 @@ from contextlib import aclosing
 import grpc
 from swarm_api import builds_pb2, containers_pb2, images_pb2, node_volumes_pb2, registries_pb2, trace_pb2, volumes_pb2
 from swarm_api.containers_pb2 import ReadLogsRequest, ReadLogsResponse
-from swarm_api.heap import reuse_large_buffers
 from swarm_api.node_paths import NodePaths
+from swarm_api.streams.heap import reuse_large_buffers
 
 from swarm_worker.containers.archives import ArchiveRpcs
 from swarm_worker.containers.base import Tasks

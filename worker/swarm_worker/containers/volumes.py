@@ -15,10 +15,10 @@ from urllib.parse import quote
 from weakref import WeakValueDictionary
 
 import grpc
-from swarm_api.atomic_file import write_private
 from swarm_api.containers_pb2 import DeleteVolumeDataRequest, DeleteVolumeDataResponse
+from swarm_api.files.atomic_file import write_private
+from swarm_api.files.machine_files import on_machine
 from swarm_api.ids import new_id
-from swarm_api.machine_files import on_machine
 from swarm_api.naming import TASK_ID_LABEL, VOLUME_COPY_LABEL
 from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
 from swarm_api.transfers_pb2 import TransferSource

@@ -5,7 +5,7 @@ from typing import TypeAlias
 
 from swarm_api.checks import ESSENTIAL
 from swarm_api.doctor_pb2 import Check
-from swarm_api.enums import label
+from swarm_api.text.enums import label
 
 from swarm_worker.doctor import engine, firewall, network, system
 from swarm_worker.doctor.findings import Findings, Machine, warning

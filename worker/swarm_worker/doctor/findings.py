@@ -7,7 +7,7 @@ from typing import NamedTuple
 from swarm_api.addresses import on_all_interfaces, raft_address, split_address
 from swarm_api.defaults import API_PORT, VXLAN_PORT, WIREGUARD_PORT
 from swarm_api.doctor_pb2 import Check, ClusterFacts
-from swarm_api.machine_files import on_machine
+from swarm_api.files.machine_files import on_machine
 from swarm_api.node_doctor_pb2 import Prober
 
 from swarm_worker.config import Config

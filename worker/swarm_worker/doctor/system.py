@@ -11,9 +11,9 @@ import time
 from pathlib import Path
 
 from swarm_api.doctor_pb2 import Check
-from swarm_api.durations import duration
-from swarm_api.machine_files import on_machine
+from swarm_api.files.machine_files import on_machine
 from swarm_api.releases import VERSION, Release, node_refusal
+from swarm_api.text.durations import duration
 
 from swarm_worker.doctor.findings import Findings, Machine, failure, install, listed, machine_has, ok, warning
 from swarm_worker.net.commands import has_module, is_installed, package_of

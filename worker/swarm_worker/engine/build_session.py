@@ -16,7 +16,7 @@ from typing import Any
 import grpc
 from swarm_api.buildkit_pb2 import Credentials, Data, Health, Question
 from swarm_api.builds_pb2 import AgentRequest, BuildStart
-from swarm_api.image_names import registry_host
+from swarm_api.images.image_names import registry_host
 
 from swarm_worker.engine.http import EngineHttp
 

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import docker.utils
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.image_archive import PIECE_BYTES
-from swarm_api.image_names import engine_name
+from swarm_api.images.image_archive import PIECE_BYTES
+from swarm_api.images.image_names import engine_name
 from swarm_api.images_pb2 import Image
 
 from swarm_worker.engine import parse

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.defaults import MAX_DESCRIPTION_BYTES, MAX_LISTENING_PORTS, MIN_FREE_DISK_BYTES
-from swarm_api.image_names import id_bytes
-from swarm_api.machine_files import on_machine
+from swarm_api.files.machine_files import on_machine
+from swarm_api.images.image_names import id_bytes
 from swarm_api.naming import TASK_ID_LABEL
 from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage
 from swarm_api.releases import VERSION

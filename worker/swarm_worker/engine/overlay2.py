@@ -13,8 +13,8 @@ from collections.abc import Generator, Iterator
 from functools import lru_cache
 from pathlib import Path
 
-from swarm_api.image_archive import PIECE_BYTES, BadImageError, layers_of, pieces_of
-from swarm_api.image_names import digest_of
+from swarm_api.images.image_archive import PIECE_BYTES, BadImageError, layers_of, pieces_of
+from swarm_api.images.image_names import digest_of
 from swarm_api.images_pb2 import ImageManifest
 
 _FILE = 1  # the type of a record that stands for a file's contents

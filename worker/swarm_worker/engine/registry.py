@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 import docker.utils
-from swarm_api.image_names import parse_image
+from swarm_api.images.image_names import parse_image
 from swarm_api.types_pb2 import RegistrySource
 
 from swarm_worker.engine.api import LONG_TIMEOUT_S, PULL_IDLE_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi

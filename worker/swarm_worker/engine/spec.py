@@ -9,7 +9,7 @@ from typing import Any
 
 from swarm_api import naming
 from swarm_api.defaults import ENGINE_NETWORKS
-from swarm_api.image_names import engine_name, local_name
+from swarm_api.images.image_names import engine_name, local_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.privileges import split_option
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import structlog
 from google.protobuf.message import DecodeError
-from swarm_api.image_archive import MAX_MANIFEST_BYTES, BadImageError
-from swarm_api.image_names import digest_of
+from swarm_api.images.image_archive import MAX_MANIFEST_BYTES, BadImageError
+from swarm_api.images.image_names import digest_of
 from swarm_api.images_pb2 import ImageManifest
 from swarm_api.transfers_pb2 import TransferSource
 

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from pathlib import Path
 
 import structlog
-from swarm_api.image_names import all_names
+from swarm_api.images.image_names import all_names
 from swarm_api.images_pb2 import Image
 
 from swarm_worker.images.store import ImageStore, in_thread

@@ -15,8 +15,8 @@ from pathlib import Path
 from tarfile import BLOCKSIZE
 from typing import IO
 
-from swarm_api.image_archive import BadImageError, layers_of
-from swarm_api.image_names import digest_of
+from swarm_api.images.image_archive import BadImageError, layers_of
+from swarm_api.images.image_names import digest_of
 
 #: How engines recognize gzip, bzip2, xz and zstd, whose skippable frames begin in 16 ways.
 _COMPRESSED = re.compile(rb"\x1f\x8b|BZh|\xfd7zXZ|\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18")

@@ -6,9 +6,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from weakref import WeakValueDictionary
 
-from swarm_api.background_tasks import SharedTasks
-from swarm_api.image_archive import sizes_of
-from swarm_api.image_names import digest_of
+from swarm_api.images.image_archive import sizes_of
+from swarm_api.images.image_names import digest_of
 from swarm_api.images_pb2 import (
     ImageManifest,
     ImageOnNode,
@@ -19,6 +18,7 @@ from swarm_api.images_pb2 import (
     UploadImageResponse,
 )
 from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
+from swarm_api.runtime.background_tasks import SharedTasks
 from swarm_api.transfers_pb2 import TransferSource
 
 from swarm_worker.engine.node_description import disk_of

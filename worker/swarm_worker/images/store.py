@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import NamedTuple, Protocol, TypeVar, TypeVarTuple
 
 import structlog
-from swarm_api.atomic_file import write_private
+from swarm_api.files.atomic_file import write_private
 from swarm_api.ids import new_id
-from swarm_api.image_archive import Blob, SavedImage, layers_of, loadable, loadable_layout
-from swarm_api.image_names import digest_in, digest_of, listed_name
+from swarm_api.images.image_archive import Blob, SavedImage, layers_of, loadable, loadable_layout
+from swarm_api.images.image_names import digest_in, digest_of, listed_name
 from swarm_api.images_pb2 import Image, ImageManifest
 
 from swarm_worker.engine.images import Inspected, Storage

@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager
 import grpc
 import structlog
 from swarm_api.client.manager_channel import is_retried
-from swarm_api.image_names import digest_in, listed_name
+from swarm_api.images.image_names import digest_in, listed_name
 from swarm_api.images_pb2 import FindImageRequest, FindImageResponse
 from swarm_api.images_pb2_grpc import ImagesStub
 

@@ -5,9 +5,9 @@ import contextlib
 from collections.abc import Callable, Iterator
 
 import grpc
-from swarm_api.cancellation import reraise_if_cancelled
 from swarm_api.client.errors import LEADER_ADDRESS
 from swarm_api.client.manager_channel import LARGE_FRAMES, channel_options, keepalive, tls_credentials
+from swarm_api.runtime.cancellation import reraise_if_cancelled
 from swarm_api.security.identity import NodeCredentials
 
 from swarm_worker.errors import SessionError

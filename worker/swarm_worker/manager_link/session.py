@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Protocol
 
 import grpc
 import structlog
-from swarm_api.cancellation import reraise_if_cancelled
 from swarm_api.dispatcher_pb2 import Dial, SessionMessage, SessionRequest, UpdateTaskStatusRequest, WaitAppliedRequest
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
 from swarm_api.objects_pb2 import NodeDescription
+from swarm_api.runtime.cancellation import reraise_if_cancelled
 from swarm_api.specs_pb2 import NodeSpec
 
 from swarm_worker.core.assignments import AssignmentSet, Verdict

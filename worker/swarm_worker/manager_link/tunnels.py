@@ -16,9 +16,9 @@ from typing import Any
 
 import grpc
 import structlog
-from swarm_api.background_tasks import BackgroundTasks
 from swarm_api.dispatcher_pb2 import Dial, TunnelDownward, TunnelStatus, TunnelUpward
-from swarm_api.payloads import carrying
+from swarm_api.runtime.background_tasks import BackgroundTasks
+from swarm_api.streams.payloads import carrying
 
 from swarm_worker.errors import CallError
 

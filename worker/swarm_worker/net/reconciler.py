@@ -8,8 +8,8 @@ from typing import Protocol
 
 import structlog
 from swarm_api.dispatcher_pb2 import Assignment
-from swarm_api.latencies import Latencies
 from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.runtime.latencies import Latencies
 
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.core.events import NetworksApplied

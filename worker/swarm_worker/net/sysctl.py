@@ -4,7 +4,7 @@ import contextlib
 import json
 from pathlib import Path
 
-from swarm_api.atomic_file import write_private
+from swarm_api.files.atomic_file import write_private
 from swarm_api.naming import WIREGUARD_DEVICE
 
 from swarm_worker.net.commands import run

@@ -15,7 +15,7 @@ from base64 import b64encode
 from pathlib import Path
 from typing import Any
 
-from swarm_api.atomic_file import open_log
+from swarm_api.files.atomic_file import open_log
 from swarm_api.naming import WIREGUARD_DEVICE
 from swarm_api.tunnel_addresses import ALL_TUNNELS
 

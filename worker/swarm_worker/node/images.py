@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import grpc
 import structlog
 from swarm_api import images_pb2, node_images_pb2
-from swarm_api.image_names import id_bytes
+from swarm_api.images.image_names import id_bytes
 from swarm_api.images_pb2 import ImageNames
 from swarm_api.images_pb2_grpc import ImagesStub
 from swarm_api.objects_pb2 import ReportedImage

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
-from swarm_api.atomic_file import open_log, write_private
+from swarm_api.files.atomic_file import open_log, write_private
 from swarm_api.releases import VERSION
 
 BACKOFF_S = (0.2, 10.0)  # before a restart: first and longest

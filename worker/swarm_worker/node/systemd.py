@@ -7,7 +7,7 @@ import socket
 import subprocess
 
 import structlog
-from swarm_api.machine_files import machine_command
+from swarm_api.files.machine_files import machine_command
 
 _TIMEOUT_S = 2.0
 _REPORTS_PER_TIMEOUT = 4

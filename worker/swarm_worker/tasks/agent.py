@@ -13,8 +13,8 @@ from typing import Any
 import structlog
 from swarm_api.defaults import MAX_PROBLEM_LENGTH, MAX_PROBLEMS
 from swarm_api.dispatcher_pb2 import SessionMessage
-from swarm_api.latencies import Latencies
 from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage, Task, TaskStatus
+from swarm_api.runtime.latencies import Latencies
 from swarm_api.states import state_name
 from swarm_api.types_pb2 import TaskState
 

@@ -9,8 +9,8 @@ nothing to adopt.
 from pathlib import Path
 
 from google.protobuf.message import DecodeError
-from swarm_api.atomic_file import write_private
 from swarm_api.dispatcher_pb2 import SessionMessage
+from swarm_api.files.atomic_file import write_private
 from swarm_api.node_paths import NodePaths
 
 

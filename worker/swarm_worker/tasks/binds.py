@@ -7,7 +7,7 @@ noticed here: pinned_binds.py keeps `restricted` tasks from following it.
 
 from collections.abc import Iterable
 
-from swarm_api.machine_files import on_machine, real_path
+from swarm_api.files.machine_files import on_machine, real_path
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.host_paths import detour, folder_of
 from swarm_api.types_pb2 import Mount

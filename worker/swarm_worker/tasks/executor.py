@@ -12,9 +12,9 @@ from typing import Protocol, TypeVar
 from weakref import WeakValueDictionary
 
 import structlog
-from swarm_api.background_tasks import SharedTasks
-from swarm_api.image_names import local_name, needed_images, parse_image
+from swarm_api.images.image_names import local_name, needed_images, parse_image
 from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.runtime.background_tasks import SharedTasks
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
 from swarm_api.specs_pb2 import ContainerSpec, Hook
 from swarm_api.types_pb2 import RegistrySource

@@ -21,7 +21,7 @@ from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from swarm_api.machine_files import MAX_LINKS, machine_mount_namespace, on_machine
+from swarm_api.files.machine_files import MAX_LINKS, machine_mount_namespace, on_machine
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.host_paths import BINDS_SUFFIX, as_bind, canonical, folder_of, is_below, is_unmountable
 

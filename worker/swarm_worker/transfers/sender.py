@@ -13,7 +13,7 @@ from weakref import WeakValueDictionary
 import grpc
 from swarm_api.client.manager_channel import Certified, keepalive
 from swarm_api.defaults import TRANSFER_PORT
-from swarm_api.heap import reuse_large_buffers
+from swarm_api.streams.heap import reuse_large_buffers
 from swarm_api.transfers_pb2 import ReadTransferRequest, TransferChunk, TransferSource
 
 from swarm_worker.errors import CallError

@@ -10,8 +10,8 @@ import grpc
 import structlog
 from swarm_api.addresses import join_address
 from swarm_api.client.manager_channel import is_retried
-from swarm_api.heap import reuse_large_buffers
 from swarm_api.security.identity import NodeCredentials
+from swarm_api.streams.heap import reuse_large_buffers
 from swarm_api.transfers_pb2 import ReadTransferRequest, TransferChunk, TransferSource
 from swarm_api.transfers_pb2_grpc import TransfersStub
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf.message import DecodeError
-from swarm_api.atomic_file import sync_folder, write_private
+from swarm_api.files.atomic_file import sync_folder, write_private
 from swarm_api.node_volumes_pb2 import CopyCheckpoint
 from swarm_api.volumes_pb2 import VolumeChunk
 

@@ -14,7 +14,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from swarm_api.volume_chunks import chunks_of, parts_of
+from swarm_api.streams.volume_chunks import chunks_of, parts_of
 from swarm_api.volumes_pb2 import FilePart, VolumeChunk
 
 MAX_DEPTH = 256  # of folders in folders

@@ -9,7 +9,7 @@ import shutil
 from pathlib import Path
 
 import structlog
-from swarm_api.atomic_file import sync_folder
+from swarm_api.files.atomic_file import sync_folder
 from swarm_api.volumes_pb2 import VolumeChunk
 
 from swarm_worker.libc import checked, libc

@@ -1,9 +1,9 @@
 """Refusals that say which permission is missing, and how an admin grants it."""
 
-from swarm_api.enums import in_words
 from swarm_api.namespaces import namespace_of
 from swarm_api.spec.permissions import NAMESPACED, RESERVED
 from swarm_api.specs_pb2 import RoleBinding
+from swarm_api.text.enums import in_words
 
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.roles import ADMIN, BUILT_IN, OPERATOR

@@ -1,11 +1,11 @@
 """Where the image of a service is looked for, and with which logins."""
 
-from swarm_api.image_names import parse_image
+from swarm_api.images.image_names import parse_image
+from swarm_api.images.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name
 from swarm_api.kinds import SECRET
 from swarm_api.namespaces import namespaces_of
 from swarm_api.naming import BUILDER_LABEL
 from swarm_api.objects_pb2 import Node, Secret
-from swarm_api.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name
 from swarm_api.types_pb2 import RegistrySource, RegistrySources
 
 from swarm_manager.core.state.snapshot import View

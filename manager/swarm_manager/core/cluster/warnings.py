@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from swarm_api.defaults import CERTIFICATE_VALIDITY_S
-from swarm_api.durations import duration
 from swarm_api.naming import node_name
 from swarm_api.node_claims import own_hostname, unaccepted
 from swarm_api.objects_pb2 import Cluster, Node
@@ -12,6 +11,7 @@ from swarm_api.releases import RELEASE
 from swarm_api.security.renewal import overdue_warning
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.states import has_left, quorum_of
+from swarm_api.text.durations import duration
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
+from swarm_api.images.registry_logins import REGISTRY_LABEL
 from swarm_api.objects_pb2 import Cluster, Config, Network, Node, Secret, Service, Task
-from swarm_api.registry_logins import REGISTRY_LABEL
 from swarm_api.spec.validation_network import is_encrypted
 
 from swarm_manager.core.allocate.gateways import is_on_every_node

@@ -4,7 +4,7 @@ import heapq
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from swarm_api.image_names import listed_name, local_name
+from swarm_api.images.image_names import listed_name, local_name
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task, TaskStatus
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,

@@ -3,8 +3,8 @@
 from typing import TypeVar
 
 from google.protobuf.message import Message
-from swarm_api.enums import label
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_COMPLETE, PortConfig
 
 M = TypeVar("M", bound=Message)

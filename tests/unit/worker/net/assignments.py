@@ -12,8 +12,8 @@ from swarm_api.dispatcher_pb2 import (
     PortAssignment,
     ServiceAssignment,
 )
-from swarm_api.enums import from_label
 from swarm_api.objects_pb2 import NetworkAttachment, Task
+from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import PortConfig
 from swarm_worker.net.plan import NetworkPlan, make_plan
 

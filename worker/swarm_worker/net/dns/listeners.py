@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
-from swarm_api.background_tasks import connection_handler
+from swarm_api.runtime.background_tasks import connection_handler
 
 from swarm_worker.net.dns import wire
 from swarm_worker.net.dns.fair_queue import FairQueue

@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from swarm_api.atomic_file import open_log, write_private
+from swarm_api.files.atomic_file import open_log, write_private
 
 from swarm_worker.net.dns import resolver
 from swarm_worker.net.dns.zones import Zones

@@ -27,7 +27,7 @@ import zlib
 from pathlib import Path
 from typing import Any
 
-from swarm_api.background_tasks import connection_handler
+from swarm_api.runtime.background_tasks import connection_handler
 
 from swarm_worker.net.dns.listeners import Datagrams, Listener
 from swarm_worker.net.dns.responder import Responder

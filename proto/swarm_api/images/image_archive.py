@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, NamedTuple, cast
 
-from swarm_api.image_names import digest_of, is_digest
+from swarm_api.images.image_names import digest_of, is_digest
 from swarm_api.images_pb2 import ImageManifest
 
 PIECE_BYTES = 192 * 1024  # each stream has several copies of one in memory

@@ -1,0 +1,4 @@
+"""Reading and writing files safely, also from inside the container image.
+
+Imports nothing of swarm_api.
+"""

@@ -1,0 +1,4 @@
+"""What a daemon's process needs: asyncio tasks, logs, and measures of latency.
+
+Imports nothing of swarm_api.
+"""
