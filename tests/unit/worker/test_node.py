@@ -179,7 +179,7 @@ async def test_a_manager_that_cannot_leave_raft_says_why_and_stays(tmp_path: Pat
     store.save_node(NodeFile("node7", "cluster1", ROLE_MANAGER, "127.0.0.1:1", "", ()))
     async with machine(tmp_path) as this:
         code, why = await this.refusal(this.control.Leave(LeaveRequest(), timeout=15))  # type: ignore[arg-type]
-        assert (code, why.endswith("Use --force to leave all the same.")) == (grpc.StatusCode.FAILED_PRECONDITION, True)
+        assert (code, why.endswith("Use --force to leave anyway.")) == (grpc.StatusCode.FAILED_PRECONDITION, True)
         assert (await this.status()).node_id == "node7"
         await this.control.Leave(LeaveRequest(force=True), timeout=30)
         assert await this.status() == StatusResponse()

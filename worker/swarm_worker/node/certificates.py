@@ -96,7 +96,7 @@ class Certificates:
         log.warning("the certificate could not be renewed", reason=str(error), ends=ends, retry_in_s=retry_in_s)
 
     async def _until_due(self) -> None:
-        """Wait until the certificate is due, or somebody asks for another."""
+        """Wait until the certificate is due, or another one is requested."""
         self._wake.clear()
         if self._is_asked or self._wanted_role != self._identity.node.role:
             return

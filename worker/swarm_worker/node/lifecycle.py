@@ -241,7 +241,7 @@ class NodeLifecycle:
                 await services.leave_raft(may_wait=not force)
             except ManagerError as error:
                 if not force:
-                    raise ManagerError(f"{error} Use --force to leave all the same.") from error
+                    raise ManagerError(f"{error} Use --force to leave anyway.") from error
                 log.warning("leaving by force", reason=str(error))
             drained = await services.leave_tasks(DRAIN_S if services.agent.engine_up else 0.0)
             if not drained:

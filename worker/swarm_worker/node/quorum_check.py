@@ -19,7 +19,7 @@ async def refuse_if_quorum(identity: NodeIdentity) -> None:
         if leader_id:
             raise NodeStateError(
                 f"The cluster has a quorum: the manager at {address} knows a leader ({leader_id}); see "
-                "'swarm-cli info'. To abandon that leader and its managers all the same, give --even-with-quorum."
+                "'swarm-cli info'. To abandon that leader and its managers anyway, give --even-with-quorum."
             )
 
 
