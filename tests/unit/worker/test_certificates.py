@@ -17,6 +17,7 @@ from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.storage import NodeStore
 
 from tests.unit.worker.fake_ca import FakeCa, served
+from tests.unit.worker.waiting import until
 
 
 @contextlib.asynccontextmanager
@@ -79,3 +80,33 @@ async def test_it_tries_again_while_no_manager_can(tmp_path: Path, monkeypatch: 
         ca.refusal = None
         await asyncio.wait_for(renewed.acquire(), 10)
         assert identity.node.is_manager
+
+
+@pytest.mark.parametrize("name", ["ca.crt", "node.json"])
+async def test_it_tries_again_while_the_disk_refuses(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    monkeypatch.setattr(certificates, "BACKOFF_S", (0.01, 0.02))
+    monkeypatch.setattr(certificates, "SPREAD_S", 0.0)
+    ca = FakeCa()
+    async with renewing(tmp_path, ca) as (identity, kept, renewed):
+        obstacle = tmp_path / "node" / name
+        obstacle.unlink()
+        obstacle.mkdir()
+        kept.renew_now()
+        await until(lambda: ca.renewals > 1)
+        obstacle.rmdir()
+        await asyncio.wait_for(renewed.acquire(), 10)
+        assert NodeCredentials.load(tmp_path / "node") == identity.credentials
+        assert NodeStore(tmp_path).load_node() == identity.node
+
+
+def test_addresses_of_managers_that_the_disk_refuses_are_saved_the_next_time(tmp_path: Path) -> None:
+    store, node = NodeStore(tmp_path), NodeFile("node7", "cluster1", ROLE_WORKER, "10.0.0.7:2377", "", ())
+    identity = NodeIdentity(store, node, FakeCa().credentials("node7", ROLE_WORKER))
+    obstacle = store.node_dir / "node.json"
+    obstacle.mkdir(parents=True)
+    identity.learn_managers(("10.0.0.1:2377",))
+    obstacle.rmdir()
+    identity.learn_managers(("10.0.0.1:2377",))
+    assert store.load_node() == node.with_managers(("10.0.0.1:2377",))

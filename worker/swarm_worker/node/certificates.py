@@ -29,7 +29,7 @@ log = structlog.get_logger(__name__)
 
 
 class RenewalError(WorkerError):
-    """No manager issued a new certificate."""
+    """No manager issued a new certificate, or it could not be saved."""
 
 
 class Certificates:
@@ -111,7 +111,12 @@ class Certificates:
         answer = await self._ask(RenewNodeCertificateRequest(csr_pem=csr_pem))
         credentials = NodeCredentials(answer.ca_pem, answer.certificate_pem, key_pem)
         self._is_asked = False
-        await asyncio.to_thread(self._identity.replace, credentials, tuple(peer.address for peer in answer.managers))
+        managers = tuple(peer.address for peer in answer.managers)
+        try:
+            await asyncio.to_thread(self._identity.replace, credentials, managers)
+        except OSError as error:
+            self._is_asked = True  # retry even if only node.json failed: the session still has the old certificate
+            raise RenewalError(f"it cannot be saved: {error}") from error
         log.info("certificate renewed", role=self._identity.node.role)
 
     async def _ask(self, request: RenewNodeCertificateRequest) -> IssueNodeCertificateResponse:

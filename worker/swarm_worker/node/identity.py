@@ -3,12 +3,15 @@
 from dataclasses import replace
 from datetime import datetime
 
+import structlog
 from swarm_api.node_file import NodeFile
 from swarm_api.security.identity import ROLE_MANAGER, ROLE_WORKER, CertificateError, NodeCredentials, utc_now
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_worker.errors import StateError
 from swarm_worker.node.storage import NodeStore
+
+log = structlog.get_logger(__name__)
 
 
 class NodeIdentity:
@@ -68,9 +71,12 @@ class NodeIdentity:
         self._save(replace(self.node, role=credentials.identity().role, managers=managers or self.node.managers))
 
     def learn_managers(self, managers: tuple[str, ...]) -> None:
-        """Remember where the cluster's managers are now."""
+        """Remember where the cluster's managers are now. If the disk refuses, the next call tries again."""
         if managers and managers != self.node.managers:
-            self._save(self.node.with_managers(managers))
+            try:
+                self._save(self.node.with_managers(managers))
+            except OSError as error:
+                log.warning("the managers' addresses could not be saved", error=str(error))
 
     def _save(self, node: NodeFile) -> None:
         self._store.save_node(node)
