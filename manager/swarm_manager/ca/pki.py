@@ -99,7 +99,9 @@ def requested_key(csr_pem: bytes) -> ec.EllipticCurvePublicKey:
         raise PkiError(f"the certificate request cannot be read: {error}") from error
     if not proven:
         raise PkiError("the certificate request is not signed by the key it names")
-    return _p256(public_key)
+    if not isinstance(public_key, ec.EllipticCurvePublicKey) or not isinstance(public_key.curve, ec.SECP256R1):
+        raise PkiError("only ECDSA P-256 keys are certified")
+    return public_key
 
 
 def new_secret() -> str:
@@ -125,12 +127,6 @@ def _leaf_extensions(
         (x509.SubjectAlternativeName([*map(x509.DNSName, names), *uris]), False),
         (x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key), False),
     ]
-
-
-def _p256(public_key: object) -> ec.EllipticCurvePublicKey:
-    if not isinstance(public_key, ec.EllipticCurvePublicKey) or not isinstance(public_key.curve, ec.SECP256R1):
-        raise PkiError("only ECDSA P-256 keys are certified")
-    return public_key
 
 
 def _name(common_name: str, role: str | None, cluster_id: str) -> x509.Name:

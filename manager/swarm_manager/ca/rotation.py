@@ -69,7 +69,7 @@ def doubted(cluster: Cluster) -> list[bytes]:
 
 
 def begin(cluster: Cluster, now: datetime, *, force: bool) -> None:
-    """Begin to replace the cluster's CA.  The join tokens change at once: who has the CA's key has them, too."""
+    """Begin to replace the cluster's CA.  The join tokens change at once: a thief of the CA's key has them, too."""
     replace_join_tokens(cluster.root_ca)
     ca = pki.create_ca(cluster.id, now)
     started_at = Timestamp()
