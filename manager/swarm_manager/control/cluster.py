@@ -29,9 +29,8 @@ from swarm_manager.ca import pki
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.writes import check_spec, refuse_stale, write
-from swarm_manager.core.cluster.port_warnings import port_warnings
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
-from swarm_manager.core.cluster.warnings import cluster_warnings, encryption_error
+from swarm_manager.core.cluster.warnings import cluster_warnings, encryption_error, port_warnings
 from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View

@@ -133,19 +133,15 @@ def _of_cluster(old: Cluster | None, new: Cluster | None) -> Iterator[Need]:
         yield Need("update", "policy")
     if new.unlock_key != old.unlock_key:
         yield Need("update", "unlock-key")
-    yield from _of_tokens(old.root_ca, new.root_ca)
-    if _authority(new.root_ca) != _authority(old.root_ca) or new.keys_exposed != old.keys_exposed:
-        yield Need("update", "ca")
-
-
-def _of_tokens(old: RootCa, new: RootCa) -> Iterator[Need]:
-    if new.join_tokens != old.join_tokens:
+    if new.root_ca.join_tokens != old.root_ca.join_tokens:
         yield Need("update", "join-token")
-    before, after = ({token.id for token in root.limited_tokens} for root in (old, new))
-    if after - before:  # those that ended are dropped on the way
+    before, after = ({token.id for token in cluster.root_ca.limited_tokens} for cluster in (old, new))
+    if after - before:  # creating a token also drops the expired ones
         yield Need("create", "join-token")
     elif before - after:
         yield Need("remove", "join-token")
+    if _authority(new.root_ca) != _authority(old.root_ca) or new.keys_exposed != old.keys_exposed:
+        yield Need("update", "ca")
 
 
 def _authority(root: RootCa) -> RootCa:
@@ -159,7 +155,7 @@ def _authority(root: RootCa) -> RootCa:
 def _beyond_its_own(view: View, change_set: ChangeSet, old: Stored | None, new: Stored | None) -> Iterator[Need]:
     """What a change needs beyond the permission for the object itself."""
     if _is_manager(new) and not _is_manager(old):
-        yield Need("get", "join-token")  # a manager holds all keys, so this is as much as the managers' token
+        yield Need("get", "join-token")  # a manager holds all keys, so this is equivalent to the managers' token
     if isinstance(new, Service) and not new.pending_delete:
         known = set() if not isinstance(old, Service) else set(_references(view, change_set, old.spec.task))
         yield from dict.fromkeys(need for need in _references(view, change_set, new.spec.task) if need not in known)

@@ -39,7 +39,7 @@ def allocate_gateways(txn: PlanningTransaction, network_id: str, node_ids: Colle
 
     In an attachable network they also get the part of the subnet that is theirs.
     """
-    _allocate_gateways(txn, network_id, node_ids)
+    _allocate_addresses(txn, network_id, node_ids)
     network = txn.networks.get(network_id)
     if network is not None and network.subnet and network.spec.attachable:
         _allocate_ranges(txn, network)
@@ -59,7 +59,7 @@ def _allocate_ranges(txn: PlanningTransaction, network: Network) -> None:
         txn.put(OBJECT_KIND_NETWORK, new)
 
 
-def _allocate_gateways(txn: PlanningTransaction, network_id: str, node_ids: Collection[str]) -> None:
+def _allocate_addresses(txn: PlanningTransaction, network_id: str, node_ids: Collection[str]) -> None:
     network = txn.networks.get(network_id)
     if network is None or not network.subnet or is_macvlan(network.spec):
         return

@@ -5,7 +5,7 @@ are free to a service that insists on them (`PortConfig.force`): only the worker
 not keep a port from everyone.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from ipaddress import IPv4Network, IPv6Address, ip_address
 
 from swarm_api.addresses import AddressError, is_ip, split_address
@@ -54,7 +54,7 @@ def purpose(view: View, port: PortConfig, of_cluster: Mapping[str, str]) -> str:
 
 
 def _includes_gateways(view: View, host_ip: str) -> bool:
-    """Whether who binds this address of a node may get what containers send to their gateway."""
+    """Whether a socket bound to this address of a node may receive what containers send to their gateway."""
     if not is_ip(host_ip):  # Docker binds all
         return True
     address = ip_address(host_ip)
@@ -79,13 +79,10 @@ def host_port_owners(view: View, except_id: str) -> dict[str, Service]:
     """By `port_key`, another service that publishes the port on the nodes of its tasks: the first by name."""
     owners: dict[str, Service] = {}
     for service in view.services.values():
-        for key in _host_ports(service) if service.id != except_id else ():
-            owners[key] = min(owners.get(key, service), service, key=lambda one: one.spec.annotations.name)
-    return owners
-
-
-def _host_ports(service: Service) -> Iterator[str]:
-    if not service.pending_delete:
+        if service.id == except_id or service.pending_delete:
+            continue
         for port in service.spec.endpoint.ports:
             if port.publish_mode == PortConfig.PUBLISH_MODE_HOST and port.published_port:
-                yield port_key(port)
+                key = port_key(port)
+                owners[key] = min(owners.get(key, service), service, key=lambda one: one.spec.annotations.name)
+    return owners

@@ -1,4 +1,4 @@
-"""Warnings about what needs a person's attention: certificates, clocks, managers that do not answer."""
+"""Warnings about what needs a person's attention: certificates, clocks, ports, managers that do not answer."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -6,16 +6,18 @@ from dataclasses import dataclass, field
 from swarm_api.defaults import CERTIFICATE_VALIDITY_S
 from swarm_api.naming import node_name
 from swarm_api.node_claims import own_hostname, unaccepted
-from swarm_api.objects_pb2 import Cluster, Node
+from swarm_api.objects_pb2 import Cluster, Node, Service
 from swarm_api.releases import RELEASE
 from swarm_api.security.renewal import overdue_warning
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.states import has_left, quorum_of
 from swarm_api.text.durations import duration
-from swarm_api.types_pb2 import NodeState
+from swarm_api.types_pb2 import NodeState, PortConfig
 
+from swarm_manager.core.allocate.port_ledger import cluster_ports, listening_node, purpose
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
+from swarm_manager.core.state.objects import port_key, published_ports
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
 
@@ -39,6 +41,36 @@ class Problem:
     kind: str  # for metrics: the same word whatever the sentence says
     text: str
     node_id: str = ""  # empty: it is about the cluster
+
+
+def port_warnings(view: View, services: Iterable[Service]) -> Iterator[str]:
+    """A sentence for each port of these services that the cluster or a program on a node needs.
+
+    New ports of this kind are refused; services keep those that they had.
+    """
+    of_cluster = cluster_ports(view)
+    for service in services:
+        ports = published_ports(service)
+        ports |= {port_key(port): port for port in service.spec.endpoint.ports if port.published_port}
+        for key, port in sorted(ports.items()):
+            if service.pending_delete:
+                continue
+            protocol, number = key.split("/")
+            name = service.spec.annotations.name
+            target = f"{port.target_port}/{protocol}"
+            command = f"swarm-cli service update --publish-rm {target} --publish-add PORT:{target} {name}"
+            remedy = f"publish another port with '{command}'"
+            if use := purpose(view, port, of_cluster):
+                yield f"Service {name} publishes port {number}/{protocol}, which is {use}: {remedy}."
+            elif (
+                port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS
+                and not port.force
+                and (node := listening_node(view, port)) is not None
+            ):
+                yield (
+                    f"Service {name} publishes port {number}/{protocol}, so a program on node {node_name(node)} that "
+                    f"listens on it gets no connections: stop the program, or {remedy}."
+                )
 
 
 def node_warnings(view: View, members: Iterable[Health], now_ns: int, clocks: Clocks = Clocks()) -> dict[str, str]:
@@ -88,7 +120,7 @@ def _of_cluster(view: View, members: list[Health], now_ns: int, clocks: Clocks) 
     yield from (Problem("clock", text) for text in _about_step(clocks))
     yield from (Problem("ca_rotation", text) for text in _about_ca(view, now_ns))
     if view.nodes and not is_finalized(view) and not nodes_behind(view):
-        text = f"All nodes run Raftswarm {RELEASE}: 'swarm-cli cluster finalize' turns on its features, for good."
+        text = f"All nodes run Raftswarm {RELEASE}: 'swarm-cli cluster finalize' turns on its features permanently."
         yield Problem("upgrade", text)
 
 

@@ -17,7 +17,13 @@ from typing import NamedTuple
 
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.specs_pb2 import CronSchedule, ServiceSpec
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REMOVE, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
+from swarm_api.types_pb2 import (
+    TASK_STATE_COMPLETE,
+    TASK_STATE_REMOVE,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
+)
 
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import heal, heal_in_place
@@ -25,7 +31,11 @@ from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, S
 from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import remove_tasks_of_removed_nodes
 from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+_ONE_OFF_STARTS_WITHIN_NS = 3600 * 10**9  # a large image may have to be pulled; its user may have gone long ago
 
 
 class JobProgress(NamedTuple):
@@ -111,6 +121,19 @@ def _completions_wanted(view: View, service: Service, slots: Iterable[Slot]) -> 
 
 
 # Orchestration
+
+
+def is_abandoned_or_over(txn: PlanningTransaction, job: Service) -> bool:
+    """Whether to remove a one-off job: its client and its manager, which would do so, may have died."""
+    if not job.spec.task.one_off:
+        return False
+    if job_progress(txn, job).is_over:
+        return True
+    if any(task.status.state >= TASK_STATE_STARTING for task in txn.tasks_of_service(job.id).values()):
+        return False
+    ends_ns = ns(job.meta.created_at) + _ONE_OFF_STARTS_WITHIN_NS
+    txn.wake(job.id, ends_ns)
+    return txn.now_ns >= ends_ns
 
 
 def run_job(reconciler: ServiceReconciler) -> None:

@@ -119,7 +119,7 @@ def vacate_subnets(txn: PlanningTransaction, service: Service) -> None:
 
 
 def _is_released(txn: PlanningTransaction, network: Network) -> bool:
-    """Whether all nodes have let go of a network that is not in use: they had the time to, and none says otherwise.
+    """Whether all nodes have released a network that is not in use: they had the time to, and none says otherwise.
 
     A node that is down does not delay this: when it returns, it removes its old networks.
     """

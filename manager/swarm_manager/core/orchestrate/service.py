@@ -1,4 +1,17 @@
-"""The passes that orchestrate one service."""
+"""The passes that orchestrate one service.
+
+Theory of operation
+    A service has *slots*: numbered ones (replicated) or one per node (global).  A slot holds the tasks made for it:
+    one that should run, or two while a replacement starts before the old task stops, and the history.  A task is
+    never restarted; it is *replaced* by a new task in the same slot that names the old one.
+
+    There are two orders of replacement.  Stop first: the old task's desired state becomes SHUTDOWN at once; the new
+    one's is READY (it is assigned and prepared) until the old one has ended.  Start first: the new one's is RUNNING
+    at once; when it is observed running, the old one's becomes SHUTDOWN.  In both cases the next step follows from
+    the states of the tasks alone, so a new leader continues where the old one stopped.
+
+    Every pass is level-triggered: it compares what is wanted with what exists, and does nothing if they match.
+"""
 
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service
@@ -8,8 +21,7 @@ from swarm_manager.core.allocate.allocator import allocate_service
 from swarm_manager.core.orchestrate.cron import kept_iterations, update_schedule
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import heal, heal_in_place
-from swarm_manager.core.orchestrate.jobs import run_job
-from swarm_manager.core.orchestrate.one_off import is_abandoned_or_over
+from swarm_manager.core.orchestrate.jobs import is_abandoned_or_over, run_job
 from swarm_manager.core.orchestrate.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler
 from swarm_manager.core.orchestrate.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale

@@ -6,7 +6,7 @@ do not wait: a dependency that is down for a moment must not keep them from star
 """
 
 from swarm_api.kinds import SERVICE
-from swarm_api.objects_pb2 import Service, Task
+from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.types_pb2 import (
@@ -35,7 +35,8 @@ def waits_for(view: View, service: Service) -> str:
     """What the service's new tasks wait for, as a sentence; empty if they may start."""
     if not service.spec.depends_on:
         return ""
-    if any(_is_serving(task) for task in view.tasks_of_service(service.id).values()):
+    tasks = view.tasks_of_service(service.id).values()
+    if any(is_live(task) and is_assigned(task) and task.desired_state == TASK_STATE_RUNNING for task in tasks):
         return ""
     return missing_dependency(view, service)
 
@@ -43,10 +44,6 @@ def waits_for(view: View, service: Service) -> str:
 def missing_dependency(view: View, service: Service) -> str:
     """The first dependency that is not ready with its current version, as a sentence; empty: all are."""
     return next((reason for d in service.spec.depends_on if (reason := _missing(view, d))), "")
-
-
-def _is_serving(task: Task) -> bool:
-    return is_live(task) and is_assigned(task) and task.desired_state == TASK_STATE_RUNNING
 
 
 def _missing(view: View, dependency: ServiceDependency) -> str:

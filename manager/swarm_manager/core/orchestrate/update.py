@@ -213,7 +213,7 @@ class Update:
     # Failures
 
     def _is_stopped_by_failures(self) -> bool:
-        failed, target = list(self._failed_slots()), self._target()
+        failed, target = list(self._last_failures()), self._target()
         if not failed or len(failed) / target <= self._config.max_failure_ratio:
             return False
         action = self._config.failure_action
@@ -233,7 +233,7 @@ class Update:
             self._set_status(UpdateStatus.STATE_PAUSED, f"update paused: {reason}")
         return True
 
-    def _failed_slots(self) -> Iterator[Task]:
+    def _last_failures(self) -> Iterator[Task]:
         """The last failed task of each slot that counts as a failure of this update."""
         for slot, _ in self._slots:
             failed = [t for t in slot.tasks.values() if self._is_failure(t)]

@@ -1,4 +1,7 @@
-"""Assigns tasks to nodes: filters the nodes, ranks them, and explains why a task finds none."""
+"""Assigns tasks to nodes: filters the nodes, ranks them, and explains why a task finds none.
+
+Tasks made from the same spec are placed together: the nodes are filtered once, and a heap yields the best one for each.
+"""
 
 import heapq
 from collections.abc import Iterable, Iterator, Sequence
