@@ -170,12 +170,12 @@ class ImageRpcs:
             raise DeniedError("None of this node's tasks names this image.")
         async with nullcontext(sources.Readers()) if request.everywhere else self._turn(name, reader) as readers:
             view = self._store.snapshot
-            others = _like(view, reader)
+            others = _same_platform(view, reader)
             asked = [node for node in others if has_engine(node)]
             if request.everywhere:
                 claims = await self._survey_all(name, reader, [node.id for node in asked])
             else:
-                claims = await sources.survey(self._nodes, _likely(view, asked, name, readers.holders), name)
+                claims = await sources.survey(self._nodes, _likely_holders(view, asked, name, readers.holders), name)
             view = self._store.snapshot  # a node that did not answer may be down by now
             found = sources.judge(view, name, claims, [node.id for node in others])
             if found.trust != FindImageResponse.TRUST_FULL:
@@ -227,7 +227,7 @@ class ImageRpcs:
 
 
 async def _fetch(parts: FanOut[ImageProgress], node_id: str, node: str, request: FetchImageRequest) -> None:
-    """Have a node fetch an image, and pass on its progress. That is only the node's word, so it earns no more time."""
+    """Have a node fetch an image, and pass on its progress. Progress is unverified, so it extends no timeout."""
     clock, shown_at = asyncio.get_running_loop().time, -inf
     try:
         async with asyncio.timeout(FETCH_TIMEOUT_S), parts.call(node_id, "FetchImage", request) as answers:
@@ -262,13 +262,13 @@ def _needs(view: View, node_id: str, name: str) -> bool:
     return any(name in map(listed_name, needed_images(spec)) for spec in specs)
 
 
-def _like(view: View, node_id: str) -> list[Node]:
+def _same_platform(view: View, node_id: str) -> list[Node]:
     """The other nodes of a node's platform: elsewhere, a name stands for another image."""
     platform = view.nodes.get(node_id, Node()).description.platform
     return [node for node in view.nodes.values() if node.id != node_id and node.description.platform == platform]
 
 
-def _likely(view: View, nodes: list[Node], name: str, recent: Collection[str]) -> set[str]:
+def _likely_holders(view: View, nodes: list[Node], name: str, recent: Collection[str]) -> set[str]:
     """Whom to ask first: the managers, a few nodes that have just got the image, and a few that said they have it."""
     just_got = sources.some_of([node.id for node in nodes if node.id in recent])
     known = sources.some_of([node.id for node in nodes if name in view.facts[node.id].images])
