@@ -35,9 +35,9 @@ class AuditRpcs(ServicerBase):
                     yield ReadAuditResponse(lines=lines)
             if not request.follow:
                 return
-            await self._news(position, stale=request.stale)
+            await self._wait_for_records(position, stale=request.stale)
 
-    async def _news(self, position: int, *, stale: bool) -> None:
+    async def _wait_for_records(self, position: int, *, stale: bool) -> None:
         """Return when there are records after `position`; NotLeaderError when others may have them."""
         while self._store.snapshot.audit.end <= position + 1:
             try:

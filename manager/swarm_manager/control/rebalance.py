@@ -7,7 +7,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_manager.control.permitted import find, may_change
 from swarm_manager.control.writes import write
 from swarm_manager.core.orchestrate.rebalance import planned_moves, why_not
-from swarm_manager.core.schedule.balance import Balance, Move
+from swarm_manager.core.schedule.balance import Balance
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.rpc.servicers import ServicerBase
@@ -50,17 +50,16 @@ def _answer(view: View, request: RebalanceRequest) -> tuple[RebalanceResponse, l
             reason = f"Service {name} stays where it is: {why}"
             answer.unmoved.add(service_id=service.id, service_name=name, reason=reason)
         elif moves := planned_moves(view, service, balance):
-            answer.moves.extend(_task_move(service, move) for move in moves)
+            answer.moves.extend(
+                TaskMove(
+                    service_id=service.id,
+                    service_name=service.spec.annotations.name,
+                    task_id=move.task.id,
+                    slot=move.task.slot,
+                    from_node_id=move.task.node_id,
+                    to_node_id=move.to_node_id,
+                )
+                for move in moves
+            )
             to_move.append(service)
     return answer, to_move
-
-
-def _task_move(service: Service, move: Move) -> TaskMove:
-    return TaskMove(
-        service_id=service.id,
-        service_name=service.spec.annotations.name,
-        task_id=move.task.id,
-        slot=move.task.slot,
-        from_node_id=move.task.node_id,
-        to_node_id=move.to_node_id,
-    )

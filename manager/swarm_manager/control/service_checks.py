@@ -150,7 +150,7 @@ def _resolve_references(view: View, spec: ServiceSpec, existing: Service | None)
 def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -> None:
     """Refuse new privileges only: under a stricter policy, a service that has them can still be scaled.
 
-    Another image, command or hook would have them too, which is as much as entering the container
+    Another image, command or hook would have them too, which is equivalent to entering the container
     (containers/entry.py). So a changed container keeps them only if the caller may change policies.
     """
     name = spec.annotations.name

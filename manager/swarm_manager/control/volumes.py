@@ -157,7 +157,7 @@ def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) ->
         elif (source := node_with_data(view, volume, request.source, "--from")) != target:
             _refuse_taken_place(view, volume, target)
             if move.source_node_id not in ("", source):
-                raise RefusedError("These volumes are on different nodes; move those of each node by themselves.")
+                raise RefusedError("These volumes are on different nodes; move those of each node separately.")
             move.source_node_id = source
             volume.move.CopyFrom(move)
             changes.update(volume)

@@ -96,7 +96,7 @@ async def write(
             builder.change_set.reply = _remembered(reply)
             if is_audited and (who := calling()) is not None:  # without a caller it is the manager's own work
                 builder.audit(records.of_write(who, method(), builder.change_set, store.snapshot, raft.node_id))
-            outcome = await _to_its_end(store.propose(builder.change_set, raft.term))
+            outcome = await _uninterrupted(store.propose(builder.change_set, raft.term))
         if isinstance(outcome, Committed):
             return _as_committed(reply_type.FromString(outcome.reply), store.snapshot)
         conflict = outcome
@@ -105,7 +105,7 @@ async def write(
     raise VersionConflictError(conflict.reason) if conflict.stale else RefusedError(conflict.reason)
 
 
-async def _to_its_end(proposal: Awaitable[Outcome]) -> Outcome:
+async def _uninterrupted(proposal: Awaitable[Outcome]) -> Outcome:
     """Wait for the outcome also when the client has gone: the entry may still commit, so the write keeps its turn."""
     task = asyncio.ensure_future(proposal)
     try:
