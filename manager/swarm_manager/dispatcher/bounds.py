@@ -1,6 +1,4 @@
-"""Bounds for what workers say: all managers keep it, and people read it."""
-
-from typing import Any
+"""Limits for what workers report: every manager stores it, and people read it."""
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
@@ -37,11 +35,7 @@ def shorten_texts(message: Message) -> None:
     """Cut the texts in a message and its parts: a report counts even if its error is long."""
     for field, value in message.ListFields():
         if field.message_type is not None and not field.message_type.GetOptions().map_entry:
-            for part in _parts(field, value):
+            for part in value if field.is_repeated else (value,):
                 shorten_texts(part)
         elif field.type == FieldDescriptor.TYPE_STRING and not field.is_repeated and len(value) > MAX_TEXT_LENGTH:
             setattr(message, field.name, f"{value[:MAX_TEXT_LENGTH]}...")
-
-
-def _parts(field: FieldDescriptor, value: Any) -> Any:
-    return value if field.is_repeated else (value,)
