@@ -10,9 +10,8 @@ from swarm_api.metrics.exposition import Collector
 from swarm_api.metrics.loop_lag import LoopLag
 from swarm_api.runtime.latencies import Latencies
 from swarm_manager.http.cluster import ClusterCollector
-from swarm_manager.http.metrics import LeaderCollector, Measured
+from swarm_manager.http.metrics import LeaderCollector, Measured, RequestCollector
 from swarm_manager.http.raft import RaftCollector
-from swarm_manager.http.requests import RequestCollector
 from swarm_manager.http.task_history import TaskHistory
 from swarm_worker.node.machine_metrics import MachineCollector
 from swarm_worker.node.metrics import ContainerCollector, WorkerCollector

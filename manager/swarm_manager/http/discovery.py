@@ -45,7 +45,8 @@ class Discovery:
     async def tasks(self, request: web.Request) -> web.Response:
         """`/sd/tasks[?label=KEY[=VALUE]][&network=NAME]`: the running tasks of services that say where metrics are."""
         _check_parameters(request, {"label", "network"})
-        wanted = dict(_pair(text) for text in request.query.getall("label", []))
+        labels = (text.partition("=") for text in request.query.getall("label", []))
+        wanted = {key: value if equals else None for key, equals, value in labels}
         return web.json_response(list(task_targets(self._store.snapshot, wanted, request.query.get("network", ""))))
 
 
@@ -136,11 +137,6 @@ def _meta(labels: Mapping[str, str]) -> Labels:
 
 def _matches(labels: Mapping[str, str], key: str, value: str | None) -> bool:
     return key in labels and value in (None, labels[key])
-
-
-def _pair(text: str) -> tuple[str, str | None]:
-    key, equals, value = text.partition("=")
-    return key, value if equals else None
 
 
 def _port(text: str) -> int:

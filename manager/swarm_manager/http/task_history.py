@@ -42,7 +42,8 @@ class TaskHistory:
     def _take(self, event: Event, batch: Batch) -> None:
         old, new = event.old, event.new
         if isinstance(old, Service) and new is None:
-            self._forget(old.spec.annotations.name)
+            for key in [key for key in self._replaced if key[0] == old.spec.annotations.name]:
+                del self._replaced[key]
         if not isinstance(new, Task):
             return
         before = old if isinstance(old, Task) else Task()
@@ -53,10 +54,6 @@ class TaskHistory:
         if new.status.state == TASK_STATE_RUNNING != before.status.state:
             wanted_ns = max(ns(new.meta.created_at), ns(new.start_after))
             self._starting.add((batch.at_ns - wanted_ns) / 1e9)
-
-    def _forget(self, service: str) -> None:
-        for key in [key for key in self._replaced if key[0] == service]:
-            del self._replaced[key]
 
     def collect(self) -> Iterator[Metric]:
         """All metrics at this moment."""
