@@ -101,19 +101,16 @@ class PlannerLoop:
 
     async def _plan_all(self, term: int) -> None:
         while True:
-            await self._wait()
-            dirty = self._take()
+            due = self._timers.next_at()
+            timeout_s = None if due is None else max(0.0, (ns(due) - self._store.clock.read().now_ns) / 1e9)
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._woken.wait(), timeout_s)
+            self._woken.clear()
+            dirty = self._take_dirty()
             if isinstance(dirty, All) or dirty:
                 await self._plan(dirty, term)
 
-    async def _wait(self) -> None:
-        due = self._timers.next_at()
-        timeout_s = None if due is None else max(0.0, (ns(due) - self._store.clock.read().now_ns) / 1e9)
-        with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._woken.wait(), timeout_s)
-        self._woken.clear()
-
-    def _take(self) -> Dirty:
+    def _take_dirty(self) -> Dirty:
         """The services to plan for now; what is too much for one plan stays dirty."""
         dirty: Dirty = self._dirty
         self._dirty = set()
