@@ -52,7 +52,7 @@ def seeds(node: NodeFile) -> tuple[str, ...]:
 async def join(
     settings: Settings, node: NodeFile, own: NodeCredentials, key: IdentityKey, peers: PeerChannels
 ) -> Joined:
-    """Ask the managers in turn until one accepts this one; StartError when they refuse for good."""
+    """Ask the managers in turn until one accepts this one; StartError when they refuse permanently."""
     others = [address for address in node.managers if address != node.advertise_address]
     if not others:
         raise StartError("node.json names no other manager to join: leave the cluster and join it again")

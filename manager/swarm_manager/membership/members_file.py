@@ -43,7 +43,7 @@ def load_members(settings: Settings) -> tuple[tuple[Member, ...], bool] | None:
 
 
 def delete_raft_data(settings: Settings) -> None:
-    """Delete what a former membership left: the others have removed this manager for good."""
+    """Delete what a former membership left: the others have removed this manager."""
     settings.members_file.unlink(missing_ok=True)
     settings.identity_key_file.unlink(missing_ok=True)
     shutil.rmtree(settings.raft_dir, ignore_errors=True)

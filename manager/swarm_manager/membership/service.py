@@ -85,7 +85,7 @@ class MembershipRpcs(ServicerBase):
         await write(self._store, request, RaftJoinResponse, decide)
 
     async def Leave(self, request: RaftLeaveRequest) -> RaftLeaveResponse:
-        """Remove a manager from Raft for good, unless that would cost the quorum."""
+        """Remove a manager from Raft, unless that would cost the quorum."""
         view = await self._view()
         refuse_losing_quorum(view, self._store.raft, request.node_id, "removed")
         await self._demote(request)
