@@ -1,7 +1,7 @@
 """Proposals: from any thread into the log, and their outcome back.
 
 Theory of operation
-    Callers queue; the Raft thread drains the queue once a tick, of large proposals as much as one message holds.
+    Callers queue; the Raft thread drains the queue once a tick, and stops when one message is full.
     Leadership, term and the disk are checked in the same call that appends, so "not the leader" always means "not
     appended".  Each proposal is one log entry, so its index is its own; those of one tick share one message to each
     follower and one fdatasync.

@@ -190,15 +190,11 @@ class ReadIndex:
                 for read in self._rounds.pop(number).reads:
                     resolve(read.future, asked.index)
         else:
-            self._expire(number)
-            if number in self._rounds and raft.now() - asked.sent_at > RESEND_S:
+            asked.reads = _unexpired(asked.reads, raft.now(), "no majority of managers answered in time")
+            if not asked.reads:
+                del self._rounds[number]
+            elif raft.now() - asked.sent_at > RESEND_S:
                 self._send(number)
-
-    def _expire(self, number: int) -> None:
-        asked = self._rounds[number]
-        asked.reads = _unexpired(asked.reads, self._raft.now(), "no majority of managers answered in time")
-        if not asked.reads:
-            del self._rounds[number]
 
 
 def _unexpired(reads: list[_Read], now: float, why: str) -> list[_Read]:

@@ -2,6 +2,26 @@
 
 Every method may be called from any thread.  Futures complete on the Raft thread, so their callbacks must be short;
 with asyncio, wrap them (`asyncio.wrap_future`).
+
+How to use it
+    identity = TlsIdentity(node_id, cluster_id, role=...)
+    identity.replace(credentials)
+    config = RaftConfig(node_id, listen="0.0.0.0:2378", advertise="10.0.0.1:2378",
+                        cluster_id=..., members=(Member(node_id, "10.0.0.1:2378"),))
+    disk = open_folder(raft_dir, KeyFile(LocalDisk(key_dir)), unlock_key)
+    replica = Replica(config, machine, identity, disk=disk)   # CorruptData, InvalidConfig, OSError: cannot start
+    replica.on_leadership(lambda ready, term: ...)   # on the Raft thread; before start()
+    replica.start()
+    result = await asyncio.wrap_future(replica.propose(payload, timeout_s=5))
+    index = await asyncio.wrap_future(replica.read_index(timeout_s=2))   # then read the machine's state
+
+    A cluster of one names only itself in `members`.  To add a manager, the leader calls `add_member(node_id, address)`;
+    the new manager passes the members of the resulting Membership as
+    `RaftConfig(members=tuple(membership.members.values()), joining=True)`.  It catches up and becomes a voter by
+    itself.  Once the disk is not empty, `members` and `joining` are ignored.
+
+Outcomes of a proposal (errors.py): the result of `machine.apply` (an exception it raised *is* the result);
+NotCommitted and its subclasses: definite, nothing happened; OutcomeUnknown: retry with the same request id.
 """
 
 import logging

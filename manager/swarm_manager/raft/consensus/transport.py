@@ -214,7 +214,9 @@ class RaftTransport(Transport):  # type: ignore[misc] # pysyncobj has no types
         if self._raft.now() < self._opened_at + SETTLE_S:
             self._links.drop(peer, "it claims a later epoch, and this manager cannot judge that yet")
         elif self._is_demoted(peer) or self._others_removed(peer):
-            _log.warning("%s is out and claims a later epoch of this cluster: the claim is ignored", peer)
+            _log.warning(
+                "%s was demoted or removed, and claims a later epoch of this cluster: the claim is ignored", peer
+            )
             self._links.drop(peer, "it was demoted or removed")
         else:
             self._stand_down(peer)
