@@ -90,7 +90,7 @@ class Forwarder:
             except UnavailableError as error:
                 in_doubt = in_doubt or (rule.has_request_id and not isinstance(error, NotLeaderError))
                 if caller.forwarded or clock() >= give_up_at:
-                    raise self._final(error, in_doubt=in_doubt) from error
+                    raise self._final_error(error, in_doubt=in_doubt) from error
             except (JournalFullError, StatusError) as error:
                 is_full = isinstance(error, JournalFullError) or error.code is grpc.StatusCode.RESOURCE_EXHAUSTED
                 if in_doubt and is_full:
@@ -146,7 +146,7 @@ class Forwarder:
             if answer.cancel():
                 call.cancel()
 
-    def _final(self, error: UnavailableError, *, in_doubt: bool) -> UnavailableError | JournalFullError:
+    def _final_error(self, error: UnavailableError, *, in_doubt: bool) -> UnavailableError | JournalFullError:
         reason = error if self._leadership.leads() else self._leadership.no_leader()
         return _doubtful(reason) if in_doubt and not isinstance(reason, OutcomeUnknownError) else reason
 

@@ -1,4 +1,4 @@
-"""gRPC's adapter to the door: it translates gRPC's context into the door's words, and the door's status back.
+"""gRPC's adapter to the door: it translates gRPC's context into the door's arguments, and the door's status back.
 
 Theory of operation
     gRPC reads the whole request of a call before it runs the handler of an RPC with one request.  A caller that may not
@@ -71,7 +71,7 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
     async def _call(
         self, context: Any, rule: Rule, requests: AsyncIterator[bytes]
     ) -> tuple[Caller, str, Request, float | None]:
-        """A call in the door's words."""
+        """The door's arguments for a call."""
         certificates = context.auth_context().get("x509_pem_cert") or (None,)
         try:
             caller = await self._authenticate(

@@ -31,8 +31,11 @@ class PeerChannels:
         current = self._credentials()
         if current is not self._made_with:
             self._made_with = current
-            for known in list(self._channels):
-                self._replace(known)
+            for known, old in list(self._channels.items()):
+                if old.get_state() is grpc.ChannelConnectivity.READY:
+                    self._background.start(self._hand_over(known))
+                else:
+                    self._background.start(self._channels.pop(known).close(_GRACE_S))
         if address not in self._channels:
             self._channels[address] = self._open(address)
         return self._channels[address]
@@ -40,12 +43,6 @@ class PeerChannels:
     def _open(self, address: str) -> grpc.aio.Channel:
         assert self._made_with is not None
         return grpc.aio.secure_channel(address, tls_credentials(self._made_with), options=_OPTIONS)
-
-    def _replace(self, address: str) -> None:
-        if self._channels[address].get_state() is grpc.ChannelConnectivity.READY:
-            self._background.start(self._hand_over(address))
-        else:
-            self._background.start(self._channels.pop(address).close(_GRACE_S))
 
     async def _hand_over(self, address: str) -> None:
         """Connect with the renewed certificate, then let that channel take over."""
