@@ -66,11 +66,8 @@ class LeaderDiscovery(Generic[T]):
             address = self._queue.popleft()
             if address not in self._asked:
                 self._asked.add(address)
-                self._pending[asyncio.ensure_future(self._ask_one(address))] = address
+                self._pending[asyncio.ensure_future(self._ask(address))] = address
                 return
-
-    async def _ask_one(self, address: str) -> T:
-        return await self._ask(address)
 
     async def _cancel_pending(self) -> None:
         for task in self._pending:
