@@ -299,7 +299,7 @@ class Agent:
         await self.describe()
 
     async def describe(self) -> None:
-        """Look at the machine, and have the managers learn what has changed."""
+        """Describe the machine, and report to the managers what has changed."""
         description = await self._executor.describe()
         if description.engine_error:  # the images are still there, and the managers compare others' claims with them
             description.images.extend(self.description.images)
@@ -307,7 +307,7 @@ class Agent:
         description.MergeFrom(await asyncio.to_thread(self._network.describe))
         self._network_condition = self._network.condition
         description.MergeFrom(self._network_condition)
-        description.network_problems.extend(_without(description.engine_error, self._network_problems))
+        description.network_problems.extend(_without_engine_error(description.engine_error, self._network_problems))
         if _is_about_the_same(description.disk, self.description.disk):
             description.disk.CopyFrom(self.description.disk)
         if description != self.description:
@@ -363,7 +363,7 @@ def _is_about_the_same(disk: Disk, reported: Disk) -> bool:
     return is_near and (disk.size_bytes, disk.is_full) == (reported.size_bytes, reported.is_full)
 
 
-def _without(engine_error: str, problems: Iterable[str]) -> list[str]:
+def _without_engine_error(engine_error: str, problems: Iterable[str]) -> list[str]:
     """The problems of the networks, without what the engine's error says already."""
     if not engine_error:
         return list(problems)
