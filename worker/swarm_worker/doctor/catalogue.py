@@ -1,4 +1,7 @@
-"""All checks of a machine, and those that decide whether it may become a node."""
+"""All checks of a machine, and those that decide whether it may become a node.
+
+A check is a function of a `Machine` that yields at least one finding if it applies.  It may block, and changes nothing.
+"""
 
 from collections.abc import Callable, Collection, Iterable
 from typing import TypeAlias
@@ -52,7 +55,7 @@ def refuse_unfit(machine: Machine, ignored: Collection[Subject]) -> None:
     checks = examine(machine, (subject for subject in ESSENTIAL if subject not in ignored))
     if failed := [check for check in checks if check.result == Check.RESULT_FAILURE]:
         flags = dict.fromkeys(f"--ignore-check {label(Check.Subject, check.subject)}" for check in failed)
-        raise JoinError(f"{' '.join(map(in_a_refusal, failed))} To continue all the same, add {' '.join(flags)}.")
+        raise JoinError(f"{' '.join(map(in_a_refusal, failed))} To continue anyway, add {' '.join(flags)}.")
 
 
 def in_a_refusal(check: Check) -> str:

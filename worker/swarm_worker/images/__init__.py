@@ -1,5 +1,4 @@
 """This node's images: those that it offers to other nodes, fetches from them, and removes.
 
-It is imported when an image is first missing or asked for.
-May import engine, tasks, transfers and manager_link.
+May import engine, tasks, transfers and manager_link.  It is imported when an image is first missing or asked for.
 """

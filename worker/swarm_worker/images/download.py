@@ -106,7 +106,7 @@ async def receive_in_order(layers: Sequence[Layer], pieces: AsyncGenerator[bytes
 
 
 async def read_manifest(read: Read, source: TransferSource, image_id: str, pace: Pace) -> ImageManifest:
-    """The manifest of an image, whose sizes are only the sender's word.
+    """The manifest of an image, whose sizes are unverified.
 
     Raises CallError, BadImageError and TooSlowError.
     """

@@ -42,7 +42,7 @@ class Supply:
         self._name = listed_name(name)
         self._progress = progress
         self._outcome = ""  # of the last search on other nodes
-        self._unconfirmed: set[str] = set()  # ids of what was fetched on a worker's word alone
+        self._unconfirmed: set[str] = set()  # ids of fetched images that only a worker vouches for
 
     async def run(self, pull: Callable[[], Awaitable[None]], *, trusts_workers: bool) -> None:
         """Have the image under its name; raises as `tasks.executor.ProvideImage` says."""

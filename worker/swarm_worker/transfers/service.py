@@ -54,7 +54,7 @@ class Transfers(Sender):
             node_id=source.node_id, ticket=source.ticket, part=part, offset=offset, omit_crc32=True
         )
         give_up_at = None
-        for channel in self._ways(source):
+        for channel in self._channels_to(source):
             try:
                 async with channel, aclosing(_data_of(channel, request)) as pieces:
                     async for data in pieces:
@@ -70,7 +70,7 @@ class Transfers(Sender):
             else:
                 return
 
-    def _ways(self, source: TransferSource) -> Iterator[grpc.aio.Channel]:
+    def _channels_to(self, source: TransferSource) -> Iterator[grpc.aio.Channel]:
         """A channel for each attempt: to the sender, then to one manager after the other."""
         if source.port and self._avoided_until.get(source.node_id, 0) <= time.monotonic():
             yield open_peer_channel(join_address(source.host, source.port), source.node_id, self._own())
