@@ -2,10 +2,8 @@
 
 import os
 import subprocess
-from collections.abc import Sequence
 
 import click
-from swarm_api.client.doctor import check_nodes
 from swarm_api.client.errors import AccessError, ClientError
 from swarm_api.doctor_pb2 import Check, CheckList
 from swarm_api.node_pb2 import JoinRequest
@@ -72,7 +70,8 @@ def doctor(
         checks = _of_this_machine(session, config_file, request)
     else:
         try:
-            checks = _of_cluster(session, nodes)
+            checks = [check for answer in session.client.check_nodes(nodes) for check in answer.checks]
+            checks.sort(key=lambda check: check.node)
         except ClientError as error:
             has_cluster = not isinstance(error, AccessError)
             if nodes or session.managers or session.context or (has_cluster and not local_node_id(session)):
@@ -87,12 +86,6 @@ def doctor(
         print_document({"ok": works, "checks": to_data(checks)}, session.format)
     if not works:
         raise click.exceptions.Exit(EXIT_FAILED)
-
-
-def _of_cluster(session: Session, nodes: Sequence[str]) -> list[Check]:
-    session.client.nodes.list()  # finds a manager that answers, or says why none does
-    answers = check_nodes(session.client.connection, nodes)
-    return sorted((check for answer in answers for check in answer.checks), key=lambda check: check.node)
 
 
 def _of_this_machine(session: Session, config_file: str | None, request: JoinRequest) -> list[Check]:

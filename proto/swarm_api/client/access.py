@@ -150,7 +150,8 @@ def find_access(
     if name:
         return _context_access(context(name, environ), addresses)
     if token := environ.get(TOKEN_VARIABLE):
-        return _token_access(token, addresses)
+        known, *pems = read_user_token(token)
+        return Access(tuple(Endpoint(address, Credentials(*pems)) for address in addresses or parse_addresses(known)))
     paths = NodePaths.find(state_dir, run_dir, environ)
     chosen = current_context(environ)
     access = _node_access(paths, addresses, may_be_worker=chosen is not None)
@@ -183,11 +184,6 @@ def _context_access(chosen: Context, addresses: tuple[str, ...]) -> Access:
         raise AccessError(f"The context {chosen.name!r} names no manager; give one with --manager HOST:PORT.")
     credentials = chosen.credentials()
     return Access(tuple(Endpoint(address, credentials) for address in known), chosen)
-
-
-def _token_access(token: str, addresses: tuple[str, ...]) -> Access:
-    known, *pems = read_user_token(token)
-    return Access(tuple(Endpoint(address, Credentials(*pems)) for address in addresses or parse_addresses(known)))
 
 
 def _node_access(paths: NodePaths, addresses: tuple[str, ...], *, may_be_worker: bool) -> Access | None:

@@ -195,7 +195,7 @@ class ManagerConnection:
                     attempts.note(index, error)
                 else:
                     self._preferred = index
-                    self.trusted_ca = _told_trust(call)
+                    self.trusted_ca = _trusted_ca(call)
                     self.on_answer()
                     return response
             attempts.pause()
@@ -246,7 +246,7 @@ class ManagerConnection:
         if first is None:
             first = self._reachable(attempts.deadline)
         count = len(self.endpoints)
-        return [index for step in range(count) if (index := (first + step) % count) not in attempts.hopeless]
+        return [index for step in range(count) if (index := (first + step) % count) not in attempts.excluded]
 
     def _reachable(self, deadline: float) -> int:
         count = len(self.endpoints)
@@ -256,7 +256,7 @@ class ManagerConnection:
         return 0 if found is None else order[found]
 
 
-def _told_trust(call: grpc.Call) -> str:
+def _trusted_ca(call: grpc.Call) -> str:
     """Which CA certificates the manager wants the caller to trust."""
     for key, value in call.trailing_metadata() or ():
         if key == TRUSTED_CA:
@@ -275,11 +275,11 @@ class _Attempts:
         self._started = time.monotonic()
         self.deadline = self._started + budget_s
         self._backoff_s = _BACKOFF_S[0]
-        self._said: dict[int, str] = {}
+        self._errors: dict[int, str] = {}
         self._unexplained: set[int] = set()  # endpoints to probe, because their error is new
-        self._found: dict[int, ProbeResult] = {}
-        self.hopeless: set[int] = set()
-        self._is_for_people = False  # another manager does not take the request from a node
+        self._probes: dict[int, ProbeResult] = {}
+        self.excluded: set[int] = set()  # endpoints on which another attempt cannot succeed
+        self._needs_user = False  # another manager does not take the request from a node
 
     def timeout_s(self) -> float:
         """How long the next attempt may take."""
@@ -290,10 +290,10 @@ class _Attempts:
         """Record an endpoint's error; raise the final error when the time is up."""
         self._in_doubt = self._in_doubt or (self._is_write and may_be_done(error))
         said = error.details() or error.code().name
-        if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED or index not in self._said:
-            if self._said.get(index) != said:
+        if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED or index not in self._errors:
+            if self._errors.get(index) != said:
                 self._unexplained.add(index)
-            self._said[index] = said  # keep a reason rather than "Deadline Exceeded"
+            self._errors[index] = said  # keep a reason rather than "Deadline Exceeded"
         if not self._has_time():
             raise self._conclusion() from None
 
@@ -303,8 +303,8 @@ class _Attempts:
         That one is restarting, or does not run.  The others see only this node's certificate.
         """
         if index and self._endpoints[0].is_local and error.code() is grpc.StatusCode.PERMISSION_DENIED:
-            self.hopeless.add(index)
-            self._is_for_people = True
+            self.excluded.add(index)
+            self._needs_user = True
             return True
         return False
 
@@ -316,12 +316,15 @@ class _Attempts:
     def pause(self) -> None:
         """After a round without a response: raise the final error if more attempts are useless, else wait briefly."""
         for index in self._unexplained:
-            self._diagnose(index)
+            left = max(self.deadline - time.monotonic(), 0.05)
+            self._probes[index] = probe(self._endpoints[index], min(_PROBE_TIMEOUT_S, left))
+            if self._probes[index].outcome.is_final:
+                self.excluded.add(index)
         self._unexplained.clear()
         now = time.monotonic()
-        refused = all(found.outcome is ProbeOutcome.REFUSED for found in self._found.values())
+        refused = all(found.outcome is ProbeOutcome.REFUSED for found in self._probes.values())
         timeout_s = min(self._budget_s, _REFUSED_TIMEOUT_S) if refused else self._budget_s
-        if now >= self._started + timeout_s or len(self.hopeless) == len(self._endpoints):
+        if now >= self._started + timeout_s or len(self.excluded) == len(self._endpoints):
             raise self._conclusion()
         time.sleep(min(self._backoff_s, max(self.deadline - now, 0)))
         self._backoff_s = min(self._backoff_s * 2, _BACKOFF_S[1])
@@ -332,30 +335,28 @@ class _Attempts:
         """Whether there is time for another attempt; one that is cut short could only leave a write in doubt."""
         return self.deadline - time.monotonic() >= min(_MIN_ATTEMPT_S, self._budget_s / 2)
 
-    def _diagnose(self, index: int) -> None:
-        left = max(self.deadline - time.monotonic(), 0.05)
-        found = probe(self._endpoints[index], min(_PROBE_TIMEOUT_S, left))
-        self._found[index] = found
-        if found.outcome.is_final:
-            self.hopeless.add(index)
-
     def _conclusion(self) -> ClientError:
         reason = self._reason()
         return _unknown(reason) if self._in_doubt else reason
 
     def _reason(self) -> ClientError:
-        for index in self._said:
-            if index not in self._found:
-                self._found[index] = probe(self._endpoints[index], 0.1)
-        own = self._found.get(0)
-        if self._is_for_people and (own is None or own.outcome is not ProbeOutcome.ANSWERS):
+        for index in self._errors:
+            if index not in self._probes:
+                self._probes[index] = probe(self._endpoints[index], 0.1)
+        own = self._probes.get(0)
+        if self._needs_user and (own is None or own.outcome is not ProbeOutcome.ANSWERS):
             return NoManagerError(
                 "This node's own manager does not answer, and the others take this request from people only: run it on "
                 "another manager, or with a context ('swarm-cli context')."
             )
-        outcomes = [found.outcome for found in self._found.values()]
+        outcomes = [found.outcome for found in self._probes.values()]
         if outcomes and all(outcome is ProbeOutcome.CERTIFICATE_REFUSED for outcome in outcomes):
-            return CertificateRefusedError(self._certificate_sentence())
+            address = self._endpoints[next(iter(self._probes))].address
+            return CertificateRefusedError(
+                f"The manager at {address} refuses our certificate: it has expired, was revoked, or is of another "
+                "cluster; make a new context ('swarm-cli context create') or token ('swarm-cli token create') on a "
+                "manager, or join again."
+            )
         if ProbeOutcome.NOT_YET_VALID in outcomes and ProbeOutcome.ANSWERS not in outcomes:
             return NoManagerError(f"No manager can be used: {self._list()}; check this machine's clock.")
         if outcomes and all(outcome.is_final for outcome in outcomes):
@@ -378,24 +379,16 @@ class _Attempts:
 
     def _list(self) -> str:
         lines = []
-        for index, found in self._found.items():
+        for index, found in self._probes.items():
             detail = f" ({found.detail})" if found.outcome is ProbeOutcome.SILENT and found.detail else ""
             endpoint = self._endpoints[index]
             where = f"this node's own manager ({endpoint.address})" if endpoint.is_local else endpoint.address
             lines.append(f"{where} {found.outcome.value}{detail}")
         return ", ".join(lines)
 
-    def _certificate_sentence(self) -> str:
-        index = next(iter(self._found))
-        return (
-            f"The manager at {self._endpoints[index].address} refuses our certificate: it has expired, was revoked, or "
-            "is of another cluster; make a new context ('swarm-cli context create') or token ('swarm-cli token create')"
-            " on a manager, or join again."
-        )
-
     def _no_quorum_sentence(self) -> str:
-        index = next(i for i, found in self._found.items() if found.outcome is ProbeOutcome.ANSWERS)
-        said = self._said[index].rstrip(".")
+        index = next(i for i, found in self._probes.items() if found.outcome is ProbeOutcome.ANSWERS)
+        said = self._errors[index].rstrip(".")
         if said == "Deadline Exceeded":
             said = "it does not answer in time"
         return (

@@ -40,11 +40,11 @@ from swarm_api.ca_pb2 import (
     SetPasswordRequest,
 )
 from swarm_api.ca_pb2_grpc import CaStub
-from swarm_api.client import resources, user_resources
+from swarm_api.client import resources
 from swarm_api.client.access import Access, find_access
 from swarm_api.client.audit_stream import read_audit
 from swarm_api.client.backup_stream import read_backup
-from swarm_api.client.channel import CALL_BUDGET_S, ManagerConnection
+from swarm_api.client.channel import CALL_BUDGET_S, ManagerConnection, answers_of
 from swarm_api.client.containers import Containers
 from swarm_api.client.context_renewal import is_outdated, renew
 from swarm_api.client.errors import ClientError
@@ -82,6 +82,7 @@ if TYPE_CHECKING:
     from swarm_api.client.upgrade import Upgrade
     from swarm_api.client.volumes import Volumes
     from swarm_api.client.watch import Watch
+    from swarm_api.doctor_pb2 import CheckList
 else:
 
     def __getattr__(name):
@@ -131,9 +132,9 @@ class Client:
         self.secrets = resources.Secrets(self.connection)
         self.configs = resources.Configs(self.connection)
         self.stacks = resources.Stacks(self.connection)
-        self.users = user_resources.Users(self.connection)
-        self.groups = user_resources.Groups(self.connection)
-        self.roles = user_resources.Roles(self.connection)
+        self.users = resources.Users(self.connection)
+        self.groups = resources.Groups(self.connection)
+        self.roles = resources.Roles(self.connection)
 
     @cached_property
     def registries(self) -> "Registries":
@@ -194,9 +195,9 @@ class Client:
         self.connection.close()
 
     def _renew_if_outdated(self) -> None:
-        """Get the context another certificate while the cluster's CA is replaced; else it would be locked out."""
+        """Renew the context's certificate while the cluster's CA is replaced; else it would be locked out."""
         context = self._access.context
-        if self._is_renewing or context is None or not is_outdated(self.connection, context):
+        if self._is_renewing or context is None or not is_outdated(self.connection):
             return
         self._is_renewing = True
         with contextlib.suppress(ClientError, OSError):  # the request itself was answered; the next one tries again
@@ -273,14 +274,14 @@ class Client:
     def create_join_token(
         self, role: "NodeRole.ValueType", *, valid_for_s: float | None = None, uses: int | None = None
     ) -> CreateJoinTokenResponse:
-        """Make a join token that ends by itself; its text is not shown again."""
+        """Make a join token that expires; its text is not shown again."""
         request = CreateJoinTokenRequest(role=role, uses=uses, request_id=new_id())
         if valid_for_s is not None:
             request.valid_for.FromTimedelta(timedelta(seconds=valid_for_s))
         return self.connection.call_on(lambda channel: CaStub(channel).CreateJoinToken, request)
 
     def limited_join_tokens(self) -> list[LimitedToken]:
-        """The join tokens with an end or a number of uses, without their texts."""
+        """The join tokens with an expiry or a number of uses, without their texts."""
         request = ListJoinTokensRequest()
         return list(self.connection.call_on(lambda channel: CaStub(channel).ListJoinTokens, request).tokens)
 
@@ -316,6 +317,15 @@ class Client:
         """
         self._find_manager()
         return read_backup(self.connection.stub(self.connection.current()))
+
+    def check_nodes(self, nodes: Iterable[str] = ()) -> "Iterator[CheckList]":
+        """The checks of `swarm-cli doctor` on these nodes, or on all, one node at a time."""
+        from swarm_api.doctor_pb2 import CheckNodesRequest
+        from swarm_api.doctor_pb2_grpc import DoctorStub
+
+        self.nodes.list()  # finds a manager that answers, or says why none does
+        stub = DoctorStub(self.connection.channel(self.connection.current()))
+        return answers_of(stub.CheckNodes(CheckNodesRequest(nodes=nodes)))
 
     def audit(
         self,

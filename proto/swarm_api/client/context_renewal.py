@@ -14,10 +14,10 @@ from swarm_api.ids import new_id
 from swarm_api.security.trust_digest import trust_digest
 
 
-def is_outdated(connection: ManagerConnection, context: Context | None) -> bool:
-    """Whether the manager that answered last wants the context to trust other CA certificates."""
+def is_outdated(connection: ManagerConnection) -> bool:
+    """Whether the manager that answered last wants the caller to trust other CA certificates."""
     endpoint = connection.endpoint
-    if context is None or not connection.trusted_ca or endpoint.credentials is None:
+    if not connection.trusted_ca or endpoint.credentials is None:
         return False
     return trust_digest(endpoint.credentials.ca_pem) != connection.trusted_ca
 

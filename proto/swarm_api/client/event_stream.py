@@ -36,15 +36,11 @@ def read_events(
                     return
         except grpc.RpcError as error:
             if error.code() is grpc.StatusCode.OUT_OF_RANGE and request.HasField("after"):
-                _begin_after(request, last_at)
+                # The cluster was restored, and positions count from the backup's: continue by time.
+                request.ClearField("after")
+                if last_at.seconds:
+                    request.since.FromNanoseconds(last_at.ToNanoseconds() + 1)
                 continue
             retries.failed(index, error)
         else:
             time.sleep(BACKOFF_S)  # the manager ended the stream because it is stopping
-
-
-def _begin_after(request: ReadEventsRequest, last_at: Timestamp) -> None:
-    """The cluster was restored, and positions count from the backup's: continue by time."""
-    request.ClearField("after")
-    if last_at.seconds:
-        request.since.FromNanoseconds(last_at.ToNanoseconds() + 1)

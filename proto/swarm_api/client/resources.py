@@ -14,16 +14,36 @@ from google.protobuf.message import Message
 from swarm_api import control_pb2 as api
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import ConflictError
-from swarm_api.client.listing import Listing
 from swarm_api.ids import new_id
-from swarm_api.kinds import CONFIG, NETWORK, SECRET, Kind, O
-from swarm_api.objects_pb2 import Config, Network, Node, Secret, Service, Task
+from swarm_api.kinds import CONFIG, GROUP, NETWORK, ROLE, SECRET, USER, Kind, O
+from swarm_api.objects_pb2 import Config, Group, Network, Node, Role, Secret, Service, Task, User
 from swarm_api.spec import modes
-from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec
+from swarm_api.specs_pb2 import (
+    ConfigSpec,
+    GroupSpec,
+    NetworkSpec,
+    NodeSpec,
+    RoleSpec,
+    SecretSpec,
+    ServiceSpec,
+    UserSpec,
+)
 from swarm_api.types_pb2 import Share, TaskState
 
 S = TypeVar("S", bound=Message)
+T = TypeVar("T")
 _EDIT_ATTEMPTS = 5
+
+
+class Listing(list[T]):
+    """The objects of the cluster's state at `version`.
+
+    To follow them without a gap, watch from there: `client.watch(["service"], resume_from=services.version)`.
+    """
+
+    def __init__(self, objects: Iterable[T], version: int) -> None:
+        super().__init__(objects)
+        self.version = version
 
 
 def make_filter(
@@ -415,3 +435,36 @@ class Stacks(_Resource):
             id=name, keep_services=keep, stop_grace_period=_duration(grace_s), request_id=new_id()
         )
         return list(self._connection.call(lambda stub: stub.RemoveStack, request).changes)
+
+
+class _Subjects(Collection[O, S]):
+    """Requests for a kind that decides what people may do."""
+
+    def update(self, subject: O, spec: S) -> O:
+        """Replace the spec; ConflictError when it changed since it was read."""
+        request = getattr(api, f"Update{self._name}Request")(
+            id=subject.id, version=subject.meta.version, spec=spec, request_id=new_id()
+        )
+        return self._object(self._call(f"Update{self._name}", request))
+
+    def edit(self, name: str, change: Callable[[S], None]) -> O:
+        """Read, change and write; retried after a conflict, so `change` may run several times."""
+        return edit(lambda: self.get(name), change, self.update)
+
+
+class Users(_Subjects[User, UserSpec]):
+    """Requests for users."""
+
+    _kind = USER
+
+
+class Groups(_Subjects[Group, GroupSpec]):
+    """Requests for groups of users."""
+
+    _kind = GROUP
+
+
+class Roles(_Subjects[Role, RoleSpec]):
+    """Requests for roles; the list has also those that every cluster has."""
+
+    _kind = ROLE

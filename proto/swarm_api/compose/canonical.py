@@ -212,16 +212,12 @@ def _size(value: Any) -> str:
     return str(value) if str(value) == "-1" else str(parse_size(value) or "")
 
 
-def _mode(value: Any) -> str:
-    return f"{parse_mode(value):04o}"
-
-
 def _references(value: list[Any]) -> list[dict[str, Any]]:
     found = []
     for item in value:
         reference = {"source": item} if isinstance(item, str) else dict(item)
         if "mode" in reference:
-            reference["mode"] = _mode(reference["mode"])
+            reference["mode"] = f"{parse_mode(reference['mode']):04o}"
         found.append(reference)
     return found
 

@@ -86,15 +86,6 @@ def partner_of(project: Project, service: Mapping[str, Any]) -> str | None:
     return name if kind == "service" else None
 
 
-def _why_not(mode: str) -> str:
-    if mode.startswith("container:"):
-        return (
-            f"'network_mode: {mode}' is not supported, because no service of the file has that 'container_name': write "
-            "'service:NAME'"
-        )
-    return f"'network_mode: {mode}' is not supported: name the network in 'networks'"
-
-
 def attachments(project: Project, names: Names, short: str, section: Section) -> list[NetworkAttachmentConfig]:
     """The networks a service attaches to; its short name is an alias in each, as in Docker."""
     partner = partner_of(project, project.services[short])
@@ -106,7 +97,10 @@ def attachments(project: Project, names: Names, short: str, section: Section) ->
     if partner is not None:
         return [NetworkAttachmentConfig(target=sharing(names.service(partner)))]
     if mode not in _OWN_NETWORKS:
-        raise section.error(_why_not(str(mode)), (*section.position, "network_mode"))
+        remedy = ": name the network in 'networks'"
+        if str(mode).startswith("container:"):
+            remedy = ", because no service of the file has that 'container_name': write 'service:NAME'"
+        raise section.error(f"'network_mode: {mode}' is not supported{remedy}", (*section.position, "network_mode"))
     further = _further_names(project, short, section)
     written: Any = section.take("networks") or [DEFAULT_NETWORK]
     wanted = dict.fromkeys(written) if isinstance(written, list) else written

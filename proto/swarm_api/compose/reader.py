@@ -226,15 +226,12 @@ class _Builder:
             raise self._error(node, "an alias contains itself")
         self._open.add(id(node))
         try:
-            return self._tagged(node, position)
+            if node.tag == "!reset":
+                return Reset()
+            value = self._value(node, position)
+            return Override(value) if node.tag == "!override" else value
         finally:
             self._open.discard(id(node))
-
-    def _tagged(self, node: yaml.Node, position: Position) -> Any:
-        if node.tag == "!reset":
-            return Reset()
-        value = self._value(node, position)
-        return Override(value) if node.tag == "!override" else value
 
     def _value(self, node: yaml.Node, position: Position) -> Any:
         if isinstance(node, yaml.MappingNode):

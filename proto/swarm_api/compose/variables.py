@@ -116,7 +116,7 @@ class _EnvParser:
         while self._take(" \t"):
             continue
         quote = self._text[self._at : self._at + 1]
-        if quote in ("'", '"') and quote:
+        if quote in ("'", '"'):
             return self._quoted(quote)
         end = self._line_end()
         value = self._text[self._at : end].partition(" #")[0].strip()

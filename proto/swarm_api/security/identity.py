@@ -249,7 +249,11 @@ def identify(
         _check_validity(certificate, now)
     not_after = certificate.not_valid_after_utc
     if any(is_signed_by(certificate, root) for root in _load_roots(ca_pem)):
-        return _member(certificate)
+        role = _attribute(certificate, NameOID.ORGANIZATIONAL_UNIT_NAME)
+        if role not in ROLES:
+            raise CertificateError(f"the certificate names the role {role!r}, which does not exist")
+        node_id = _attribute(certificate, NameOID.COMMON_NAME)
+        return Identity(node_id, role, _attribute(certificate, NameOID.ORGANIZATION_NAME), not_after)
     for role, anchor_pem in (anchors or {}).items():
         if any(is_signed_by(certificate, anchor) for anchor in _load_roots(anchor_pem)):
             return Identity("", role, "", not_after)
@@ -263,15 +267,6 @@ def _load_roots(ca_pem: bytes) -> list[x509.Certificate]:
         return x509.load_pem_x509_certificates(ca_pem)
     except (ValueError, x509.InvalidVersion) as error:
         raise CertificateError(f"the CA's certificate cannot be read: {error}") from error
-
-
-def _member(certificate: x509.Certificate) -> Identity:
-    role = _attribute(certificate, NameOID.ORGANIZATIONAL_UNIT_NAME)
-    if role not in ROLES:
-        raise CertificateError(f"the certificate names the role {role!r}, which does not exist")
-    node_id = _attribute(certificate, NameOID.COMMON_NAME)
-    cluster_id = _attribute(certificate, NameOID.ORGANIZATION_NAME)
-    return Identity(node_id, role, cluster_id, certificate.not_valid_after_utc)
 
 
 def _attribute(certificate: x509.Certificate, oid: x509.ObjectIdentifier) -> str:

@@ -23,13 +23,11 @@ def hash_password(password: str) -> str:
 def is_hash(text: str) -> bool:
     """Whether `hash_password` made the text; others could take any time and memory to compare."""
     try:
-        return len(text) <= _LONGEST_HASH and not _HASHER.check_needs_rehash(text) and _is_ours(text)
+        if len(text) > _LONGEST_HASH or _HASHER.check_needs_rehash(text):
+            return False
+        parameters = extract_parameters(text)
     except InvalidHashError:
         return False
-
-
-def _is_ours(text: str) -> bool:
-    parameters = extract_parameters(text)
     return (parameters.type, parameters.salt_len, parameters.hash_len) == (Type.ID, 16, 32)
 
 

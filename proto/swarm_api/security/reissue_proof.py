@@ -1,6 +1,6 @@
-"""Who a node with an ended certificate is: its old certificate, and a signature with its key.
+"""How a node with an expired certificate proves its identity: by that certificate, and a signature with its key.
 
-What is signed is the request for the new certificate, so the proof is of no use to anybody else: the answer holds a
+The node signs the request for the new certificate, so the proof is of no use to anyone else: the answer holds a
 certificate for a key that only the node has.
 """
 
@@ -19,7 +19,7 @@ def prove(old_key_pem: bytes, csr_pem: bytes) -> bytes:
 
 
 def proven_identity(old_certificate_pem: bytes, csr_pem: bytes, signature: bytes, ca_pem: bytes) -> Identity:
-    """Whose certificate that was, ended or not; CertificateError unless the CA issued it and its key signed."""
+    """The identity in the certificate, expired or not; CertificateError unless the CA issued it and its key signed."""
     identity = identify(old_certificate_pem, ca_pem)
     check_proof(old_certificate_pem, csr_pem, signature)
     return identity

@@ -43,13 +43,9 @@ def _expression(text: str) -> Callable[[str], bool]:
     try:
         compiled = re2.compile(text, _OPTIONS)
     except (re2.error, UnicodeEncodeError) as error:
-        raise PatternError(f"{text!r} is not a regular expression of RE2's syntax: {_reason(error)}.") from error
+        reason = error.args[0].decode(errors="replace") if isinstance(error.args[0], bytes) else str(error)
+        raise PatternError(f"{text!r} is not a regular expression of RE2's syntax: {reason}.") from error
     return lambda value: compiled.search(value) is not None
-
-
-def _reason(error: Exception) -> str:
-    reason = error.args[0]
-    return reason.decode(errors="replace") if isinstance(reason, bytes) else str(error)
 
 
 def _glob(text: str) -> Callable[[str], bool]:

@@ -10,7 +10,7 @@ from swarm_api.images.image_names import DIGEST
 from swarm_api.spec.templates import TemplateError, sample
 from swarm_api.spec.validation_common import MAX_TEXT_LENGTH, duration_problems
 from swarm_api.specs_pb2 import ContainerSpec
-from swarm_api.types_pb2 import FileTarget, HealthConfig, Mount
+from swarm_api.types_pb2 import HealthConfig, Mount
 
 # As github.com/distribution/reference has it.
 _PART = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
@@ -135,21 +135,17 @@ def _files(spec: ContainerSpec) -> Iterator[str]:
     secrets = [("secrets", ref.secret_id or ref.secret_name, ref.target) for ref in spec.secrets]
     configs = [("configs", ref.config_id or ref.config_name, ref.target) for ref in spec.configs]
     for field, source, target in (*secrets, *configs):
-        yield from _file(field, source, target)
+        if not source:
+            yield f"task.container.{field} has an entry without a name."
+        for name, number in (("uid", target.uid), ("gid", target.gid)):
+            if number and not _NUMBER.fullmatch(number):
+                yield f"task.container.{field} has the {name} {number!r} for {source}; use a number."
+        if target.mode > 0o7777:
+            yield f"task.container.{field} has the mode {target.mode:o} for {source}; the highest mode is 7777."
     for field, files in (("secrets", secrets), ("configs", configs)):
         for name, count in Counter(target.name for _, _, target in files).items():
             if count > 1 and name:
                 yield f"task.container.{field} puts {count} files at {name}."
-
-
-def _file(field: str, source: str, target: FileTarget) -> Iterator[str]:
-    if not source:
-        yield f"task.container.{field} has an entry without a name."
-    for name, number in (("uid", target.uid), ("gid", target.gid)):
-        if number and not _NUMBER.fullmatch(number):
-            yield f"task.container.{field} has the {name} {number!r} for {source}; use a number."
-    if target.mode > 0o7777:
-        yield f"task.container.{field} has the mode {target.mode:o} for {source}; the highest mode is 7777."
 
 
 def _health(check: HealthConfig) -> Iterator[str]:

@@ -15,26 +15,19 @@ _ZONE = re.compile(r"[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*")
 
 def job_problems(spec: ServiceSpec) -> Iterator[str]:
     """One sentence for each problem; none for a service that is not a job and has no schedule."""
-    if is_job(spec):
-        yield from _runs(spec)
-        parts = (("update", spec.HasField("update")), ("rollback", spec.HasField("rollback")))
-        for name in (name for name, is_there in parts if is_there):
+    if spec.HasField("replicated_job"):
+        total, at_once = spec.replicated_job.total_completions, spec.replicated_job.max_concurrent
+        if not 1 <= total <= MAX_REPLICAS:
+            yield f"replicated_job.total_completions is {total}; a job completes from 1 to {MAX_REPLICAS} times."
+        if at_once > MAX_REPLICAS:
+            yield f"replicated_job.max_concurrent is {at_once}; at most {MAX_REPLICAS} are allowed, and 0 means all."
+    for name in ("update", "rollback"):
+        if is_job(spec) and spec.HasField(name):
             yield f"The {name} settings have no effect on a job, whose tasks run to completion; remove them."
     if spec.HasField("schedule"):
         if not is_job(spec):
             yield "A schedule needs the mode replicated-job or global-job."
         yield from _schedule(spec.schedule, spec.HasField("global_job"))
-
-
-def _runs(spec: ServiceSpec) -> Iterator[str]:
-    if not spec.HasField("replicated_job"):
-        return
-    job = spec.replicated_job
-    total, at_once = job.total_completions, job.max_concurrent
-    if not 1 <= total <= MAX_REPLICAS:
-        yield f"replicated_job.total_completions is {total}; a job completes from 1 to {MAX_REPLICAS} times."
-    if at_once > MAX_REPLICAS:
-        yield f"replicated_job.max_concurrent is {at_once}; at most {MAX_REPLICAS} are allowed, and 0 means all."
 
 
 def _schedule(schedule: CronSchedule, is_global: bool) -> Iterator[str]:
