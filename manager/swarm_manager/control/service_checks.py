@@ -6,7 +6,7 @@ from shlex import quote
 from swarm_api.defaults import MAX_TASKS_SIZE_BYTES
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE
 from swarm_api.objects_pb2 import Service, UpdateStatus
-from swarm_api.spec.host_paths import folder_of, trespass
+from swarm_api.spec.host_paths import folder_of, forbidden_source
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.network_modes import is_network, shared_service
 from swarm_api.spec.privileges import privileges
@@ -203,5 +203,5 @@ def _what_runs_where(spec: ServiceSpec) -> tuple[object, ...]:
 
 def _other_folders(spec: ServiceSpec, roots: Sequence[str]) -> list[str]:
     """The folders outside of `roots` that the service mounts, without those that a command line cannot simply name."""
-    folders = (folder_of(mount) for mount in spec.task.container.mounts if trespass(mount, roots))
+    folders = (folder_of(mount) for mount in spec.task.container.mounts if forbidden_source(mount, roots))
     return [folder for folder in dict.fromkeys(folders) if folder and quote(folder) == folder]

@@ -51,7 +51,7 @@ def as_bind(mount: Mount) -> Mount:
     )
 
 
-def trespass(mount: Mount, roots: Iterable[str] | None = None, real: Callable[[str], str] = str) -> str:
+def forbidden_source(mount: Mount, roots: Iterable[str] | None = None, real: Callable[[str], str] = str) -> str:
     """The forbidden part of the node that the mount gives to the container, as users write it; empty: there is none.
 
     `roots`: the only folders that may be given; None: all but the cluster's and the engine's. `real` resolves links.
@@ -75,7 +75,7 @@ def trespass(mount: Mount, roots: Iterable[str] | None = None, real: Callable[[s
 def detour(written: Mount, expanded: Mount, roots: Iterable[str], real: Callable[[str], str]) -> str:
     """The forbidden place that only the mount's templates or symbolic links lead to; empty: there is none."""
     for allowed in (None, list(roots) or None):
-        if not trespass(written, allowed) and (place := trespass(expanded, allowed, real)):
+        if not forbidden_source(written, allowed) and (place := forbidden_source(expanded, allowed, real)):
             return real(place) if place == folder_of(expanded) else place
     return ""
 

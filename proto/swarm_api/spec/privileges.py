@@ -7,7 +7,7 @@ people who are not to have power over nodes at all.  `privileged` refuses nothin
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from swarm_api.spec.host_paths import trespass
+from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.specs_pb2 import ContainerSpec, PrivilegePolicy, TaskSpec
 
 #: Docker's default set, and what has power over nothing but the container's own memory and scheduling.
@@ -104,7 +104,7 @@ def _privileges(spec: ContainerSpec, roots: list[str] | None) -> Iterator[str]:
             yield f"{key} host"
     yield from (f"security_opt {option}" for option in spec.security_opt if not _is_harmless(option))
     for mount in spec.mounts:
-        if text := trespass(mount, roots):
+        if text := forbidden_source(mount, roots):
             yield f"volumes {text}"
         elif mount.bind_propagation in ("shared", "rshared"):
             yield f"volumes {mount.source} with propagation {mount.bind_propagation}"

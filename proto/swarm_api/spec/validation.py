@@ -29,7 +29,7 @@ from swarm_api.defaults import (
 from swarm_api.images.image_names import is_registry
 from swarm_api.naming import MAX_NAME_LENGTH, STACK_LABEL, name_error
 from swarm_api.objects_pb2 import NodeDescription
-from swarm_api.spec.host_paths import trespass
+from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.spec.permissions import permission_problems
 from swarm_api.spec.templates import data_template_problems
 from swarm_api.spec.validation_common import (
@@ -326,7 +326,7 @@ def _policies(spec: ClusterSpec) -> Iterator[str]:
         yield f"namespace_policies has more than one policy for {name}."
     for roots in (spec.bind_roots, *(one.bind_roots for one in spec.namespace_policies)):
         for root in roots:
-            if not root.startswith("/") or trespass(Mount(type=Mount.TYPE_BIND, source=root)):
+            if not root.startswith("/") or forbidden_source(Mount(type=Mount.TYPE_BIND, source=root)):
                 yield f"{root!r} cannot be opened to services: name an absolute path without the cluster's folders."
 
 

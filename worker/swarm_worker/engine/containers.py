@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from swarm_api import naming
 from swarm_api.objects_pb2 import NodeDescription, Task
-from swarm_api.spec.host_paths import folder_of, trespass
+from swarm_api.spec.host_paths import folder_of, forbidden_source
 from swarm_api.specs_pb2 import Hook
 from swarm_api.types_pb2 import Mount, RegistrySource
 
@@ -165,7 +165,7 @@ class DockerRuntime:
                         f"the volume {mount.source} is the folder {folder_of(there)} on this node, which the policy "
                         "restricted allows only to a service that names it: mount the folder instead"
                     )
-                if task.restricted and (disk := trespass(there)):
+                if task.restricted and (disk := forbidden_source(there)):
                     raise RefusedError(f"this node has the volume {disk}, which the policy restricted does not allow")
                 if folder_of(there):
                     refuse_detour(mount, there, task.bind_roots)
