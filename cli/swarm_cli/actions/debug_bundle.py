@@ -143,7 +143,8 @@ def _add_cluster(archive: _Archive, client: Client) -> None:
     archive.redactor = Redactor(_public(found))
     for name, meaning, _ in _STATE:
         if name in found:
-            data = to_data(_redacted(archive.redactor, found[name]), with_empty=False)
+            value, redact = found[name], archive.redactor.message
+            data = to_data(redact(value) if isinstance(value, Message) else list(map(redact, value)), with_empty=False)
             archive.add_redacted(f"{name}.json", format_document(data, "json"), meaning)
     with written.part("logs"):
         _add_logs(archive, client)
@@ -164,10 +165,6 @@ def _public(found: dict[str, Any]) -> Iterator[str]:
         yield from (name_of(service), service.spec.task.container.image)
     for node in found["nodes"].nodes if "nodes" in found else ():
         yield node_name(node)
-
-
-def _redacted(redactor: Redactor, found: Any) -> Any:
-    return redactor.message(found) if isinstance(found, Message) else [redactor.message(one) for one in found]
 
 
 def _latest_change(found: dict[str, Any]) -> datetime:

@@ -35,7 +35,10 @@ def provide_images(session: Session, conversion: Conversion, builder: Builder, *
     if wanted and request.dry_run:
         warn("A dry run builds nothing, so it does not show the tasks that a new image would replace.")
     elif wanted:
-        _try_out(session, request)
+        trial = DeployStackRequest()
+        trial.CopyFrom(request)
+        trial.dry_run = True
+        session.client.stacks.deploy(trial)  # what the managers refuse should not cost minutes of building
         for one, digest in build_all(session, wanted, builder):
             specs[one.service].task.container.image_pin = make_pin(one.image, digest)
 
@@ -74,11 +77,3 @@ def _must_build(pins: Pins, wanted: Build, spec: ServiceSpec, *, may: bool) -> b
         warn(f"No node has the image {wanted.image}, and it cannot be built without {wanted.dockerfile}.")
         return False
     return True
-
-
-def _try_out(session: Session, request: DeployStackRequest) -> None:
-    """What the managers refuse should not cost minutes of building."""
-    trial = DeployStackRequest()
-    trial.CopyFrom(request)
-    trial.dry_run = True
-    session.client.stacks.deploy(trial)

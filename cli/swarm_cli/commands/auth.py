@@ -3,12 +3,12 @@
 import click
 from swarm_api.control_pb2 import GetAccessResponse
 
+from swarm_cli.commands.users import roles_text
 from swarm_cli.errors import EXIT_FAILED
 from swarm_cli.flags.common import format_option
 from swarm_cli.flags.object_names import USER
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
-from swarm_cli.render.roles import roles_text
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
 

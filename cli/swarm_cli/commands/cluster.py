@@ -1,14 +1,13 @@
 """`init`, `join`, `leave`: making this machine a node, and back."""
 
 import contextlib
-from collections.abc import Iterator
 
 import click
 from swarm_api import defaults
 from swarm_api.addresses import outgoing_address
 from swarm_api.checks import ESSENTIAL
 from swarm_api.doctor_pb2 import Check
-from swarm_api.node_pb2 import InitRequest, JoinRequest, JoinResponse, LeaveRequest, OverlayEncryption, StatusRequest
+from swarm_api.node_pb2 import InitRequest, JoinRequest, JoinResponse, LeaveRequest, OverlayEncryption
 from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import NodeAvailability, NodeRole
 
@@ -26,7 +25,6 @@ from swarm_cli.session import Session, current
 _INIT_S = 120.0
 _JOIN_S = 60.0
 _LEAVE_S = 120.0
-_STATUS_S = 5.0
 
 availability_option = click.option(
     "--availability",
@@ -254,26 +252,20 @@ def leave(force: bool, yes: bool) -> None:
 
 
 def _ask_to_leave(session: Session, daemon: Daemon, *, is_manager: bool, yes: bool) -> None:
-    costs = [*_tasks_lost(daemon), *(_managers_lost(session) if is_manager else ())]
+    """Ask for confirmation if tasks will stop, or if the quorum will suffer."""
+    costs = []
+    if tasks := daemon.status().tasks:
+        costs.append(f"This node has {tasks} task{'s' if tasks > 1 else ''}, which will stop.")
+    if is_manager:
+        from swarm_api.client.errors import ClientError
+
+        from swarm_cli.actions.quorum_warning import cost_of_demotion
+
+        with contextlib.suppress(ClientError):  # without an answer from a manager the daemon reports the problem
+            if cost := cost_of_demotion(session.client.info(), [local_node_id(session)]):
+                costs.append(cost)
     if costs:
         ask(" ".join(costs), yes=yes)
-
-
-def _tasks_lost(daemon: Daemon) -> Iterator[str]:
-    tasks = daemon.call(lambda stub: stub.Status, StatusRequest(), _STATUS_S).tasks
-    if tasks:
-        yield f"This node has {tasks} task{'s' if tasks > 1 else ''}, which will stop."
-
-
-def _managers_lost(session: Session) -> Iterator[str]:
-    """What it means for the quorum; without an answer from a manager the daemon reports the problem."""
-    from swarm_api.client.errors import ClientError
-
-    from swarm_cli.actions.quorum_warning import cost_of_demotion
-
-    with contextlib.suppress(ClientError):
-        if cost := cost_of_demotion(session.client.info(), [local_node_id(session)]):
-            yield cost
 
 
 def with_port(address: str) -> str:

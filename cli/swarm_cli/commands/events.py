@@ -35,7 +35,7 @@ def events(since: datetime | None, until: datetime | None, filters: dict[str, li
     check_period(since, until)
     session = current()
     wanted = _event_filter(filters)
-    found = session.client.events(since=since, until=until, filter=wanted, on_gap=_say_what_is_missing)
+    found = session.client.events(since=since, until=until, filter=wanted, on_gap=_report_gap)
     for count, event in enumerate(found, start=1):
         if session.format == "table":
             line, color = event_line(event)
@@ -60,5 +60,5 @@ def _event_filter(filters: dict[str, list[str]]) -> EventFilter:
     )
 
 
-def _say_what_is_missing(oldest: Timestamp) -> None:
+def _report_gap(oldest: Timestamp) -> None:
     echo(f"Events from before {rfc3339(oldest)} are no longer kept.", err=True)

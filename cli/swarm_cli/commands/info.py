@@ -6,7 +6,7 @@ import click
 from swarm_api.client.errors import AccessError
 from swarm_api.control_pb2 import GetInfoResponse, ManagerInfo
 from swarm_api.epochs import election_of, epoch_of
-from swarm_api.node_pb2 import StatusRequest, StatusResponse
+from swarm_api.node_pb2 import StatusResponse
 from swarm_api.objects_pb2 import Reachability
 from swarm_api.states import quorum_of
 from swarm_api.text.enums import label
@@ -20,8 +20,6 @@ from swarm_cli.render.output import echo
 from swarm_cli.render.text import Cell, Column, Table, print_table
 from swarm_cli.render.times import minute, span
 from swarm_cli.session import current
-
-_STATUS_S = 5.0
 
 
 @click.command()
@@ -64,7 +62,7 @@ def _own_trouble(answer: GetInfoResponse) -> tuple[str, ...]:
     daemon = Daemon(node_paths(session))
     if local_node_id(session) != answer.node_id or not daemon.answers():
         return ()
-    status = daemon.call(lambda stub: stub.Status, StatusRequest(), _STATUS_S)
+    status = daemon.status()
     return () if status.connected or not status.last_error else (f"This node: {status.last_error}",)
 
 
@@ -74,7 +72,7 @@ def _show_own_node() -> bool:
     daemon = Daemon(node_paths(session))
     if not daemon.answers():
         return False
-    status = daemon.call(lambda stub: stub.Status, StatusRequest(), _STATUS_S)
+    status = daemon.status()
     if not status.node_id:
         return False
     if session.format != "table":

@@ -50,18 +50,14 @@ def list_(filters: dict[str, list[str]]) -> None:
     check_filter(filters, "availability", choices(NodeAvailability))
     session = current()
     listed = session.client.nodes.list_with_warnings(object_filter(filters))
-    nodes = [one for one in listed.nodes if _matches(one, filters)]
+    nodes = list(listed.nodes)
+    if roles := filters.get("role"):
+        nodes = [one for one in nodes if label(NodeRole, one.role) in roles]
+    if availabilities := filters.get("availability"):
+        nodes = [one for one in nodes if label(NodeAvailability, one.spec.availability) in availabilities]
     warnings = {one.id: listed.warnings[one.id] for one in nodes if one.id in listed.warnings}
     document = ListNodesResponse(nodes=nodes, warnings=warnings)
     session.show(document, lambda: node_table(nodes, local_node_id(session), warnings))
-
-
-def _matches(one: Node, filters: dict[str, list[str]]) -> bool:
-    role = label(NodeRole, one.role)
-    availability = label(NodeAvailability, one.spec.availability)
-    return ("role" not in filters or role in filters["role"]) and (
-        "availability" not in filters or availability in filters["availability"]
-    )
 
 
 @node.command("inspect")

@@ -8,6 +8,7 @@ from swarm_api.node_pb2 import RecoverRequest, RecoverResponse
 from swarm_cli.commands.unlocking import read_unlock_key, unlock_key_option
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import format_option
+from swarm_cli.local.consent import yes_option
 from swarm_cli.local.daemon import Daemon, local_node_id
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
@@ -26,7 +27,7 @@ Continue?"""
 )
 @click.option("--even-with-quorum", is_flag=True, help="Recover even if the other managers have a leader.")
 @unlock_key_option
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @click.option("--config", "config_file", metavar="FILE", help="Configuration file of the daemon.")
 @format_option
 def recover(
@@ -44,7 +45,10 @@ def recover(
     daemon = Daemon.of(session, config_file)
     if not local_node_id(session):
         raise CliError("This machine is not part of a cluster: run this on the manager that is left.")
-    _confirm(yes)
+    if not yes:
+        if not sys.stdin.isatty():
+            raise InputError("There is no terminal to ask for confirmation: give --yes.")
+        click.confirm(_QUESTION, abort=True, err=True)
     daemon.ensure_running()
     unlock_key = read_unlock_key() if asks_for_key else ""
     request = RecoverRequest(even_with_quorum=even_with_quorum, unlock_key=unlock_key)
@@ -53,14 +57,6 @@ def recover(
         print_document(made, session.format)
         return
     echo(_recovered(made))
-
-
-def _confirm(yes: bool) -> None:
-    if yes:
-        return
-    if not sys.stdin.isatty():
-        raise InputError("There is no terminal to ask for confirmation: give --yes.")
-    click.confirm(_QUESTION, abort=True, err=True)
 
 
 def _recovered(made: RecoverResponse) -> str:

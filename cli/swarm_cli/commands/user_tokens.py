@@ -4,7 +4,6 @@ import click
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.client.user_token import make_user_token
 from swarm_api.control_pb2 import ListUsersResponse
-from swarm_api.objects_pb2 import User, UserCertificate
 
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
 from swarm_cli.flags.object_names import USER
@@ -53,13 +52,10 @@ def list_() -> None:
     table = Table([Column(title) for title in ("ID", "USER", "FOR", "CREATED", "ENDS")])
     for user in users:
         for one in user.certificates:
-            _add(table, user, one)
+            ends = "revoked" if one.HasField("revoked_at") else minute(one.ends_at)
+            name = user.spec.annotations.name
+            table.add(one.fingerprint[:_ID_LENGTH], name, one.name, ago(one.issued_at), ends, of=one)
     current().show(ListUsersResponse(users=users), lambda: table)
-
-
-def _add(table: Table, user: User, one: UserCertificate) -> None:
-    ends = "revoked" if one.HasField("revoked_at") else minute(one.ends_at)
-    table.add(one.fingerprint[:_ID_LENGTH], user.spec.annotations.name, one.name, ago(one.issued_at), ends, of=one)
 
 
 @token.command("rm")

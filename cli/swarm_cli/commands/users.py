@@ -15,7 +15,6 @@ from swarm_cli.flags.param_type import ParamType
 from swarm_cli.local.password import read_password
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
-from swarm_cli.render.roles import roles_text
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
 
@@ -288,3 +287,8 @@ def update_role(name: str, added: tuple[Permission, ...], removed: tuple[Permiss
 
 role.add_command(_inspect("role", ROLE))
 role.add_command(_rm("role", ROLE, "Remove roles that no one has."))
+
+
+def roles_text(roles: Iterable[RoleBinding]) -> str:
+    """`deployer in shop, viewer`."""
+    return ", ".join(f"{one.role} in {one.namespace}" if one.namespace else one.role for one in roles)

@@ -30,11 +30,13 @@ from swarm_cli.session import Session
 
 if TYPE_CHECKING:
     import grpc
+    from swarm_api.node_pb2 import StatusResponse
     from swarm_api.node_pb2_grpc import NodeControlStub
 
 _SYSTEMD = Path("/run/systemd/system")
 _START_S = 20.0
 _STOP_S = 20.0
+_STATUS_S = 5.0
 _POLL_INTERVAL_S = 0.02
 _Request = TypeVar("_Request")
 _Response = TypeVar("_Response")
@@ -122,6 +124,12 @@ class Daemon:
         except grpc.RpcError:
             return False
         return True
+
+    def status(self) -> "StatusResponse":
+        """The node's status; DaemonError when the daemon does not answer."""
+        from swarm_api.node_pb2 import StatusRequest
+
+        return self.call(lambda stub: stub.Status, StatusRequest(), _STATUS_S)
 
     def call(
         self,

@@ -7,15 +7,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from swarm_api.defaults import CONFIG_FILE, SYSTEMD_UNIT
-from swarm_api.node_pb2 import StatusRequest
 
 from swarm_cli.errors import DaemonError
 from swarm_cli.local.daemon import Daemon, local_node_id, node_paths
 from swarm_cli.render.document import format_document
 from swarm_cli.render.plain_data import to_data
 from swarm_cli.session import Session
-
-_STATUS_S = 5.0
 
 
 def machine_report(session: Session, log_lines: int) -> Iterator[tuple[str, str]]:
@@ -40,7 +37,7 @@ def _status(daemon: Daemon) -> str:
     if not daemon.answers():
         return format_document({"error": "The daemon (swarm-worker) does not answer."}, "json")
     try:
-        return format_document(to_data(daemon.call(lambda stub: stub.Status, StatusRequest(), _STATUS_S)), "json")
+        return format_document(to_data(daemon.status()), "json")
     except DaemonError as error:
         return format_document({"error": str(error)}, "json")
 

@@ -56,11 +56,12 @@ def task_table(
             if task.status.container.paused and not is_over(task)
             else state_name(task.status.state).capitalize()
         )
+        name = naming.task_name(task, node_name(task.node_id, nodes) or task.id[:12])
         loss = _loss(task, nodes)
         most = _SHORT if slot in explained else _LONG
         table.add(
             task.id if whole else task.id[:12],
-            _name(task, nodes, is_older=slot == previous),
+            f" \\_ {name}" if slot == previous else name,
             short_image(task.spec.container.image) if not whole else task.spec.container.image,
             *version,
             node_name(task.node_id, nodes),
@@ -87,11 +88,6 @@ def _outdated(tasks: Iterable[Task]) -> dict[str, set[int]]:
         if old := {version for version, task in by_version.items() if container_fields(task.spec) != newest}:
             outdated[service_id] = old
     return outdated
-
-
-def _name(task: Task, nodes: Mapping[str, Node], *, is_older: bool) -> str:
-    name = naming.task_name(task, node_name(task.node_id, nodes) or task.id[:12])
-    return f" \\_ {name}" if is_older else name
 
 
 def _loss(task: Task, nodes: Mapping[str, Node]) -> str:

@@ -61,7 +61,8 @@ def print_table(table: Table, *, wide: bool = False) -> None:
 
         console = Console(highlight=False)
         if wide:
-            console = Console(highlight=False, width=max(console.width, _full_width(table)))
+            full_width = max(map(len, plain_lines(table)), default=0)
+            console = Console(highlight=False, width=max(console.width, full_width))
         shown = fitting(table, console.width)
         console.print(rich_table(shown, console.width))
         if hidden := _hidden(table, shown):
@@ -69,11 +70,6 @@ def print_table(table: Table, *, wide: bool = False) -> None:
         return
     for line in plain_lines(table):
         echo(line)
-
-
-def _full_width(table: Table) -> int:
-    """How wide the table is when nothing is cut or wrapped."""
-    return max(map(len, plain_lines(table)), default=0)
 
 
 def _hidden(table: Table, shown: Table) -> list[str]:

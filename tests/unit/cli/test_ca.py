@@ -9,7 +9,6 @@ from swarm_api.objects_pb2 import Cluster
 from swarm_api.security.identity import ROLE_SERVER, identify, new_key_and_csr, utc_now
 from swarm_api.security.trust_digest import trust_digest
 from swarm_api.types_pb2 import NodeState
-from swarm_cli.actions import ca_rotation
 from swarm_manager.ca import rotation
 from swarm_manager.ca.pki import issue_from_csr
 from swarm_manager.ca.trust import TrustSource
@@ -45,7 +44,7 @@ def test_rotating_the_ca_follows_the_steps(cluster: ServedCluster, swarm: Run, m
         if cluster.cluster.root_ca.HasField("rotation"):
             advance(cluster)
 
-    monkeypatch.setattr(ca_rotation.time, "sleep", go_on)
+    monkeypatch.setattr("time.sleep", go_on)
     done = swarm("ca", "rotate")
     assert done.err.splitlines() == [
         "1/3 nodes learn to trust the new CA: 0 of 1",
