@@ -59,7 +59,7 @@ ENTRIES = {
     "backup": Entry(f"{_COMMANDS}.backup:backup", "Back up the cluster's state to an encrypted file.", "Cluster"),
     "restore": Entry(f"{_COMMANDS}.backup:restore", "Restore a cluster from a backup.", "Cluster"),
     "recover": Entry(
-        f"{_COMMANDS}.recover:recover", "Recover a cluster that lost its quorum from this manager.", "Cluster"
+        f"{_COMMANDS}.recover:recover", "Recover from a loss of quorum, using this manager's state.", "Cluster"
     ),
     "join-token": Entry(f"{_COMMANDS}.join_token:join_token", "Print or rotate a join token.", "Cluster"),
     "ca": Entry(f"{_COMMANDS}.ca:ca", "Manage the cluster's certificate authority.", "Cluster"),
@@ -71,18 +71,18 @@ ENTRIES = {
     "rebalance": Entry(f"{_COMMANDS}.node:rebalance", "Rebalance tasks across the nodes.", "Cluster"),
     "events": Entry(f"{_COMMANDS}.events:events", "Stream events from the cluster.", "Cluster"),
     "audit": Entry(f"{_COMMANDS}.audit:audit", "Show and verify the audit log.", "Cluster"),
-    "doctor": Entry(f"{_COMMANDS}.doctor:doctor", "Check machines and the paths between them.", "Cluster"),
+    "doctor": Entry(f"{_COMMANDS}.doctor:doctor", "Check machines and their connectivity.", "Cluster"),
     "debug": Entry(f"{_COMMANDS}.debug:debug", "Collect information for troubleshooting.", "Cluster"),
     "up": Entry(f"{_COMMANDS}.project:up", "Deploy the compose file in this folder.", _PROJECT),
     "ps": Entry(f"{_COMMANDS}.project:ps", "List the project's tasks.", _PROJECT),
     "logs": Entry(f"{_COMMANDS}.project:logs", "Print the logs of the project's containers.", _PROJECT),
     "scale": Entry(f"{_COMMANDS}.project:scale", "Scale the project's services.", _PROJECT),
     "stop": Entry(f"{_COMMANDS}.project:stop", "Stop the project's tasks.", _PROJECT),
-    "start": Entry(f"{_COMMANDS}.project:start", "Start the project's tasks again.", _PROJECT),
+    "start": Entry(f"{_COMMANDS}.project:start", "Start the project's stopped tasks.", _PROJECT),
     "restart": Entry(f"{_COMMANDS}.project:restart", "Replace the project's tasks.", _PROJECT),
     "kill": Entry(f"{_COMMANDS}.project:kill", "Send a signal to the project's tasks.", _PROJECT),
-    "pause": Entry(f"{_COMMANDS}.project:pause", "Freeze the project's tasks.", _PROJECT),
-    "unpause": Entry(f"{_COMMANDS}.project:unpause", "Let the project's paused tasks continue.", _PROJECT),
+    "pause": Entry(f"{_COMMANDS}.project:pause", "Pause the project's tasks.", _PROJECT),
+    "unpause": Entry(f"{_COMMANDS}.project:unpause", "Unpause the project's tasks.", _PROJECT),
     "port": Entry(f"{_COMMANDS}.project:port", "Show where a service's port is published.", _PROJECT),
     "build": Entry(f"{_COMMANDS}.project_images:build", "Build the project's images.", _PROJECT),
     "pull": Entry(f"{_COMMANDS}.project_images:pull", "Pull the project's images.", _PROJECT),
@@ -91,12 +91,10 @@ ENTRIES = {
     "ls": Entry(f"{_COMMANDS}.project:ls", "List the projects in the cluster.", _PROJECT),
     "down": Entry(f"{_COMMANDS}.project:down", "Remove the project from the cluster.", _PROJECT),
     "exec": Entry(f"{_COMMANDS}.exec:exec_", "Run a command in a task's container.", "Containers"),
-    "attach": Entry(f"{_COMMANDS}.exec:attach", "Connect to a task's process.", "Containers"),
+    "attach": Entry(f"{_COMMANDS}.exec:attach", "Attach to a task's main process.", "Containers"),
     "run": Entry(f"{_COMMANDS}.exec:run", "Run a command with a service's configuration.", "Containers"),
     "cp": Entry(f"{_COMMANDS}.cp:cp", "Copy files into or out of a task's container.", "Containers"),
-    "port-forward": Entry(
-        f"{_COMMANDS}.port_forward:port_forward", "Forward ports of this machine to a task.", "Containers"
-    ),
+    "port-forward": Entry(f"{_COMMANDS}.port_forward:port_forward", "Forward local ports to a task.", "Containers"),
     "top": Entry(f"{_COMMANDS}.top:top", "Watch the cluster, or list the processes of a task.", "Containers"),
     "stats": Entry(f"{_COMMANDS}.stats:stats", "Show the resource usage of containers.", "Containers"),
     "service": Entry(f"{_COMMANDS}.service:service", "Manage services.", "Objects"),
@@ -108,16 +106,16 @@ ENTRIES = {
     "volume": Entry(f"{_COMMANDS}.volume:volume", "Manage volumes.", "Objects"),
     "secret": Entry(f"{_COMMANDS}.data_objects:secret", "Manage secrets.", "Objects"),
     "config": Entry(f"{_COMMANDS}.config:config", "Manage configs, or print the compose file.", "Objects"),
-    "registry": Entry(f"{_COMMANDS}.registry:registry", "Manage logins to registries.", "Objects"),
+    "registry": Entry(f"{_COMMANDS}.registry:registry", "Manage registry logins.", "Objects"),
     "user": Entry(f"{_COMMANDS}.users:user", "Manage users.", "Access"),
     "group": Entry(f"{_COMMANDS}.users:group", "Manage groups of users.", "Access"),
     "role": Entry(f"{_COMMANDS}.users:role", "Manage roles.", "Access"),
-    "token": Entry(f"{_COMMANDS}.user_tokens:token", "Manage tokens of users, for CI.", "Access"),
-    "auth": Entry(f"{_COMMANDS}.auth:auth", "Show who you are and what you may do.", "Access"),
+    "token": Entry(f"{_COMMANDS}.user_tokens:token", "Manage user tokens.", "Access"),
+    "auth": Entry(f"{_COMMANDS}.auth:auth", "Inspect your identity and permissions.", "Access"),
     "login": Entry(f"{_COMMANDS}.login:login", "Log in to a cluster with a password.", "Client"),
     "context": Entry(f"{_COMMANDS}.context:context", "Manage contexts.", "Client"),
     "completion": Entry(f"{_COMMANDS}.completion:completion", "Generate a shell completion script.", "Client"),
-    "version": Entry(f"{_COMMANDS}.version:version", "Show the client's and the manager's version.", "Client"),
+    "version": Entry(f"{_COMMANDS}.version:version", "Show the client and manager versions.", "Client"),
 }
 
 
@@ -154,19 +152,23 @@ def _print_version(ctx: click.Context, param: click.Parameter, value: bool) -> N
     metavar="FORMAT",
     default="table",
     show_default=True,
-    help="Output format: table, json, yaml, jsonpath=PATH, or a template such as '{{.Name}}'. Commands that read "
-    "accept it, too.",
+    help="Output format: table, json, yaml, jsonpath=PATH, or a template such as '{{.Name}}'. Commands that print "
+    "data also accept it.",
 )
 @click.option(
-    "--state-dir", metavar="DIR", help="Node's data directory. Default: $RAFTSWARM_STATE_DIR, or /var/lib/raftswarm."
+    "--state-dir",
+    metavar="DIR",
+    help="Data directory of the node. Default: $RAFTSWARM_STATE_DIR, or /var/lib/raftswarm.",
 )
 @click.option(
-    "--run-dir", metavar="DIR", help="Node's socket directory. Default: $RAFTSWARM_RUN_DIR, or /run/raftswarm."
+    "--run-dir", metavar="DIR", help="Socket directory of the node. Default: $RAFTSWARM_RUN_DIR, or /run/raftswarm."
 )
-@click.option("--file", "-f", "files", multiple=True, metavar="FILE", help="Compose file, for a project's commands.")
-@click.option("--project-name", "-p", metavar="NAME", help="Stack name, for a project's commands.")
-@click.option("--profile", "profiles", multiple=True, help="Compose profile, for a project's commands.")
-@click.option("--env-file", "env_files", multiple=True, metavar="FILE", help="Variables, for a project's commands.")
+@click.option("--file", "-f", "files", multiple=True, metavar="FILE", help="Compose file (project commands only).")
+@click.option("--project-name", "-p", metavar="NAME", help="Project name (project commands only).")
+@click.option("--profile", "profiles", multiple=True, help="Profile to enable (project commands only).")
+@click.option(
+    "--env-file", "env_files", multiple=True, metavar="FILE", help="Environment file (project commands only)."
+)
 @click.option(
     "--version",
     is_flag=True,

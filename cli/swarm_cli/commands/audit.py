@@ -34,31 +34,31 @@ class _ListsByDefault(click.Group):
 
 @click.group(cls=_ListsByDefault)
 def audit() -> None:
-    """Show who changed what, who read what is confidential, and who was refused.
+    """Show and verify the audit log of changes, confidential reads and denied requests.
 
     Without a command, list the records: 'swarm-cli audit --since 1d' is 'swarm-cli audit ls --since 1d'.
     """
 
 
 @audit.command("ls")
-@click.option("--since", type=MOMENT, help="Show records from this time on: 1d (ago), or 2026-12-17T09:00 (UTC).")
-@click.option("--until", type=MOMENT, help="Show records up to this time.")
-@click.option("--user", "-u", default="", metavar="NAME", help="Show what this user or node did.")
 @click.option(
-    "--kind", "-k", default="", type=click.Choice(("", *KIND_OF_NOUN)), help="Show changes of this kind of object."
+    "--since", type=MOMENT, help="Show records since a timestamp (2026-12-17T09:00, UTC) or a relative time (1d)."
 )
-@click.option("--name", "-n", default="", help="Show changes of objects with this name.")
-@click.option("--failed", is_flag=True, help="Show only what was refused or failed.")
-@click.option("--follow", "-f", is_flag=True, help="Continue with new records until interrupted.")
+@click.option("--until", type=MOMENT, help="Show records until this time.")
+@click.option("--user", "-u", default="", metavar="NAME", help="Filter by user or node.")
+@click.option("--kind", "-k", type=click.Choice(list(KIND_OF_NOUN)), help="Filter by object kind.")
+@click.option("--name", "-n", default="", metavar="NAME", help="Filter by object name.")
+@click.option("--failed", is_flag=True, help="Show only denied or failed requests.")
+@click.option("--follow", "-f", is_flag=True, help="Follow new records until interrupted.")
 @reading_options
 @wide_option
-def list_records(follow: bool, **wanted: Any) -> None:
+def list_records(follow: bool, kind: str | None, **wanted: Any) -> None:
     """List the records of the audit log, oldest first.
 
-    With --follow, each is one line; with --format json, a line with a JSON object, with yaml a document.
+    With --follow, each record is one line, or one document with --format yaml.
     """
     session = current()
-    records = map(json.loads, session.client.audit(follow=follow, **wanted))
+    records = map(json.loads, session.client.audit(follow=follow, kind=kind or "", **wanted))
     if follow:
         for record in records:
             if session.format == "table":
@@ -72,9 +72,9 @@ def list_records(follow: bool, **wanted: Any) -> None:
 
 
 @audit.command()
-@click.option("--follow", "-f", is_flag=True, help="Continue with new records until interrupted.")
+@click.option("--follow", "-f", is_flag=True, help="Follow new records until interrupted.")
 def export(follow: bool) -> None:
-    """Print all records as JSON lines, with the digests that 'audit verify' checks."""
+    """Print all records as JSON lines, for 'audit verify'."""
     for line in current().client.audit(follow=follow):
         echo(line.decode())
 
@@ -82,10 +82,10 @@ def export(follow: bool) -> None:
 @audit.command()
 @click.argument("files", nargs=-1, metavar="[FILE|-]...")
 def verify(files: tuple[str, ...]) -> None:
-    """Check that no record was changed or removed, in the cluster or in exported files.
+    """Verify the integrity of the audit log or of exported files.
 
-    Name rotated files in their order, the oldest first. To compare a file with the cluster, let the cluster's records
-    follow: 'swarm-cli audit export | swarm-cli audit verify FILE -'.
+    List rotated files oldest first. To compare a file with the cluster, append the cluster's records: 'swarm-cli audit
+    export | swarm-cli audit verify FILE -'.
     """
     chain = AuditChain()
     if not files:

@@ -17,7 +17,7 @@ _ROOT = "root on a manager, who may do everything"
 
 @click.group()
 def auth() -> None:
-    """Show who you are and what you may do."""
+    """Inspect your identity and permissions."""
 
 
 @auth.command("whoami")
@@ -38,11 +38,13 @@ def whoami() -> None:
 @click.argument("kind", required=False)
 @click.argument("name", required=False, default="")
 @click.option("--list", "-l", "show_all", is_flag=True, help="List all permissions.")
-@click.option("--user", type=USER, default="", metavar="NAME", help="Answer for another user.")
+@click.option("--user", type=USER, default="", metavar="NAME", help="Check the permissions of another user.")
 @format_option
 @click.pass_context
 def can_i(ctx: click.Context, verb: str | None, kind: str | None, name: str, show_all: bool, user: str) -> None:
-    """Check whether you may do something, and exit with 0 or 1.
+    """Check whether an action is allowed.
+
+    The exit code is 0 if it is, and 1 if not.
 
     \b
         swarm-cli auth can-i update service shop_web

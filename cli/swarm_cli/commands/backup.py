@@ -52,8 +52,9 @@ def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> 
     """Back up the cluster's state to an encrypted file, or to standard output (-).
 
     The backup is a consistent snapshot of services, networks, secrets, configs, stacks, nodes, tokens, settings and the
-    cluster's certificate authority; the cluster keeps working meanwhile. Store the passphrase elsewhere: without it the
-    file is worthless, and anyone who has both can join your cluster. 'swarm-cli restore' makes a cluster from it.
+    cluster's certificate authority; the cluster keeps running during the backup. Store the passphrase separately: the
+    file cannot be restored without it, and anyone who has both can join your cluster. Use 'swarm-cli restore' to create
+    a cluster from the file.
     """
     if check:
         head = read_backup(file, read_passphrase(passphrase_file, is_new=False))
@@ -111,7 +112,7 @@ def _contents(head: BackupHead) -> str:
     "--advertise-address",
     "--advertise-addr",
     metavar="HOST[:PORT]",
-    help="Address by which other machines reach this one. Default: that of the default route.",
+    help="Address to advertise to other nodes. Default: the default route's address.",
 )
 @listen_option
 @data_path_option
@@ -122,7 +123,7 @@ def _contents(head: BackupHead) -> str:
     default=f"{defaults.NODES_DUE_AFTER_S:.0f}s",
     show_default=True,
     metavar="DURATION",
-    help="How long to wait for the old nodes; then their tasks run elsewhere.",
+    help="Time to wait for the old nodes before rescheduling their tasks.",
 )
 @config_option
 @format_option
@@ -138,8 +139,8 @@ def restore(
 ) -> None:
     """Create a cluster from a backup, with this machine as its only manager.
 
-    The new cluster has the identity of the old one, so the old nodes can come back, with what runs on them: run
-    'swarm-cli rejoin HOST:PORT' on each. Old managers come back as workers; those that do not must stay switched off.
+    The new cluster has the identity of the old one, so the old nodes can rejoin with their containers: run 'swarm-cli
+    rejoin HOST:PORT' on each. Old managers rejoin as workers. Keep old managers that do not rejoin switched off.
     """
     session = current()
     refuse_second(local_node_id(session))

@@ -35,11 +35,11 @@ def ca() -> None:
 @click.option("--detach", "-d", is_flag=True, help="Exit immediately instead of waiting for the nodes.")
 @wait_limits
 def rotate(force: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Replace the CA while the cluster runs.
+    """Rotate the CA of a running cluster.
 
-    All nodes and contexts in use get new certificates, and the old CA is trusted no more. Join tokens change, and
-    users' tokens must be made again. While the CA is being replaced, this command follows the progress, and --force
-    ends the wait for nodes that are down.
+    All nodes and contexts in use get new certificates, and the old CA is no longer trusted. Join tokens change, and
+    user tokens must be recreated. If a rotation is in progress, this command follows it; use --force to stop waiting
+    for nodes that are down.
     """
     session = current()
     session.client.rotate_ca(force=force)
@@ -57,7 +57,7 @@ def rotate(force: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
 @ca.command("status")
 @format_option
 def status() -> None:
-    """Show whether the CA is being replaced, and which nodes that waits for."""
+    """Show the progress of a CA rotation."""
     session = current()
     found = session.client.ca_rotation()
 

@@ -31,7 +31,7 @@ availability_option = click.option(
     type=click.Choice(["active", "pause", "drain"]),
     default="active",
     show_default=True,
-    help="Whether this machine runs containers: active does; pause and drain do not.",
+    help="Availability of the node; only active nodes accept tasks.",
 )
 config_option = click.option("--config", "config_file", metavar="FILE", help="Configuration file of the daemon.")
 
@@ -49,14 +49,14 @@ ignore_option = click.option(
     multiple=True,
     type=click.Choice([label(Check.Subject, subject) for subject in ESSENTIAL]),
     metavar="CHECK",
-    help="Continue although this check of 'swarm-cli doctor' fails; repeatable.",
+    help="Ignore a failure of this 'swarm-cli doctor' check; repeatable.",
 )
 data_path_option = click.option(
     "--data-path-address",
     "--data-path-addr",
     metavar="HOST|INTERFACE",
     default="",
-    help="Address of this machine for the traffic of overlay networks. Default: the advertised one.",
+    help="Address or interface for overlay network traffic. Default: the advertised address.",
 )
 
 
@@ -65,7 +65,7 @@ data_path_option = click.option(
     "--advertise-address",
     "--advertise-addr",
     metavar="HOST[:PORT]",
-    help=f"Address by which others reach this machine. Default: that of the default route, port {defaults.API_PORT}.",
+    help=f"Address to advertise to other nodes. Default: the default route's address, port {defaults.API_PORT}.",
 )
 @listen_option
 @data_path_option
@@ -100,13 +100,12 @@ data_path_option = click.option(
     type=click.Choice(["on", "off", "auto"]),
     default="auto",
     show_default=True,
-    help="Encrypt the traffic of overlay networks between nodes. auto: if this machine has wg, and WireGuard in its "
-    "kernel.",
+    help="Encrypt overlay network traffic between nodes. auto: if wg and kernel WireGuard are available.",
 )
 @click.option(
     "--ipv6",
     is_flag=True,
-    help="Publish ports on the nodes' IPv6 addresses, too. Implied by an IPv6 --advertise-address.",
+    help="Also publish ports on the nodes' IPv6 addresses. Implied by an IPv6 --advertise-address.",
 )
 @click.option("--autolock", is_flag=True, help="Require the unlock key when a manager starts.")
 @availability_option
@@ -130,8 +129,8 @@ def init(
 ) -> None:
     """Create a cluster with this machine as its first manager.
 
-    Starts the node's daemon (under systemd where it runs), makes the cluster's certificate authority, and
-    prints the command that joins other machines.
+    Starts the node's daemon (as a systemd unit, if available), creates the cluster's certificate authority, and prints
+    the command to join other machines.
     """
     session = current()
     daemon = Daemon.of(session, config_file)
@@ -229,14 +228,14 @@ def join(
     "--force",
     "-f",
     is_flag=True,
-    help="Leave even if that costs the quorum or no manager answers; also removes damaged files.",
+    help="Leave even if the quorum is lost or no manager answers; also removes damaged files.",
 )
 @yes_option
 def leave(force: bool, yes: bool) -> None:
     """Remove this machine from its cluster.
 
-    Its containers stop, and its identity and data are deleted. The daemon stops too, if 'init' or 'join' started it.
-    Asks if the node has tasks, or if no other manager may fail afterwards.
+    Its containers stop, and its identity and data are deleted. The daemon also stops if 'init' or 'join' started it.
+    Prompts for confirmation if the node has tasks, or if the cluster could not tolerate a manager failure afterwards.
     """
     session = current()
     daemon = Daemon.of(session)

@@ -15,7 +15,7 @@ from swarm_cli.session import current
 @click.command()
 @reading_options
 def versions() -> None:
-    """Show the cluster's version, and those of its nodes."""
+    """Show the cluster and node versions."""
     session = current()
     cluster = str(cluster_version(session.client.cluster()))
     nodes = sorted((node_name(one), node_version(one)) for one in session.client.nodes.list() if not has_left(one))
@@ -28,9 +28,9 @@ def versions() -> None:
 @click.command()
 @consent.yes_option
 def finalize(yes: bool) -> None:
-    """End an upgrade: turn on the new release's features.
+    """Finalize an upgrade and enable the new release's features.
 
-    All nodes must run the new release. Afterwards none can go back to the previous one.
+    All nodes must run the new release. Afterwards, nodes cannot be downgraded.
     """
     consent.ask("Afterwards no node can go back to the previous release.", yes=yes)
     echo(f"The cluster is at version {current().client.upgrade.finalize()}.")

@@ -34,11 +34,11 @@ def context() -> None:
 
 @context.command("create")
 @click.argument("name")
-@click.option("--user", metavar="NAME", help="Whom the certificate is for. Default: yourself.")
+@click.option("--user", metavar="NAME", help="User to create the certificate for. Default: the current user.")
 def create(name: str, user: str | None) -> None:
     """Create a context with a new certificate.
 
-    The context may do what its user may do. On a manager, root is the user 'admin'.
+    The context has its user's permissions. On a manager, root is the user 'admin'.
     """
     from swarm_api.security.identity import new_key_and_csr
 
@@ -82,7 +82,7 @@ def list_() -> None:
 @click.argument("name", required=False)
 @format_option
 def show(name: str | None) -> None:
-    """Show a context; default: the current one."""
+    """Show a context, by default the current one."""
     from swarm_api.security.identity import identify
     from swarm_api.security.join_token import IdentityError
 

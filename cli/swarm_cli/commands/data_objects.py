@@ -70,11 +70,11 @@ def _create(kind: _Kind) -> click.Command:
 
 
 def _update(kind: _Kind) -> click.Command:
-    text = f"""Replace the data of a {kind.noun}, and update its users.
+    text = f"""Replace the data of a {kind.noun}, and update its services.
 
-    The command waits until the services that use it run with it. The data comes from a file, or from standard input
-    (-). The new version takes over the name, and tasks are replaced as their service's update settings say. The old
-    version is kept as long as a service can roll back to it. Prints the new version's ID.
+    The command waits until those services converge. The data comes from a file, or from standard input
+    (-). The new version takes over the name, and tasks are replaced according to their service's update settings. The
+    old version is kept as long as a service can roll back to it. Prints the new version's ID.
     """
 
     @click.command("update", help=text)

@@ -26,14 +26,14 @@ def debug() -> None:
     help="File to write, which must not exist. Default: raftswarm-debug-TIME.tar.gz in this folder.",
 )
 def bundle(output: Path | None) -> None:
-    """Write an archive about the cluster for a support request.
+    """Write a diagnostic archive for a support request.
 
-    It has versions, settings, the state of all objects, the events of the last day, and the last log lines of
-    Raftswarm's own programs on each node. Values of secrets, configs and environment variables, commands, and what
-    looks like a credential are left out. Names and addresses are not: look through it before you send it.
+    The archive contains versions, settings, the state of all objects, the events of the last day, and each node's
+    recent Raftswarm logs. It omits commands, anything that looks like a credential, and the values of secrets, configs
+    and environment variables. It includes names and addresses: review it before you send it.
 
-    Without a quorum it has what one manager knows; without any manager, what this machine knows. What could not be read
-    is named on standard error and in the archive, and the exit code is then 4.
+    Without a quorum, it contains one manager's local state; without any manager, only this machine's data. Parts that
+    cannot be read are listed on standard error and in the archive, and the exit code is 4.
     """
     path = output or Path(f"raftswarm-debug-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.tar.gz")
     written = write_bundle(current(), path)

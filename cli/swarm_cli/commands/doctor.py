@@ -30,7 +30,13 @@ from swarm_cli.session import Session, current
     help="Check whether this machine can join the cluster of the manager at HOST.",
 )
 @token_options
-@click.option("--advertise-address", "--advertise-addr", metavar="HOST[:PORT]", default="", help="As for 'join'.")
+@click.option(
+    "--advertise-address",
+    "--advertise-addr",
+    metavar="HOST[:PORT]",
+    default="",
+    help="Address to advertise, as for 'join'.",
+)
 @listen_option
 @data_path_option
 @config_option
@@ -45,12 +51,12 @@ def doctor(
     listen_address: str,
     data_path_address: str,
 ) -> None:
-    """Check that machines have what a node needs, and print the remedies.
+    """Check that machines meet the requirements for a node, and print remedies.
 
     Checks all nodes, which also probe each other's ports. On a worker, on a machine that is not a node yet, and when no
     manager answers, it checks this machine. Nothing is changed. The exit code is 1 if a check fails.
 
-    With --before-join, give the token and the addresses that 'join' will get.
+    With --before-join, specify the same token and addresses as for 'join'.
     """
     session = current()
     has_token = token is not None or token_file is not None

@@ -19,18 +19,20 @@ _FILTERS = ("type", "event", "name", "service", "node", "stack")
 
 
 @click.command()
-@click.option("--since", type=MOMENT, help="Begin at this time: 2h (ago), or 2026-12-17T09:00 (UTC).")
-@click.option("--until", type=MOMENT, help="Exit at this time instead of waiting for further events; 0s is now.")
+@click.option(
+    "--since", type=MOMENT, help="Show events since a timestamp (2026-12-17T09:00, UTC) or a relative time (2h)."
+)
+@click.option("--until", type=MOMENT, help="Stream events until this time; 0s is now.")
 @filter_option(_FILTERS)
 @click.option("--limit", type=Number(min=1), help="Exit after this many events.")
 @reading_options
 def events(since: datetime | None, until: datetime | None, filters: dict[str, list[str]], limit: int | None) -> None:
-    """Show what happens in the cluster, until interrupted.
+    """Stream events from the cluster until interrupted.
 
-    With --since, begin with what has happened. To see only that, add '--until 0s'.
+    Use --since to include past events. To show only past events, add '--until 0s'.
 
-    A filter may hold several values: '--filter type=task,node'. With --format json each event is one line with a JSON
-    object, with yaml a document.
+    A filter may hold several values: '--filter type=task,node'. With --format json, each event is one line; with
+    --format yaml, it is one document.
     """
     check_period(since, until)
     session = current()

@@ -52,12 +52,12 @@ def image() -> None:
 @quiet_option
 @wide_option
 @filter_option(("reference", "node", "dangling"))
-@click.option("--no-trunc", is_flag=True, help="Do not shorten IDs and digests.")
+@click.option("--no-trunc", is_flag=True, help="Do not truncate output.")
 def list_(repository: str, filters: dict[str, list[str]], no_trunc: bool) -> None:
     """List images, with the nodes that have them.
 
     REPOSITORY may be a pattern, such as 'shop-*'. A tag 'sha256-...' is the digest that a service was pinned to. An
-    image is IN USE if a container has it, or a service or an earlier version of one names it.
+    image is IN USE if a container, a service or an earlier version of a service uses it.
     """
     session, dangling = current(), is_dangling(filters)
     node_ids = {session.client.nodes.get(name).id for name in filters.get("node", ())}
@@ -99,7 +99,7 @@ def _matches(name: str, patterns: Iterable[str]) -> bool:
 @click.argument("names", nargs=-1, required=True, metavar="IMAGE...")
 @format_option
 def inspect(names: tuple[str, ...]) -> None:
-    """Show images as each node has them."""
+    """Show detailed information on images, for each node."""
     nodes = list_images(current())
     copies = [copy for name in names for copy in _copies(nodes, name)]
     if is_template(form := current().format):
@@ -126,11 +126,11 @@ def push(names: tuple[str, ...]) -> None:
 
 @image.command("rm")
 @click.argument("names", nargs=-1, required=True, metavar="IMAGE...")
-@click.option("--force", "-f", is_flag=True, help="Also remove images that a rollback or an ended task has.")
+@click.option("--force", "-f", is_flag=True, help="Also remove images that are kept for a rollback or a stopped task.")
 def remove(names: tuple[str, ...], force: bool) -> None:
     """Remove images from all nodes.
 
-    An image that has other names only loses this one. With its ID, or the start of that, it loses all.
+    An image with several tags is only untagged. Specify its ID or an ID prefix to remove all tags.
     """
     nodes = list_images(current())
 
@@ -154,12 +154,14 @@ def remove(names: tuple[str, ...], force: bool) -> None:
 
 
 @image.command("prune")
-@click.option("--all", "-a", "everything", is_flag=True, help="Also remove images that others put on the nodes.")
-@click.option("--yes", "-y", "--force", "-f", is_flag=True, help="Do not ask for confirmation; needed in scripts.")
+@click.option(
+    "--all", "-a", "everything", is_flag=True, help="Also remove unused images that the cluster does not manage."
+)
+@click.option("--yes", "-y", "--force", "-f", is_flag=True, help="Do not prompt for confirmation.")
 def prune(everything: bool, yes: bool) -> None:
-    """Remove unused images that the cluster put on the nodes.
+    """Remove unused images that the cluster manages.
 
-    Images of containers, of services and of their earlier versions stay.
+    Images used by containers, services or earlier versions of services are kept.
     """
     whose = ", also those that were built or loaded by hand," if everything else " that the cluster brought"
     ask(f"Unused images{whose} will be removed from all nodes, even if no registry has them.", yes=yes)

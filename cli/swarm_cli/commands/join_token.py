@@ -10,7 +10,7 @@ from swarm_api.types_pb2 import NodeRole
 
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
-from swarm_cli.flags.param_type import DURATION
+from swarm_cli.flags.param_type import DURATION, Number
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
@@ -27,7 +27,7 @@ def token_options(command: _Command) -> _Command:
     command = click.option(
         "--token-file",
         metavar="FILE|-",
-        help="Read the join token from a file or standard input, so that it is in no process list.",
+        help="Read the join token from a file or standard input, to keep it out of the process list.",
     )(command)
     return click.option("--token", metavar="TOKEN", help="Join token; 'swarm-cli join-token' on a manager prints it.")(
         command
@@ -70,8 +70,8 @@ class _CommandFirst(click.Group):
 def join_token() -> None:
     """Manage join tokens.
 
-    'worker' and 'manager' print the command that joins a machine with a permanent token. 'create' makes a token that
-    ends by itself. A token is a password: anyone who has it can join the cluster.
+    'worker' and 'manager' print the command that joins a machine with a permanent token. 'create' creates a token that
+    expires. A token is a password: anyone who has it can join the cluster.
     """
 
 
@@ -106,14 +106,14 @@ for _role in _ROLES:
 
 @join_token.command("create")
 @click.option("--role", type=click.Choice(_ROLES), default="worker", show_default=True, help="Role of the nodes.")
-@click.option("--for", "valid_for", type=DURATION, help="How long the token is valid, such as 2h.")
-@click.option("--uses", type=click.IntRange(1, 1_000_000), help="How many machines may join with it.")
+@click.option("--for", "valid_for", type=DURATION, help="Validity period of the token, such as 2h.")
+@click.option("--uses", type=Number(1, 1_000_000), help="Maximum number of machines that can join with the token.")
 @click.option("--quiet", "-q", is_flag=True, help="Print only the token.")
 @format_option
 def create(role: str, valid_for: Any, uses: int | None, quiet: bool) -> None:
-    """Create a join token that ends by itself.
+    """Create a join token that expires.
 
-    Give --for, --uses, or both. The token is shown only now.
+    Specify --for, --uses, or both. The token is shown only once.
     """
     if valid_for is None and uses is None:
         raise click.UsageError("give --for DURATION, --uses NUMBER, or both")
@@ -135,7 +135,7 @@ def create(role: str, valid_for: Any, uses: int | None, quiet: bool) -> None:
 @quiet_option
 @wide_option
 def list_() -> None:
-    """List the join tokens that 'create' made."""
+    """List expiring join tokens."""
     session = current()
     tokens = session.client.limited_join_tokens()
 
@@ -153,7 +153,7 @@ def list_() -> None:
 @join_token.command("rm")
 @click.argument("ids", nargs=-1, required=True, metavar="ID...")
 def remove(ids: tuple[str, ...]) -> None:
-    """Remove join tokens that 'create' made."""
+    """Remove expiring join tokens."""
 
     def act(token_id: str) -> None:
         current().client.remove_join_token(token_id)

@@ -18,17 +18,19 @@ from swarm_cli.render.output import echo
 
 @click.command()
 @click.argument("address", metavar="HOST[:PORT]")
-@click.option(
-    "--user", "-u", metavar="NAME", help="Your name in the cluster. Default: as the last time, or you are asked."
-)
+@click.option("--user", "-u", metavar="NAME", help="User name. Default: the user of the last login, or a prompt.")
 @click.option("--name", metavar="CONTEXT", help="Name of the context. Default: HOST.")
-@click.option("--ca-digest", metavar="DIGEST", help="What 'swarm-cli ca status' shows as CA; without it you are asked.")
+@click.option(
+    "--ca-digest",
+    metavar="DIGEST",
+    help="Expected CA digest, from 'swarm-cli ca status'. Default: prompt for confirmation.",
+)
 @click.option("--password-stdin", is_flag=True, help="Read the password from standard input.")
 def login(address: str, user: str | None, name: str | None, ca_digest: str | None, password_stdin: bool) -> None:
     """Log in to a cluster with a password.
 
-    This creates a context that is valid for a day, or renews it. An admin gives you a password with 'swarm-cli user
-    passwd'.
+    This creates a context that is valid for a day, or renews it. An administrator sets your password with 'swarm-cli
+    user passwd'.
     """
     from swarm_api.client.login import log_in, presented_ca
     from swarm_api.security.identity import new_key

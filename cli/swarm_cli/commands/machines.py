@@ -50,8 +50,8 @@ _package_option = click.option(
     "paths",
     multiple=True,
     type=click.Path(exists=True, path_type=Path),
-    help="Debian package of Raftswarm, or a folder with some; repeatable. Default: those in this folder, in dist/, "
-    "and where the last ones were.",
+    help="Debian package of Raftswarm, or a folder of packages; repeatable. Default: this folder, dist/, and the last "
+    "used location.",
 )
 _timeout_option = click.option(
     "--timeout",
@@ -99,7 +99,7 @@ def _install_options(command: _Command) -> _Command:
         type=click.Choice(["install", "present"]),
         default="install",
         show_default=True,
-        help="Install and start Docker where that is needed, or require that it runs.",
+        help="Install and start Docker if needed, or require a running Docker engine.",
     )(_package_option(command))
 
 
@@ -108,7 +108,7 @@ def _install_options(command: _Command) -> _Command:
 @click.option(
     "--managers",
     type=Number(min=1),
-    help="How many managers the cluster has: an odd number. Default: 3, or 1 with fewer machines.",
+    help="Number of managers; must be odd. Default: 3, or 1 with fewer machines.",
 )
 @click.option("--name", metavar="NAME", help=f"Name of the cluster and of its context. Default: {_DEFAULT_NAME}.")
 @click.option(
@@ -116,7 +116,7 @@ def _install_options(command: _Command) -> _Command:
     "--advertise-addr",
     type=ParamType("address", _parse_ip),
     metavar="IP[:PORT]",
-    help="Address of the first machine in the network that the nodes are to use. Default: the one that ssh reaches.",
+    help="Address that the first machine advertises to other nodes. Default: the address that ssh connects to.",
 )
 @_install_options
 @_ssh_options
@@ -128,10 +128,10 @@ def up(
     only_print: bool,
     **given: Any,
 ) -> None:
-    """Make machines a cluster, over ssh.
+    """Create a cluster on remote machines, over ssh.
 
     Installs Docker and Raftswarm where they are missing, creates the cluster on the first machine, joins the others,
-    and makes it the current context. The first machines become managers. It does only what is missing: run it again
+    and makes it the current context. The first machines become managers. Completed steps are skipped: run it again
     after a failure, or with more machines.
     """
     if managers is not None and managers % 2 == 0:
@@ -191,8 +191,8 @@ def remove(
 ) -> None:
     """Remove machines from the cluster, over ssh.
 
-    Their tasks move to other nodes first. Docker, Raftswarm and volumes stay on them. Asks before a change after which
-    no other manager may fail.
+    Their tasks move to other nodes first. Docker, Raftswarm and volumes are kept. Prompts for confirmation if the
+    cluster could not tolerate a manager failure afterwards.
     """
     inventory = _inventory()
     _, unreachable = connections.reach(names)
@@ -220,8 +220,8 @@ def remove(
 def down(yes: bool, connections: Machines, only_print: bool) -> None:
     """Delete the cluster, over ssh.
 
-    All machines that 'up' or 'add' were given leave it: their containers stop, and the cluster's state and its context
-    are deleted. Docker, Raftswarm and volumes stay on them.
+    All machines set up with 'up' or 'add' leave the cluster: their containers stop, and the cluster's state and its
+    context are deleted. Docker, Raftswarm and volumes are kept.
     """
     inventory = _inventory()
     names = list(inventory.machines)
@@ -258,9 +258,9 @@ def upgrade(
 ) -> None:
     """Install another version of Raftswarm, over ssh.
 
-    Takes the newest package to all machines, or to those that are named, one at a time: followers, the leader, then
-    workers. Containers keep running. It stops at a node that does not come back; run it again to continue, or with the
-    old package to go back.
+    Installs the newest package on all machines, or on the named ones, one at a time: followers, the leader, then
+    workers. Containers keep running. The command stops if a node does not become ready; run it again to continue, or
+    with the old package to roll back.
     """
     inventory = _inventory()
     if not (packages := _packages(inventory, paths)):

@@ -81,8 +81,8 @@ def network_table(networks: list[Network]) -> Table:
 @click.option("--gateway", metavar="ADDRESS", help="Router of a macvlan network.")
 @click.option("--ip-range", metavar="CIDR", help="Allocate container addresses from this part of the IPv4 subnet.")
 @click.option("--internal", is_flag=True, help="Restrict external access to the network.")
-@click.option("--attachable", is_flag=True, help="Let containers join that 'docker run' starts on a node.")
-@click.option("--ipv6", is_flag=True, help="Give containers and services IPv6 addresses, too.")
+@click.option("--attachable", is_flag=True, help="Allow containers started with 'docker run' to attach.")
+@click.option("--ipv6", is_flag=True, help="Enable IPv6 addresses for containers and services.")
 @click.option("--opt", "-o", multiple=True, type=PAIR, metavar="KEY[=VALUE]", help=_OPTION_HELP)
 @click.option("--label", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Add a label.")
 def create(
@@ -124,7 +124,7 @@ def inspect(names: tuple[str, ...]) -> None:
 @click.option("--ipv6", "-6", is_flag=True, help="Use the IPv6 addresses of HOST.")
 @format_option
 def trace(source: str, destination: str, ipv6: bool) -> None:
-    """Find out where the way from a task to a host breaks, and why.
+    """Diagnose the network path from a task to a host.
 
     HOST is a name or an address, as the task's container would use it; PORT is a TCP port. The image needs no tools.
     The exit code is 1 if a stage is broken.

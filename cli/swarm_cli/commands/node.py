@@ -83,7 +83,7 @@ def ps(names: tuple[str, ...], **options: Any) -> None:
 @click.argument("names", nargs=-1, required=True, type=NODE, metavar="NODE...")
 @log_options
 def logs(names: tuple[str, ...], **options: Any) -> None:
-    """Print the logs of Raftswarm's own programs on nodes, in order of time."""
+    """Print the Raftswarm logs of nodes."""
     show_logs(current(), LogSelection(nodes=names), **options)
 
 
@@ -99,8 +99,8 @@ def logs(names: tuple[str, ...], **options: Any) -> None:
 @click.option("--label-add", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Add or update a node label.")
 @click.option("--label-rm", multiple=True, metavar="KEY", help="Remove a node label.")
 @click.option("--hostname", metavar="NAME", help="Host name in the cluster; empty for the machine's own.")
-@click.option("--cpus", type=CPUS, help="Use at most this many CPUs for reservations; 0 for all.")
-@click.option("--memory", type=SIZE, help="Use at most this much memory for reservations, such as 8g; 0 for all.")
+@click.option("--cpus", type=CPUS, help="Maximum number of CPUs that tasks can reserve; 0 for all.")
+@click.option("--memory", type=SIZE, help="Maximum memory that tasks can reserve, such as 8g; 0 for all.")
 @click.option("--accept", is_flag=True, help="Accept the host name, address and resources that the machine reports.")
 @yes_option
 def update(
@@ -210,7 +210,7 @@ def promote(names: tuple[str, ...]) -> None:
 def demote(names: tuple[str, ...], yes: bool) -> None:
     """Demote managers to workers.
 
-    Asks before a change after which no other manager may fail.
+    Prompts for confirmation if the cluster could not tolerate a manager failure afterwards.
     """
     _ask_for_demotion(names, yes=yes)
     _set_role(names, NodeRole.NODE_ROLE_WORKER, "demoted to a worker")
@@ -239,8 +239,8 @@ def _set_role(names: tuple[str, ...], role: NodeRole.ValueType, done: str) -> No
 @click.option(
     "--compromised",
     is_flag=True,
-    help="Someone else controls the node: replace the CA, the join tokens and the unlock key, and list what else to "
-    "change.",
+    help="Treat the node as compromised: rotate the CA, the join tokens and the unlock key, and list other "
+    "exposed credentials.",
 )
 @format_option
 def remove(names: tuple[str, ...], force: bool, compromised: bool) -> None:

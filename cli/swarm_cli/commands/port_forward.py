@@ -14,9 +14,9 @@ _PORTS = range(65536)
 @click.command("port-forward")
 @click.argument("target", metavar="TASK|SERVICE[.SLOT]")
 @click.argument("ports", nargs=-1, required=True, metavar="[LOCAL:]REMOTE...")
-@click.option("--address", default="127.0.0.1", show_default=True, help="Address of this machine to listen on.")
+@click.option("--address", default="127.0.0.1", show_default=True, help="Local address to listen on.")
 def port_forward(target: str, ports: tuple[str, ...], address: str) -> None:
-    """Forward ports of this machine to a task until interrupted.
+    """Forward local ports to a task until interrupted.
 
     The task needs no published port, and its process may listen on localhost only. With LOCAL 0, any free port is used.
 

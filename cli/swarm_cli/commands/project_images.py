@@ -34,13 +34,13 @@ from swarm_cli.session import current
 @project_options
 @click.option("--build-arg", "args", multiple=True, metavar="NAME[=VALUE]", help="Set a build argument.")
 @click.option("--ssh", multiple=True, metavar="default|ID=PATH", help="Let the build use an ssh agent or key.")
-@click.option("--no-cache", is_flag=True, help="Run all steps again.")
-@click.option("--pull", "fresh", is_flag=True, help="Look for newer base images.")
+@click.option("--no-cache", is_flag=True, help="Do not use the build cache.")
+@click.option("--pull", "fresh", is_flag=True, help="Always attempt to pull newer base images.")
 @click.option("--push", "then_push", is_flag=True, help="Push the images to their registries afterwards.")
-@click.option("--node", default="", metavar="NODE", help="Node that builds. Default: the same one for each build.")
+@click.option("--node", default="", metavar="NODE", help="Node to build on. Default: the same node for every build.")
 @local_option
-@click.option("--timeout", type=DURATION, help=f"Time that a node gives each build. Default: {BUILD_TIMEOUT_S // 60}m.")
-@click.option("--quiet", "-q", is_flag=True, help="Do not print the progress.")
+@click.option("--timeout", type=DURATION, help=f"Maximum time for each build. Default: {BUILD_TIMEOUT_S // 60}m.")
+@click.option("--quiet", "-q", is_flag=True, help="Suppress progress output.")
 def build(
     services: tuple[str, ...],
     project: ProjectChoice,
@@ -80,13 +80,13 @@ def build(
 @click.command()
 @some_services
 @project_options
-@click.option("--ignore-buildable", is_flag=True, help="Leave out the images that the file can build.")
+@click.option("--ignore-buildable", is_flag=True, help="Ignore images that can be built.")
 @click.option("--ignore-pull-failures", is_flag=True, help="Only warn about images that cannot be pulled.")
 @click.option("--quiet", "-q", is_flag=True, help="Do not print the digests.")
 def pull(
     services: tuple[str, ...], project: ProjectChoice, ignore_buildable: bool, ignore_pull_failures: bool, quiet: bool
 ) -> None:
-    """Bring the latest images of this folder's compose project into the cluster.
+    """Pull the latest images of this folder's compose project into the cluster.
 
     No service changes until the next 'up'. SERVICE is a name in the compose file. Default: all services.
     """
@@ -123,8 +123,8 @@ def pull(
 def push(services: tuple[str, ...], project: ProjectChoice) -> None:
     """Push the images that this folder's compose project has built to their registries.
 
-    As in compose, that concerns services with both 'build' and 'image'. SERVICE is a name in the compose file. Default:
-    all services.
+    Only services with both 'build' and 'image' are pushed. SERVICE is a name in the compose file. Default: all
+    services.
     """
     _refuse_images(services, "'swarm-cli image push' copies an image to the nodes")
     _push(_converted(project, services), services)

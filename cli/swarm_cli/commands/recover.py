@@ -33,11 +33,11 @@ Continue?"""
 def recover(
     force_new_cluster: bool, even_with_quorum: bool, asks_for_key: bool, yes: bool, config_file: str | None
 ) -> None:
-    """Recover a cluster that lost its quorum from this manager.
+    """Recover from a loss of quorum, using this manager's state.
 
-    This manager becomes the only one and keeps its state: services, secrets, nodes, tokens. Workers find it by
-    themselves, and their containers keep running. Former managers that come back become workers; promote them to have
-    redundant managers again.
+    This manager becomes the only one and keeps its state: services, secrets, nodes, tokens. Workers reconnect
+    automatically, and their containers keep running. Former managers that return become workers; promote them to
+    restore redundancy.
     """
     session = current()
     if not force_new_cluster:

@@ -25,7 +25,7 @@ _namespace = click.option(
 
 @click.group()
 def registry() -> None:
-    """Manage logins to registries."""
+    """Manage registry logins."""
 
 
 @registry.command()

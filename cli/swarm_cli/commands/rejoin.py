@@ -30,7 +30,7 @@ _REJOIN_S = 90.0
 @click.option(
     "--from-own-data",
     is_flag=True,
-    help="Issue the certificate from this manager's own data, if those of all managers have expired.",
+    help="Issue the certificate from this manager's data; use when all managers' certificates have expired.",
 )
 @unlock_key_option
 @config_option
@@ -46,7 +46,7 @@ def rejoin(
     asks_for_key: bool,
     config_file: str | None,
 ) -> None:
-    """Bring this node back into its cluster.
+    """Reconnect this node to its cluster.
 
     Give HOST:PORT if the managers' addresses changed, --token if this node's certificate expired while the machine was
     off, and --advertise-address if this machine's own address changed. Containers keep running.

@@ -165,7 +165,7 @@ def ps(names: tuple[str, ...], **options: Any) -> None:
 @click.argument("names", nargs=-1, required=True, type=SERVICE, metavar="SERVICE|TASK...")
 @log_options
 def logs(names: tuple[str, ...], **options: Any) -> None:
-    """Print the logs of services or tasks, in order of time."""
+    """Print the logs of services or tasks."""
     show_logs(current(), LogSelection(services=names), **options)
 
 
@@ -237,7 +237,7 @@ def scale(targets: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float)
 @click.option(
     "--if-version",
     type=Number(min=1),
-    help="Update only if this is the service's current version, as 'service history' prints it.",
+    help="Update only if this is the service's current version; see 'service history'.",
 )
 @click.option(
     "--canary",
@@ -260,7 +260,7 @@ def update(
 ) -> None:
     """Update a service, and wait until it converges.
 
-    The command ends when all tasks run with the changes, or says why they do not.
+    The command exits when all tasks are updated, or reports why they are not.
     """
     session = current()
     if rollback:

@@ -34,7 +34,7 @@ def stop(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) ->
 @_names
 @wait_options
 def start(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Start services that were stopped, with as many tasks as before."""
+    """Start stopped services with their previous number of tasks."""
     wait_for(current(), change(names, "start"), Wait(detach, quiet, timeout_s))
 
 
@@ -44,8 +44,8 @@ def start(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -
 def restart(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
     """Replace all tasks of services, and wait until the new ones run.
 
-    It goes as the services' update settings say, a few tasks at a time, and changes nothing else: there is no new
-    version. A job runs again. To replace a single task, use 'swarm-cli task restart'.
+    Tasks are replaced according to the service's update settings. No new version is created. A job runs again. To
+    replace a single task, use 'swarm-cli task restart'.
     """
     wait_for(current(), change(names, "restart"), Wait(detach, quiet, timeout_s))
 
@@ -83,9 +83,9 @@ port_argument = click.argument("target", type=ParamType("port", _parse_port), me
 @port_argument
 @format_option
 def port(name: str, target: PortConfig | None) -> None:
-    """Show where the published ports of a service answer.
+    """List the published ports of a service.
 
-    A port of the ingress network answers on every node; the address is that of a node with a running task.
+    An ingress port is published on every node; the output shows the address of a node with a running task.
     """
     show_ports(current().client.services.get(name), target)
 

@@ -22,7 +22,7 @@ _name = click.argument("name", type=SERVICE, metavar="SERVICE")
 def history(name: str) -> None:
     """Show the versions of a service.
 
-    The table has when each version was created, by whom, and what it changed.
+    The table shows when each version was created, who created it, and what it changed.
     """
     session = current()
     found = session.client.services.get(name)
@@ -35,10 +35,10 @@ def history(name: str) -> None:
 @click.argument("new", type=Number(min=1), metavar="[VERSION]]", required=False)
 @format_option
 def diff(name: str, old: int | None, new: int | None) -> None:
-    """Show what differs between two versions of a service, field by field.
+    """Show the differences between two versions of a service.
 
-    Without versions, compares the previous one with the current one; with one, that with the current one. 'swarm-cli
-    service history' lists them.
+    Without VERSION, compares the previous version with the current one. With one VERSION, compares it with the current
+    one. 'swarm-cli service history' lists the versions.
     """
     session = current()
     service = session.client.services.get(name)
@@ -67,7 +67,7 @@ def _version(service: Service, number: int) -> SpecRevision:
 @click.option(
     "--to",
     type=Number(min=1),
-    help="Version to return to, as 'service history' prints it. Default: the previous one.",
+    help="Version to roll back to; see 'service history'. Default: the previous one.",
 )
 @wait_options
 def rollback(name: str, to: int | None, detach: bool, quiet: bool, timeout_s: float) -> None:

@@ -74,7 +74,7 @@ def inspect() -> None:
 @click.option(
     "--policy",
     type=click.Choice([*_POLICIES, _INHERIT]),
-    help="What containers may do to their nodes. With --namespace, 'inherit' returns to the cluster's policy.",
+    help="Privilege policy for containers. With --namespace, 'inherit' uses the cluster's policy.",
 )
 @click.option("--namespace", metavar="NAME", help="Set the policy of this namespace: a stack, or a prefix of names.")
 @click.option(
@@ -82,7 +82,7 @@ def inspect() -> None:
     "bind_roots",
     multiple=True,
     metavar="PATH",
-    help="With --policy restricted: a folder of the nodes that services may mount; repeatable.",
+    help="Host folder that services may mount under --policy restricted; repeatable.",
 )
 @click.option("--task-history-limit", type=Number(min=1, max=1000), help="Number of past tasks to keep for each slot.")
 @click.option("--cert-expiry", type=DURATION, help="Validity period for certificates, such as 2160h.")
@@ -90,7 +90,9 @@ def inspect() -> None:
     "--orphan-after", type=DURATION, help="Time after which tasks of an unreachable node are orphaned, such as 24h."
 )
 @click.option(
-    "--node-down-after", type=DURATION, help=f"Silence after which a node is down. Default: {NODE_DOWN_AFTER_S:g}s."
+    "--node-down-after",
+    type=DURATION,
+    help=f"Time without a heartbeat before a node is marked down. Default: {NODE_DOWN_AFTER_S:g}s.",
 )
 @click.option(
     "--restart-grace",
@@ -115,14 +117,19 @@ def inspect() -> None:
 @click.option(
     "--overlay-encryption",
     type=click.Choice(["on", "off"]),
-    help="Encrypt the traffic of all overlay networks between nodes.",
+    help="Encrypt all overlay network traffic between nodes.",
 )
 @click.option(
-    "--registry-mirror-add", multiple=True, type=_MIRROR, help="Ask a mirror first. Default REGISTRY: Docker Hub."
+    "--registry-mirror-add", multiple=True, type=_MIRROR, help="Add a registry mirror. Default REGISTRY: Docker Hub."
 )
-@click.option("--registry-mirror-rm", multiple=True, type=_MIRROR, help="Remove a mirror.")
-@click.option("--insecure-registry-add", multiple=True, type=_REGISTRY, help="Allow plain HTTP, or any certificate.")
-@click.option("--insecure-registry-rm", multiple=True, type=_REGISTRY, help="Require a trusted certificate again.")
+@click.option("--registry-mirror-rm", multiple=True, type=_MIRROR, help="Remove a registry mirror.")
+@click.option(
+    "--insecure-registry-add",
+    multiple=True,
+    type=_REGISTRY,
+    help="Allow HTTP or an untrusted certificate for a registry.",
+)
+@click.option("--insecure-registry-rm", multiple=True, type=_REGISTRY, help="Remove an insecure registry.")
 @click.option("--strategy", type=click.Choice(STRATEGIES), help="Default placement strategy.")
 def update(**given: Any) -> None:
     """Update the cluster's settings."""

@@ -87,7 +87,7 @@ def deploy(
     *_COMPOSE_FILE,
     multiple=True,
     metavar="FILE",
-    help="Compose file; '-' for standard input. Default: that of this folder.",
+    help="Compose file; '-' for standard input. Default: the one in this folder.",
 )
 @click.option("--prune", is_flag=True, help="Include the removal of services that are no longer in the compose file.")
 @file_options
@@ -111,7 +111,7 @@ def plan(
 def history(name: str | None) -> None:
     """Show the revisions of a stack.
 
-    Each deploy or rollback that changes something makes one. The default STACK is the compose project's name.
+    Each deploy or rollback that changes the stack creates a revision. The default STACK is the compose project's name.
     """
     found = current().client.stacks.history(ProjectChoice().stack() if name is None else name)
     current().show(found, lambda: history_table(found.revisions))
@@ -120,7 +120,7 @@ def history(name: str | None) -> None:
 @stack.command("rollback")
 @click.argument("name", type=STACK, metavar="[STACK]", required=False)
 @click.option(
-    "--to", type=Number(min=1), help="Revision to return to, as 'stack history' prints it. Default: the previous one."
+    "--to", type=Number(min=1), help="Revision to roll back to; see 'stack history'. Default: the previous one."
 )
 @click.option("--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them.")
 @format_option
@@ -128,8 +128,8 @@ def history(name: str | None) -> None:
 def rollback(name: str | None, to: int | None, dry_run: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Roll a whole stack back to an earlier revision.
 
-    Services, secrets and configs return to what they were, and services that came later are removed. The data in
-    volumes stay as they are. The default STACK is the compose project's name.
+    Services, secrets and configs are restored, and services added later are removed. Volume data is not changed. The
+    default STACK is the compose project's name.
     """
     name = ProjectChoice().stack() if name is None else name
     response = current().client.stacks.rollback(name, to or 0, dry_run=dry_run)
@@ -141,14 +141,14 @@ def rollback(name: str | None, to: int | None, dry_run: bool, detach: bool, quie
     *_COMPOSE_FILE,
     multiple=True,
     metavar="FILE",
-    help="Compose file; '-' for standard input. Default: that of this folder.",
+    help="Compose file; '-' for standard input. Default: the one in this folder.",
 )
 @file_options
 @format_option
 def config(files: tuple[str, ...], profiles: tuple[str, ...], env_files: tuple[str, ...]) -> None:
     """Validate a compose file, and print it in full.
 
-    Variables, merged files, env files and short forms are written out. The result deploys to the same stack, from any
+    Files are merged, and variables, env files and short forms are expanded. The output deploys the same stack from any
     folder of this machine.
     """
     print_project(ProjectChoice(files, None, profiles, env_files).load(is_for_convert=True))
@@ -215,7 +215,7 @@ def _unknown_stack(name: str) -> CliError:
 @click.argument("name", type=STACK, metavar="STACK")
 @log_options
 def logs(name: str, **options: Any) -> None:
-    """Print the logs of a stack's services, in order of time."""
+    """Print the logs of a stack's services."""
     show_logs(current(), LogSelection(stack=name), **options)
 
 
@@ -239,6 +239,6 @@ def services(name: str, filters: dict[str, list[str]]) -> None:
 def rm(names: tuple[str, ...], detach: bool, timeout_s: float) -> None:
     """Remove stacks with all their objects.
 
-    These are services, networks, secrets and configs. Volumes are kept.
+    Removes services, networks, secrets and configs. Volumes are kept.
     """
     each(names, "removal", lambda name: remove(current(), name, detach=detach, timeout_s=timeout_s))

@@ -20,10 +20,10 @@ def system() -> None:
 @format_option
 @wide_option
 def disk_usage() -> None:
-    """Show the disk of each node's engine, and what takes it.
+    """Show Docker's disk usage on each node.
 
-    A layer counts for each image that has it. RECLAIMABLE are the images that pruning removes. VOLUMES are the
-    cluster's plain volumes that you may see.
+    Shared layers count once for each image. RECLAIMABLE is the size of the images that 'image prune' removes. VOLUMES
+    is the size of the cluster's plain volumes that you can access.
     """
     table, listed = Table((Column("NODE"), *(Column(title, right=True) for title in _SIZES))), []
     volumes = list(current().client.volumes.sizes())

@@ -40,7 +40,7 @@ def inspect(ids: tuple[str, ...]) -> None:
 @_ids
 @wait_options
 def restart(ids: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Stop tasks, and start a new one in the slot of each.
+    """Replace tasks with new ones in the same slots.
 
     The new task may run on another node. 'swarm-cli service restart' replaces all tasks of a service.
     """
@@ -61,7 +61,7 @@ def restart(ids: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -
 @_ids
 @log_options
 def logs(ids: tuple[str, ...], **options: Any) -> None:
-    """Print the logs of tasks, in order of time.
+    """Print the logs of tasks.
 
     A task that has ended keeps its log for as long as 'swarm-cli service ps' lists it.
     """
@@ -72,10 +72,10 @@ def logs(ids: tuple[str, ...], **options: Any) -> None:
 @click.argument("targets", nargs=-1, required=True, metavar="TASK|SERVICE.SLOT...")
 @click.option("--signal", "-s", default="KILL", show_default=True, help="Signal to send, by name or number.")
 def kill(targets: tuple[str, ...], signal: str) -> None:
-    """Send a signal to the first process of tasks.
+    """Send a signal to the main process of tasks.
 
-    A task that ends because of it is replaced as the service's restart policy says. To move or renew a task without a
-    gap, use 'swarm-cli task restart'.
+    A task that exits is replaced according to the service's restart policy. To replace a task without downtime, use
+    'swarm-cli task restart'.
     """
     session = current()
 

@@ -16,7 +16,7 @@ from swarm_cli.session import Session, current
 @click.argument("ps_options", nargs=-1, type=click.UNPROCESSED, metavar="[PS OPTIONS]")
 @format_option
 def top(target: str | None, ps_options: tuple[str, ...]) -> None:
-    """Watch the cluster on the whole screen, or list the processes in a task's container, as ps does on its node.
+    """Watch the cluster in a full-screen view, or list the processes of a task's container.
 
     \b
       swarm-cli top

@@ -20,18 +20,18 @@ unlock_key_option = click.option(
     "--unlock-key",
     "asks_for_key",
     is_flag=True,
-    help="Ask for the unlock key, or read it from stdin; required with autolock.",
+    help="Prompt for the unlock key, or read it from stdin; required with autolock.",
 )
 
 
 @click.command("unlock-key")
 @click.option(
-    "--rotate", is_flag=True, help="Create a new key first. Managers that are off still need the old one once."
+    "--rotate", is_flag=True, help="Rotate the unlock key. Managers that are offline need the old key one more time."
 )
 @click.option("--quiet", "-q", is_flag=True, help="Print only the key.")
 @format_option
 def unlock_key(rotate: bool, quiet: bool) -> None:
-    """Print the key that unlocks a manager after its start.
+    """Print the key that unlocks a manager after a restart.
 
     Store it outside the cluster: without it, a cluster whose managers have all stopped cannot start again.
     """
@@ -59,9 +59,9 @@ def unlock_text(key: str) -> str:
 
 @click.command()
 def unlock() -> None:
-    """Unlock this machine's manager after its start.
+    """Unlock this machine's manager after a restart.
 
-    Asks for the unlock key, or reads it from stdin if that is not a terminal.
+    Prompts for the unlock key, or reads it from stdin if stdin is not a terminal.
     """
     from swarm_api.client.access import Access, Endpoint
     from swarm_api.client.client import Client

@@ -18,17 +18,21 @@ _ID_LENGTH = 12
 
 @click.group()
 def token() -> None:
-    """Manage tokens of users, for CI and other programs."""
+    """Manage user tokens for CI and other programs."""
 
 
 @token.command("create")
-@click.option("--user", type=USER, default="", metavar="NAME", help="Whom the token is for. Default: yourself.")
-@click.option("--for", "valid_for", type=DURATION, default="90d", show_default=True, help="When the token ends.")
-@click.option("--name", default="", metavar="TEXT", help="What the token is for, to recognize it in the list.")
+@click.option(
+    "--user", type=USER, default="", metavar="NAME", help="User to create the token for. Default: the current user."
+)
+@click.option(
+    "--for", "valid_for", type=DURATION, default="90d", show_default=True, help="Validity period of the token."
+)
+@click.option("--name", default="", metavar="TEXT", help="Description of the token, shown by 'token ls'.")
 def create(user: str, valid_for: Duration, name: str) -> None:
     """Create a token and print it.
 
-    The token is a password: anyone who has it may do what its user may do. It is shown only once. To use it, set
+    The token is a password: anyone who has it has its user's permissions. It is shown only once. To use it, set
     SWARM_TOKEN; nothing else is needed:
 
     \b
@@ -47,7 +51,7 @@ def create(user: str, valid_for: Duration, name: str) -> None:
 @quiet_option
 @wide_option
 def list_() -> None:
-    """List the tokens and contexts that have not ended."""
+    """List unexpired tokens and contexts."""
     users = current().client.users.list()
     table = Table([Column(title) for title in ("ID", "USER", "FOR", "CREATED", "ENDS")])
     for user in users:
@@ -61,7 +65,7 @@ def list_() -> None:
 @token.command("rm")
 @click.argument("ids", nargs=-1, required=True, metavar="ID...")
 def remove(ids: tuple[str, ...]) -> None:
-    """Revoke tokens and contexts. They are refused at once."""
+    """Revoke tokens and contexts immediately."""
 
     def revoke(fingerprint: str) -> None:
         current().client.revoke_certificate(fingerprint)

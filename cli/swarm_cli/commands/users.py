@@ -115,7 +115,7 @@ def list_users(filters: dict[str, list[str]]) -> None:
 @_namespaces
 @click.option("--group", "groups", multiple=True, type=GROUP, metavar="GROUP", help="Group of the user.")
 def create_user(name: str, roles: tuple[str, ...], namespaces: tuple[str, ...], groups: tuple[str, ...]) -> None:
-    """Create a user, who may do what its roles and groups allow."""
+    """Create a user."""
     _refuse_alone(namespaces, roles)
     spec = UserSpec(roles=bindings(roles, namespaces), groups=groups)
     spec.annotations.name = name
@@ -131,7 +131,7 @@ def create_user(name: str, roles: tuple[str, ...], namespaces: tuple[str, ...], 
 @click.option("--group-add", "joined", multiple=True, type=GROUP, metavar="GROUP", help="Add the user to a group.")
 @click.option("--group-rm", "left", multiple=True, type=GROUP, metavar="GROUP", help="Remove the user from a group.")
 @click.option(
-    "--disable/--enable", "disabled", default=None, help="Refuse the user's certificates and tokens, or accept them."
+    "--disable/--enable", "disabled", default=None, help="Disable or enable the user's certificates and tokens."
 )
 def update_user(
     name: str,
@@ -142,7 +142,7 @@ def update_user(
     left: tuple[str, ...],
     disabled: bool | None,
 ) -> None:
-    """Change what a user may do. It takes effect at once."""
+    """Update a user. Changes take effect immediately."""
     _refuse_alone(namespaces, (*added, *removed))
 
     def change(spec: UserSpec) -> None:
@@ -161,7 +161,7 @@ def update_user(
 @click.option("--remove", is_flag=True, help="Remove the password.")
 @click.option("--password-stdin", is_flag=True, help="Read the password from standard input.")
 def set_password(name: str, remove: bool, password_stdin: bool) -> None:
-    """Set a user's password, for 'swarm-cli login'. Contexts made with the old one are refused at once."""
+    """Set a user's password, for 'swarm-cli login'. Contexts created with the old password are rejected immediately."""
     from swarm_api.security.password import MIN_LENGTH, hash_password
 
     if remove and password_stdin:
@@ -174,7 +174,7 @@ def set_password(name: str, remove: bool, password_stdin: bool) -> None:
 
 
 user.add_command(_inspect("user", USER))
-user.add_command(_rm("user", USER, "Remove users. Their certificates and tokens are refused at once."))
+user.add_command(_rm("user", USER, "Remove users. Their certificates and tokens are rejected immediately."))
 
 
 # Groups
@@ -215,14 +215,14 @@ def create_group(name: str, roles: tuple[str, ...], namespaces: tuple[str, ...])
 @_role_rm
 @_namespaces
 def update_group(name: str, added: tuple[str, ...], removed: tuple[str, ...], namespaces: tuple[str, ...]) -> None:
-    """Change the roles of a group's users."""
+    """Update the roles of a group."""
     _refuse_alone(namespaces, (*added, *removed))
     current().client.groups.edit(name, lambda spec: _change_roles(spec, added, removed, namespaces))
     echo(name)
 
 
 group.add_command(_inspect("group", GROUP))
-group.add_command(_rm("group", GROUP, "Remove groups that no user is in."))
+group.add_command(_rm("group", GROUP, "Remove empty groups."))
 
 
 # Roles
@@ -237,7 +237,7 @@ def role() -> None:
     \b
         swarm-cli role create restarter --allow 'get,update service web-*' --allow 'get task web-*'
 
-    In a name, * stands for any characters. In a namespace, names are without its prefix.
+    In a name, * matches any characters. In a namespace, names omit its prefix.
     """
 
 
@@ -272,7 +272,7 @@ def create_role(name: str, allowed: tuple[Permission, ...]) -> None:
 @_allow("--allow-add", "added", "Add a permission.")
 @_allow("--allow-rm", "removed", "Remove a permission.")
 def update_role(name: str, added: tuple[Permission, ...], removed: tuple[Permission, ...]) -> None:
-    """Change a role's permissions, for everyone who has it."""
+    """Update the permissions of a role."""
 
     def change(spec: RoleSpec) -> None:
         for permission in removed:
@@ -286,7 +286,7 @@ def update_role(name: str, added: tuple[Permission, ...], removed: tuple[Permiss
 
 
 role.add_command(_inspect("role", ROLE))
-role.add_command(_rm("role", ROLE, "Remove roles that no one has."))
+role.add_command(_rm("role", ROLE, "Remove unassigned roles."))
 
 
 def roles_text(roles: Iterable[RoleBinding]) -> str:

@@ -12,7 +12,7 @@ from swarm_cli.session import current
 @click.command()
 @format_option
 def version() -> None:
-    """Show the client's and the manager's version."""
+    """Show the client and manager versions."""
     from swarm_api.client.errors import ClientError
 
     session = current()

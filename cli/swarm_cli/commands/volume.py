@@ -46,7 +46,7 @@ _Pairs = tuple[tuple[str, str], ...]
 def volume() -> None:
     """Manage volumes.
 
-    The data of a volume are on the node of the first task that uses it, and keep its tasks there until it is moved.
+    A volume is stored on the node of the first task that uses it. Its tasks run on that node until the volume is moved.
     """
 
 
@@ -72,11 +72,11 @@ def create(name: str, driver: str, opt: _Pairs, label: _Pairs) -> None:
 
 @volume.command("ls")
 @list_options("id", "name", "label", "dangling")
-@click.option("--size", "-s", is_flag=True, help="Show how much disk they take on each node.")
+@click.option("--size", "-s", is_flag=True, help="Show the disk usage on each node.")
 def list_(filters: dict[str, list[str]], size: bool) -> None:
     """List volumes, with the nodes that have their data.
 
-    A volume is dangling if no service names it.
+    A volume is dangling if no service references it.
     """
     client = current().client
     volumes = list(client.volumes.list(object_filter(filters)))
@@ -113,12 +113,13 @@ def remove(names: tuple[str, ...], force: bool) -> None:
 
 @volume.command("prune")
 @filter_option(("name", "label"), has_short=False)
-@click.option("--yes", "-y", "--force", "-f", is_flag=True, help="Do not ask for confirmation; needed in scripts.")
+@click.option("--yes", "-y", "--force", "-f", is_flag=True, help="Do not prompt for confirmation.")
 @click.option("--all", "-a", "named", is_flag=True, help="Delete named volumes; without it they are only listed.")
 def prune(filters: dict[str, list[str]], yes: bool, named: bool) -> None:
-    """Delete the volumes that no service names, with their data.
+    """Delete unused volumes and their data.
 
-    As with docker, named volumes need --all. Anonymous ones are deleted with their containers.
+    A volume is unused if no service references it. As with docker, named volumes need --all. Anonymous volumes are
+    deleted with their containers.
     """
 
     def unused() -> list[str]:
@@ -144,13 +145,13 @@ def _remove_all(names: list[str], *, force: bool) -> None:
 @volume.command("move")
 @click.argument("names", nargs=-1, type=VOLUME, metavar="VOLUME...")
 @click.argument("node", type=NODE)
-@click.option("--from", "source", type=NODE, default="", help="The node whose data move, if several have some.")
+@click.option("--from", "source", type=NODE, default="", help="Node to move from, if the volume has data on several.")
 @wait_options
 def move(names: tuple[str, ...], node: str, source: str, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Move volumes, and the tasks that use them, to another node.
 
-    The tasks stop, the data are copied and checked, and the tasks start on NODE. If that fails, they start where they
-    were.
+    The tasks stop, the data is copied and verified, and the tasks start on NODE. If the move fails, they restart on the
+    original node.
     """
     if not names:  # click would say that VOLUME is missing
         raise click.UsageError(f"Name the volume and then the node, as in 'swarm-cli volume move {node} NODE'")
@@ -168,7 +169,7 @@ def move(names: tuple[str, ...], node: str, source: str, detach: bool, quiet: bo
 @volume.command("cancel")
 @click.argument("name", type=VOLUME, metavar="VOLUME")
 def cancel(name: str) -> None:
-    """Cancel the move of a volume; its tasks start where they were."""
+    """Cancel a volume move; its tasks restart on the original node."""
     current().client.volumes.cancel_move(name)
     echo(name)
 
@@ -176,13 +177,17 @@ def cancel(name: str) -> None:
 @volume.command("backup")
 @click.argument("name", type=VOLUME, metavar="VOLUME")
 @click.argument("file", type=click.Path(allow_dash=True))
-@click.option("--node", type=NODE, default="", help="The node whose data are saved, if several have some.")
-@click.option("--live", is_flag=True, help="Accept files that change meanwhile; a database may not recover from those.")
+@click.option("--node", type=NODE, default="", help="Node to back up from, if the volume has data on several.")
+@click.option(
+    "--live",
+    is_flag=True,
+    help="Allow files to change during the backup; a database may not recover from such a backup.",
+)
 @click.option("--force", "-f", is_flag=True, help="Replace FILE if it exists.")
 def backup(name: str, file: str, node: str, live: bool, force: bool) -> None:
-    """Save the files of a volume as a .tar.gz file.
+    """Back up a volume to a .tar.gz file.
 
-    They are those of one moment: the command fails if any changes meanwhile. FILE may be - for standard output.
+    The backup is consistent: the command fails if a file changes during the backup. FILE may be - for standard output.
     """
     if file == "-" and sys.stdout.isatty():
         raise CliError("A backup is not written to a terminal; name a file, or redirect the output.")
@@ -195,12 +200,14 @@ def backup(name: str, file: str, node: str, live: bool, force: bool) -> None:
 @volume.command("restore")
 @click.argument("name", type=VOLUME, metavar="VOLUME")
 @click.argument("file", type=click.File("rb"))
-@click.option("--node", type=NODE, default="", help="The node that gets the data, unless exactly one has some.")
-@click.option("--force", "-f", is_flag=True, help="Replace the files that the volume has.")
+@click.option(
+    "--node", type=NODE, default="", help="Node to restore to; required unless the volume has data on exactly one."
+)
+@click.option("--force", "-f", is_flag=True, help="Replace the volume's existing files.")
 def restore(name: str, file: IO[bytes], node: str, force: bool) -> None:
-    """Put the files of a .tar.gz file into a volume that no task uses.
+    """Restore a .tar.gz file into a volume that no task uses.
 
-    The volume is created if it is missing. It gets all files or none. FILE may be - for standard input.
+    The volume is created if it is missing. The restore is atomic. FILE may be - for standard input.
     """
     client, chunks = current().client, read_archive(file)
     first = next(chunks)  # a file that is no backup creates no volume

@@ -16,7 +16,7 @@ from swarm_cli.session import current
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
-DEFAULT_TIMEOUT_S = 300.0
+DEFAULT_TIMEOUT_S = 300
 
 
 def format_option(command: _Command) -> _Command:
@@ -50,19 +50,19 @@ def reading_options(command: _Command) -> _Command:
         is_flag=True,
         expose_value=False,
         callback=store,
-        help="Read one manager's local copy: works without a quorum, but may miss the latest changes.",
+        help="Read one manager's local state; works without a quorum, but may miss the latest changes.",
     )(format_option(command))
 
 
 def wide_option(command: _Command) -> _Command:
     """`--wide`, stored in the session."""
-    text = "Print all columns, also where the terminal is too narrow for them."
+    text = "Print all columns, even if the terminal is too narrow."
     return _stored_flag("--wide", help=text)(command)
 
 
 def quiet_option(command: _Command) -> _Command:
     """`--quiet` of commands that list objects, stored in the session."""
-    return _stored_flag("--quiet", "-q", help="Print only IDs, or names where there are no IDs.")(command)
+    return _stored_flag("--quiet", "-q", help="Print only IDs, or names for objects without an ID.")(command)
 
 
 def _stored_flag(*names: str, help: str) -> Callable[[_Command], _Command]:  # noqa: A002 - as click has it
@@ -104,7 +104,7 @@ def filter_option(known: Sequence[str], *, has_short: bool = True) -> Callable[[
         multiple=True,
         callback=parse,
         metavar="KEY=VALUE",
-        help=f"Filter the output by {', '.join(known)}.",
+        help=f"Filter by {', '.join(known)}.",
     )
 
 
@@ -149,7 +149,7 @@ def removal_options(command: _Command, timeout_flag: str = "--timeout") -> _Comm
         timeout_flag,
         "timeout_s",
         type=click.FloatRange(min=0),
-        default=60.0,
+        default=60,
         show_default=True,
         metavar="SECONDS",
         help="Time to wait for containers to stop; 0 for no limit.",

@@ -47,7 +47,7 @@ def file_options(command: _Command) -> _Command:
         "env_files",
         multiple=True,
         type=click.Path(exists=True, dir_okay=False),
-        help="File of variables for the compose file. Default: .env in its folder.",
+        help="Environment file for the compose file. Default: .env in its folder.",
     )(command)
 
 

@@ -91,7 +91,7 @@ def _shared() -> list[Callable[[Any], Any]]:
         option(
             "--session-affinity",
             type=enum_choice(EndpointSpec.SessionAffinity),
-            help="Keep the connections of a client at one task: client-ip, or none (the default).",
+            help="Send all connections of a client to the same task. Default: none.",
         ),
         option("--restart-condition", type=enum_choice(RestartPolicy.Condition), help="When to restart tasks."),
         option("--restart-delay", type=DURATION, help="Delay between restart attempts. Default: 5s."),

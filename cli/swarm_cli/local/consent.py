@@ -13,7 +13,7 @@ _Command = TypeVar("_Command", bound=Callable[..., Any])
 
 def yes_option(command: _Command) -> _Command:
     """`--yes`."""
-    return click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation; needed in scripts.")(command)
+    return click.option("--yes", "-y", is_flag=True, help="Do not prompt for confirmation.")(command)
 
 
 def ask(consequence: str, *, yes: bool) -> None:

@@ -21,7 +21,7 @@ def passphrase_option(command: _Command) -> _Command:
     return click.option(
         "--passphrase-file",
         metavar="FILE",
-        help=f"File with the passphrase. Default: the variable {VARIABLE}, else you are asked.",
+        help=f"Read the passphrase from a file. Default: ${VARIABLE}, or a prompt.",
     )(command)
 
 

@@ -203,6 +203,12 @@ def test_every_command_and_every_option_is_described_by_a_sentence(path: str, sw
     assert (done.code, done.out.startswith(f"Usage: {path} ")) == (0, True)
 
 
+def test_no_summary_of_a_command_is_cut_off_in_80_columns() -> None:
+    pages = (command.get_help(click.Context(command, terminal_width=78)) for command in COMMANDS.values())
+    lines = (line for page in pages for line in page.partition("\nCommands:\n")[2].splitlines())
+    assert [line for line in lines if line.endswith("...")] == []
+
+
 def test_standard_input_is_a_compose_file(cluster: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     stdin = io.TextIOWrapper(io.BytesIO(b"services: {web: {image: nginx}}"))
     monkeypatch.setattr(sys, "stdin", stdin)
