@@ -24,19 +24,21 @@ _MAX_TAIL = 2**31 - 1  # every engine can count that far
 def log_options(command: _Command) -> _Command:
     """The options of all commands that print logs."""
     options = (
-        click.option("--follow", "-f", is_flag=True, help="Continue with new lines, until no more can come."),
+        click.option("--follow", "-f", is_flag=True, help="Follow log output."),
         click.option(
             "--tail",
             "-n",
             type=ParamType("number", _parse_tail),
-            help="Print at most this many of the last lines of each task. Default: all.",
+            help="Number of lines to show from the end of each log. Default: all.",
         ),
-        click.option("--since", type=MOMENT, help="Print lines from this time on: 10m (ago), or 2026-12-17T09:00."),
-        click.option("--until", type=MOMENT, help="Print lines up to this time."),
-        click.option("--timestamps", "-t", is_flag=True, help="Print the time of each line."),
-        click.option("--no-prefix", is_flag=True, help="Print lines without the task's name."),
-        click.option("--raw", is_flag=True, help="Print control characters as they are, also on a terminal."),
-        click.option("--details", is_flag=True, help="Print the attributes that the logging driver adds."),
+        click.option(
+            "--since", type=MOMENT, help="Show logs since a timestamp (2026-12-17T09:00) or a relative time (10m)."
+        ),
+        click.option("--until", type=MOMENT, help="Show logs until a timestamp or a relative time."),
+        click.option("--timestamps", "-t", is_flag=True, help="Show timestamps."),
+        click.option("--no-prefix", is_flag=True, help="Do not prefix lines with the task name."),
+        click.option("--raw", is_flag=True, help="Do not escape control characters on a terminal."),
+        click.option("--details", is_flag=True, help="Show extra attributes from the logging driver."),
         filter_option(("stream", "node", "slot"), has_short=False),
         format_option,
     )

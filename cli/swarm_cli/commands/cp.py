@@ -18,12 +18,12 @@ _MAX_LINKS = 20
 @click.argument("source", metavar="SOURCE")
 @click.argument("target", metavar="TARGET")
 @click.option("--archive", "-a", "keep_owner", is_flag=True, help="Keep the files' user and group IDs.")
-@click.option("--follow-link", "-L", "follow", is_flag=True, help="Copy what SOURCE links to, not the link.")
+@click.option("--follow-link", "-L", "follow", is_flag=True, help="Follow a symbolic link in SOURCE.")
 def cp(source: str, target: str, keep_owner: bool, follow: bool) -> None:
     """Copy files between a task's container and this machine, as docker cp does.
 
-    One of SOURCE and TARGET is TASK:PATH or SERVICE[.SLOT]:PATH, the other a path here, or - for a tar archive on
-    standard input or output. Write a path here that has a colon as ./a:b.
+    One of SOURCE and TARGET is TASK:PATH or SERVICE[.SLOT]:PATH, and the other is a local path, or - for a tar archive
+    on standard input or output. Write a local path that contains a colon as ./a:b.
 
     \b
       swarm-cli cp web.2:/var/log/app.log .

@@ -44,7 +44,7 @@ _FOLDER, _VARIABLE = ParamType("dir", _folder), ParamType("key[=value]", _variab
 @click.argument("target", metavar="TASK|SERVICE[.SLOT]")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED, callback=_command, metavar="COMMAND...")
 @click.option("--interactive", "-i", is_flag=True, help="Pass standard input to the command.")
-@click.option("--tty", "-t", "terminal", is_flag=True, help="Give the command a terminal.")
+@click.option("--tty", "-t", "terminal", is_flag=True, help="Allocate a pseudo-TTY.")
 @click.option("--no-tty", "-T", is_flag=True, help="Pass standard input without a terminal, as docker compose exec -T.")
 @click.option("--detach", "-d", is_flag=True, help="Return when the command has started, and discard its output.")
 @click.option("--user", "-u", default="", metavar="NAME|UID[:GROUP|GID]", help="User to run the command as.")
@@ -54,9 +54,9 @@ _FOLDER, _VARIABLE = ParamType("dir", _folder), ParamType("key[=value]", _variab
     "-e",
     multiple=True,
     type=_VARIABLE,
-    help="Environment variable; KEY alone takes its value from here.",
+    help="Set an environment variable; KEY alone uses its local value.",
 )
-@click.option("--privileged", is_flag=True, help="Give the command power over the node, if the policy allows it.")
+@click.option("--privileged", is_flag=True, help="Give extended privileges to the command, if the policy allows it.")
 def exec_(
     target: str,
     command: tuple[str, ...],
@@ -71,8 +71,8 @@ def exec_(
 ) -> int:
     """Run a command in a task's container.
 
-    Of a service, one of its running tasks is used. In a compose file's folder, SERVICE is that project's. The exit code
-    is the command's. Ctrl-P Ctrl-Q leaves a terminal without ending the command.
+    For a service, one of its running tasks is used. In a compose file's folder, SERVICE is a service of that project.
+    Exits with the command's exit code. Ctrl-P Ctrl-Q detaches from the terminal without stopping the command.
 
     \b
       swarm-cli exec -it web sh
@@ -106,13 +106,12 @@ def exec_(
 
 @click.command()
 @click.argument("target", metavar="TASK|SERVICE[.SLOT]")
-@click.option("--no-stdin", is_flag=True, help="Only show the output.")
+@click.option("--no-stdin", is_flag=True, help="Do not attach standard input.")
 def attach(target: str, no_stdin: bool) -> int:
-    """Connect to the first process of a task's container.
+    """Attach to the main process of a task's container.
 
-    Shows what it writes from now on, and passes standard input to it if the service has --interactive. Ctrl-C ends the
-    connection; on a terminal of the service (--tty) it reaches the process, and Ctrl-P Ctrl-Q ends the connection. The
-    exit code is the process's.
+    Shows new output, and attaches standard input if the service has --interactive. Ctrl-C detaches. If the service has
+    --tty, Ctrl-C goes to the process, and Ctrl-P Ctrl-Q detaches. Exits with the process's exit code.
     """
     session = current()
     task = choose_task(session, target)
@@ -127,15 +126,13 @@ def attach(target: str, no_stdin: bool) -> int:
 @click.command(context_settings={"allow_interspersed_args": False})
 @click.argument("service", metavar="SERVICE")
 @click.argument("command", nargs=-1, type=click.UNPROCESSED, callback=_command, metavar="[COMMAND...]")
-@click.option("--rm", is_flag=True, expose_value=False, help="Remove the task when the command ends, as always.")
-@click.option("--no-tty", "-T", is_flag=True, help="Give the command no terminal. Default: one if there is one here.")
+@click.option("--rm", is_flag=True, expose_value=False, help="Remove the task when the command exits (always enabled).")
+@click.option("--no-tty", "-T", is_flag=True, help="Disable pseudo-TTY allocation. Default: auto-detected.")
 @click.option("--detach", "-d", is_flag=True, help="Return when the command has started, and print its task's ID.")
-@click.option(
-    "--entrypoint", type=ParamType("program", shlex.split), help="Program to run in place of the service's entrypoint."
-)
+@click.option("--entrypoint", type=ParamType("program", shlex.split), help="Override the service's entrypoint.")
 @click.option("--user", "-u", default="", metavar="NAME|UID[:GROUP|GID]", help="User to run the command as.")
 @click.option("--workdir", "-w", default="", type=_FOLDER, help="Working directory in the container.")
-@click.option("--env", "-e", multiple=True, type=_VARIABLE, help="Further environment variable.")
+@click.option("--env", "-e", multiple=True, type=_VARIABLE, help="Set an environment variable.")
 def run(
     service: str,
     command: tuple[str, ...],
@@ -148,8 +145,8 @@ def run(
 ) -> int:
     """Run a command in a new task with a service's configuration.
 
-    The task has the service's image, networks, secrets and volumes, and gets none of its traffic. It is removed when
-    the command ends, or when this command is ended. Without COMMAND, the service's own runs.
+    The task has the service's image, networks, secrets and volumes, but receives none of its traffic. It is removed
+    when the command exits or is interrupted. Without COMMAND, the service's command runs.
 
     \b
       swarm-cli run web ./manage.py migrate

@@ -55,7 +55,7 @@ _grace_option = click.option(
     "grace_s",
     type=click.IntRange(0, MAX_STOP_TIMEOUT_S),
     metavar="SECONDS",
-    help="Time that containers have to stop before they are killed. Default: their stop_grace_period.",
+    help="Time to wait before killing the containers. Default: their stop_grace_period.",
 )
 local_option = click.option("--local", is_flag=True, help="Build with this machine's Docker instead of on a node.")
 some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
@@ -64,13 +64,13 @@ some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 @click.command()
 @some_services
 @project_options
-@click.option("--scale", "scales", multiple=True, metavar="SERVICE=N", help="Number of a service's tasks.")
-@click.option("--no-deps", is_flag=True, help="Leave out the services that those named depend on.")
+@click.option("--scale", "scales", multiple=True, metavar="SERVICE=N", help="Scale SERVICE to N tasks.")
+@click.option("--no-deps", is_flag=True, help="Do not deploy the dependencies of the named services.")
 @click.option("--force-recreate", is_flag=True, help="Replace the tasks even if nothing has changed.")
 @click.option(
     "--pull",
     type=click.Choice(["always", "missing", "never"]),
-    help="When nodes pull the images; 'always' replaces the tasks.",
+    help="Image pull policy; 'always' replaces the tasks.",
 )
 @click.option(
     "--remove-orphans", "--prune", "prune", is_flag=True, help="Remove services that are no longer in the compose file."
@@ -79,7 +79,7 @@ some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 @click.option(
     "--build/--no-build",
     default=None,
-    help="Build all images that the file can build, or none. Default: those that are missing.",
+    help="Build all images before deploying, or none. Default: build missing images.",
 )
 @local_option
 @format_option
@@ -104,7 +104,7 @@ def up(
 ) -> None:
     """Deploy the compose file in this folder, and wait until its services run.
 
-    With SERVICE, deploy only that service and those that it depends on.
+    With SERVICE, deploy only that service and its dependencies.
     """
     if no_deps and not services:
         raise click.UsageError("--no-deps needs the names of services")
@@ -160,7 +160,7 @@ def ls(show_all: bool, filters: dict[str, list[str]]) -> None:
 @project_log_options
 @log_options
 def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> None:
-    """Print the logs of this folder's compose project, in order of time.
+    """Print the logs of this folder's compose project.
 
     SERVICE is a name in the compose file; default: all. Unless options choose a project, it may also be any service
     or task of the cluster, such as shop_web.2.
@@ -207,9 +207,9 @@ def stop(
 @project_options
 @wait_options
 def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Start the services of this folder's compose project that were stopped, with as many tasks as before.
+    """Start the stopped services of this folder's compose project with their previous number of tasks.
 
-    SERVICE is a name in the compose file; those that it depends on are started too. Default: all services.
+    SERVICE is a name in the compose file; its dependencies are also started. Default: all services.
     """
     named = _stoppable(project, services)
     needed = _stopped_dependencies(project, named) if services else []
@@ -237,7 +237,7 @@ def _stopped_dependencies(project: ProjectChoice, names: Sequence[str]) -> list[
 def restart(
     services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
 ) -> None:
-    """Replace all tasks of this folder's compose project, a few at a time, and start what was stopped.
+    """Replace all tasks of this folder's compose project, a few at a time, and start stopped services.
 
     SERVICE is a name in the compose file. Default: all services.
     """
@@ -290,8 +290,8 @@ def _require(names: Sequence[str], known: Collection[str], stack: str) -> None:
 def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None:
     """Send a signal to the tasks of this folder's compose project.
 
-    A task that ends because of it is replaced as its restart policy says; after 'stop' it is not. SERVICE is a name in
-    the compose file. Default: all services.
+    A task that exits is replaced according to its restart policy, unless 'stop' was used. SERVICE is a name in the
+    compose file. Default: all services.
     """
     states = (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING)
     _each_task(
@@ -306,7 +306,7 @@ def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None
 @some_services
 @project_options
 def pause(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """Freeze the processes of this folder's compose project until 'unpause'.
+    """Pause the tasks of this folder's compose project until 'unpause'.
 
     Paused tasks receive no traffic. SERVICE is a name in the compose file. Default: all services.
     """
@@ -317,7 +317,7 @@ def pause(services: tuple[str, ...], project: ProjectChoice) -> None:
 @some_services
 @project_options
 def unpause(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """Let the paused processes of this folder's compose project continue.
+    """Unpause the tasks of this folder's compose project.
 
     SERVICE is a name in the compose file. Default: all services.
     """
@@ -372,7 +372,7 @@ def port(
 @click.option(
     "--rmi",
     type=click.Choice(["local", "all"]),
-    help="Also remove images: those built without a name of their own, or all.",
+    help="Also remove images; 'local' removes only built images without a custom name.",
 )
 @click.option("--remove-orphans", is_flag=True, help="Also remove services that are no longer in the compose file.")
 @_grace_option
@@ -389,8 +389,8 @@ def down(
 ) -> None:
     """Remove everything that 'up' created, except volumes and images.
 
-    With SERVICE, remove only that service, those that depend on it, and what no other uses. With --project-name and
-    without --file, all services of the stack are removed.
+    With SERVICE, remove only that service, its dependents, and the objects that no other service uses. With
+    --project-name and without --file, all services of the stack are removed.
     """
     if detach and (with_volumes or rmi):
         flag = "--volumes" if with_volumes else "--rmi"
