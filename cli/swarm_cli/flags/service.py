@@ -100,7 +100,7 @@ def _shared() -> list[Callable[[Any], Any]]:
         *_update_options("update"),
         option("--update-canary", type=_CANARY, metavar="N|P%|none", help="Tasks that receive every update first."),
         *_update_options("rollback"),
-        option("--health-cmd", metavar="COMMAND", help="Command to run to check health."),
+        option("--health-cmd", metavar="COMMAND", help="Command to run to check health; '' for the image's."),
         option("--health-interval", type=DURATION, help="Time between running the check."),
         option("--health-timeout", type=DURATION, help="Maximum time to allow one check to run."),
         option("--health-retries", type=Number(min=0), help="Consecutive failures needed to report unhealthy."),
@@ -108,7 +108,7 @@ def _shared() -> list[Callable[[Any], Any]]:
         option("--health-start-interval", type=DURATION, help="Time between running the check in the start period."),
         option("--no-healthcheck", is_flag=True, help="Disable the image's health check."),
         *single_options(),
-        option("--log-driver", metavar="DRIVER", help="Logging driver."),
+        option("--log-driver", metavar="DRIVER", help="Logging driver; resets the logging options."),
         option("--log-opt", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Logging driver option."),
     ]
 

@@ -99,6 +99,7 @@ def _apply_container(spec: ServiceSpec, flags: Flags) -> None:
     apply_container_flags(container, flags)
     if flags.get("log_driver") is not None:
         spec.task.log_driver.name = flags["log_driver"]
+        spec.task.log_driver.options.clear()  # as in Docker: a driver refuses the options of another
     for key, value in flags.get("log_opt") or ():
         spec.task.log_driver.options[key] = value
 
@@ -123,8 +124,10 @@ def _apply_health(spec: ServiceSpec, flags: Flags) -> None:
             raise ValueError("--no-healthcheck cannot be combined with other --health flags.")
         container.healthcheck.test[:] = ["NONE"]
         return
-    if "cmd" in given:
+    if flags.get("health_cmd"):
         container.healthcheck.test[:] = ["CMD-SHELL", flags["health_cmd"]]
+    elif "cmd" in given or (given and container.healthcheck.test[:1] == ["NONE"]):
+        del container.healthcheck.test[:]  # as in Docker: the image's command applies again
     if "retries" in given:
         container.healthcheck.retries = flags["health_retries"]
     for name in timing:

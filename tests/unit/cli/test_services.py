@@ -169,6 +169,42 @@ def test_update_changes_only_what_it_names(cluster: ServedCluster, swarm: Run) -
     assert spec.replicated.replicas == 1
 
 
+@pytest.mark.parametrize(
+    ("flags", "driver", "options"),
+    [
+        ("--log-driver local", "local", {}),
+        ("--log-driver local --log-opt max-size=1m", "local", {"max-size": "1m"}),
+        ("--log-opt tag=web", "syslog", {"syslog-facility": "daemon", "tag": "web"}),
+    ],
+)
+def test_a_log_driver_does_not_inherit_the_options_of_the_previous_one(
+    flags: str, driver: str, options: dict[str, str], cluster: ServedCluster, swarm: Run
+) -> None:
+    logging = ("--log-driver", "syslog", "--log-opt", "syslog-facility=daemon")
+    assert swarm("service", "create", "-d", "--name", "web", *logging, "nginx:1").code == 0
+    assert swarm("service", "update", "-d", *flags.split(), "web").code == 0
+    found = cluster.service("web").spec.task.log_driver
+    assert (found.name, dict(found.options)) == (driver, options)
+
+
+@pytest.mark.parametrize(
+    ("before", "flags", "test"),
+    [
+        ("--health-cmd=false", "--health-cmd=", []),
+        ("--no-healthcheck", "--health-cmd=", []),
+        ("--no-healthcheck", "--health-interval=5s", []),
+        ("--no-healthcheck", "--replicas=2", ["NONE"]),
+        ("--health-cmd=false", "--health-interval=5s", ["CMD-SHELL", "false"]),
+    ],
+)
+def test_an_update_can_return_to_the_health_check_of_the_image(
+    before: str, flags: str, test: list[str], cluster: ServedCluster, swarm: Run
+) -> None:
+    assert swarm("service", "create", "-d", "--name", "web", before, "nginx:1").code == 0
+    assert swarm("service", "update", "-d", flags, "web").code == 0
+    assert cluster.service("web").spec.task.container.healthcheck.test == test
+
+
 def test_scale_and_rollback(cluster: ServedCluster, swarm: Run) -> None:
     swarm("service", "create", "-d", "--name", "web", "nginx:1")
     done = swarm("service", "scale", "web=3")
