@@ -378,7 +378,8 @@ class _NetworkBuilder:
             case "service":
                 service = assignment.service
                 ports = tuple(sorted((one.name, _PROTOCOLS[one.protocol], one.target_port) for one in service.ports))
-                aliases, virtual_ip = tuple(sorted(set(service.aliases))), _optional_address(service.virtual_ip)
+                aliases = tuple(sorted(set(service.aliases)))
+                virtual_ip = _address(service.virtual_ip) if service.virtual_ip else ""
                 affinity = service.session_affinity == EndpointSpec.SESSION_AFFINITY_CLIENT_IP
                 self.services.append(
                     ServiceView(service.service_id, service.name, aliases, virtual_ip, service.stack, affinity, ports)
@@ -468,10 +469,6 @@ def _range_in(subnet: str, text: str) -> str:
     if text and not IPv4Network(text).subnet_of(IPv4Network(subnet)):
         raise ValueError(f"the range {text} is not in the subnet {subnet}")
     return text
-
-
-def _optional_address(text: str) -> str:
-    return _address(text) if text else ""
 
 
 @lru_cache(maxsize=2**10)
