@@ -7,12 +7,12 @@ from swarm_api.kinds import Kind, O, Stored, is_leaving, kind_of, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.networks import is_macvlan
-from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
+from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.text.similar_names import did_you_mean
 
 from swarm_manager.control.permitted import described, sees, visible
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, data_references
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import AlreadyExistsError, NotFoundError, RefusedError
 from swarm_manager.store.lookup import first_few
@@ -72,12 +72,6 @@ def users_of(view: View, object_id: str) -> list[Service]:
         for service in view.services.values()
         if not service.pending_delete and object_id in references(service.spec.task)
     ]
-
-
-def data_references(container: ContainerSpec) -> Iterator[str]:
-    """The ids of the secrets and configs that a container reads."""
-    yield from (reference.secret_id for reference in container.secrets)
-    yield from (reference.config_id for reference in container.configs)
 
 
 def references(task: TaskSpec) -> Iterator[str]:

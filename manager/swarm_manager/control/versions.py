@@ -22,10 +22,10 @@ from swarm_api.kinds import kind_of
 from swarm_api.objects_pb2 import Config, Secret, Service
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec, SecretSpec
 
-from swarm_manager.control.references import data_references, users_of
+from swarm_manager.control.references import users_of
 from swarm_manager.control.service_updates import with_spec
 from swarm_manager.control.writes import check_spec
-from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.state.objects import copy_of, data_references, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
 from swarm_manager.store.change_sets import ChangeSetBuilder

@@ -9,7 +9,7 @@ from swarm_api.spec.validation_network import is_encrypted
 from swarm_manager.core.allocate.gateways import is_on_every_node
 from swarm_manager.core.dispatch.assignments import as_sent, is_kept, is_serving
 from swarm_manager.core.state.diff import Event
-from swarm_manager.core.state.objects import is_assigned, is_live, published_ports
+from swarm_manager.core.state.objects import data_references, is_assigned, is_live, published_ports
 from swarm_manager.core.state.snapshot import View
 
 
@@ -34,7 +34,7 @@ def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
         elif isinstance(obj, Network):
             networks.add(event.id)
         elif isinstance(obj, Secret | Config):
-            users = (task for task in new.tasks.values() if is_live(task) and event.id in _files_of(task))
+            users = (t for t in new.tasks.values() if is_live(t) and event.id in data_references(t.spec.container))
             nodes.update(task.node_id for task in users)
     for network_id in networks:
         nodes |= _members(old, network_id) | _members(new, network_id)
@@ -127,9 +127,3 @@ def _members(view: View, network_id: str) -> set[str]:
     if network is not None and is_on_every_node(network):
         return set(network.gateways)
     return {task.node_id for task in view.tasks_in_network(network_id).values()}
-
-
-def _files_of(task: Task) -> set[str]:
-    """The ids of the secrets and configs that a task uses."""
-    container = task.spec.container
-    return {r.secret_id for r in container.secrets} | {r.config_id for r in container.configs}

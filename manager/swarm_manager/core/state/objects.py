@@ -1,9 +1,11 @@
 """What follows from one object alone: whether a task is live, which ports a service publishes."""
 
+from collections.abc import Iterator
 from typing import TypeVar
 
 from google.protobuf.message import Message
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_COMPLETE, PortConfig
 
@@ -27,6 +29,12 @@ def is_live(task: Task) -> bool:
 def is_assigned(task: Task) -> bool:
     """Whether the task has been assigned to a node."""
     return task.status.state >= TASK_STATE_ASSIGNED
+
+
+def data_references(container: ContainerSpec) -> Iterator[str]:
+    """The ids of the secrets and configs that a container reads."""
+    yield from (reference.secret_id for reference in container.secrets)
+    yield from (reference.config_id for reference in container.configs)
 
 
 def port_key(port: PortConfig) -> str:
