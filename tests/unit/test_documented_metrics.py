@@ -41,7 +41,7 @@ async def test_the_page_lists_what_there_is(tmp_path: Path) -> None:
     )
     async with at_work(tmp_path) as worker:
         node = (ContainerCollector(worker.agent, UsageReader()), WorkerCollector(worker.agent, asyncio.Event()))
-        there = names(manager) | names(node) | names([MachineCollector(())])
+        there = names(manager) | names(node) | names([MachineCollector(tuple)])
     first_cells = [line.split(" | ")[0] for line in PAGE.read_text().splitlines() if line.startswith("| `")]
     documented = set(re.findall(r"`((?:raftswarm|container|node)_\w+)", "".join(first_cells)))
     assert documented == there

@@ -1,6 +1,7 @@
 """What a worker says of its machine, on an engine that answers from this process."""
 
 import contextlib
+import shutil
 from collections.abc import Iterator
 from typing import Any
 
@@ -16,7 +17,7 @@ class Engine(DockerApi):
     """An engine with one task, which has the port 8085 of the node."""
 
     def info(self) -> dict[str, Any]:
-        return {"OSType": "linux", "NCPU": 2}
+        return {"OSType": "linux", "NCPU": 2, "DockerRootDir": "/usr"}
 
     def images(self) -> list[dict[str, Any]]:
         return [{"Id": str(number), "Created": number, "RepoTags": [f"shop:{number}"]} for number in range(10_000)]
@@ -36,6 +37,11 @@ def test_the_ports_of_tasks_are_not_those_of_other_programs(monkeypatch: pytest.
     monkeypatch.setattr(node_description, "listening_ports", lambda: listening)
     description = describe(Engine("unix:///none"), LastingPorts())
     assert (list(description.tcp_ports), list(description.udp_ports)) == ([22], [8085])
+
+
+def test_the_disk_is_that_of_the_engines_data() -> None:
+    disk = describe(Engine("unix:///none"), LastingPorts()).disk
+    assert (disk.folder, disk.size_bytes) == ("/usr", shutil.disk_usage("/usr").total)
 
 
 def test_of_very_many_images_the_newest_are_reported() -> None:

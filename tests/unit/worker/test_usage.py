@@ -1,9 +1,11 @@
 """What containers use, as control groups of both versions count it, and as Prometheus gets it."""
 
+import shutil
 from pathlib import Path
 
 import pytest
 from prometheus_client.core import Metric
+from swarm_api.files.machine_files import ROOT_VARIABLE
 from swarm_api.types_pb2 import TaskState
 from swarm_worker.node.machine_metrics import MachineCollector
 from swarm_worker.node.metrics import ContainerCollector
@@ -85,7 +87,8 @@ def test_a_container_in_the_nodes_own_network_has_no_traffic_of_its_own(tmp_path
 
 
 def test_the_machine_itself(tmp_path: Path) -> None:
-    families = {family.name: family for family in MachineCollector((tmp_path, tmp_path / "missing")).collect()}
+    collector = MachineCollector(lambda: (str(tmp_path), str(tmp_path / "missing")))
+    families = {family.name: family for family in collector.collect()}
     idle = [sample for sample in families["node_cpu_seconds"].samples if sample.labels["mode"] == "idle"]
     assert len(idle) == len({sample.labels["cpu"] for sample in idle}) > 0
     available, total = (families[f"node_memory_Mem{which}_bytes"].samples[0].value for which in ("Available", "Total"))
@@ -93,6 +96,13 @@ def test_the_machine_itself(tmp_path: Path) -> None:
     (size,), (free,) = (families[f"node_filesystem_{which}_bytes"].samples for which in ("size", "avail"))
     assert 0 <= free.value < size.value
     assert tmp_path.is_relative_to(size.labels["mountpoint"])
+
+
+def test_a_node_that_runs_from_the_image_measures_the_machines_disks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(ROOT_VARIABLE, "/dev")  # as a machine's root, it has another disk at /shm
+    families = {family.name: family for family in MachineCollector(lambda: ("/", "/shm")).collect()}
+    sizes = {sample.labels["mountpoint"]: sample.value for sample in families["node_filesystem_size_bytes"].samples}
+    assert sizes == {"/": shutil.disk_usage("/dev").total, "/shm": shutil.disk_usage("/dev/shm").total}
 
 
 async def test_prometheus_gets_cadvisors_names_and_labels(tmp_path: Path) -> None:

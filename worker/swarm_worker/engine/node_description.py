@@ -38,6 +38,8 @@ def describe(api: DockerApi, program_ports: LastingPorts, timeout_s: int = SHORT
         description.engine_error = str(problem)
         return description
     description.MergeFrom(NodeDescription(images=_images(api, timeout_s), disk=disk_of(data_folder(api, info))))
+    if description.HasField("disk"):
+        description.disk.folder = info["DockerRootDir"]
     description.engine.CopyFrom(parse.engine_description(info))
     description.platform.os = info.get("OSType") or description.platform.os
     description.platform.architecture = parse.architecture(info.get("Architecture") or platform.machine())

@@ -1,10 +1,11 @@
 """Metrics of the machine, with the names of Prometheus' node exporter: enough to see a node that runs full."""
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from swarm_api.files.machine_files import on_machine, real_path
 from swarm_api.metrics.exposition import gauge
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
@@ -13,9 +14,9 @@ _MEMORY = ("MemTotal", "MemAvailable", "SwapTotal", "SwapFree")
 
 
 class MachineCollector:
-    """Processors, memory, load, and the disks with these folders."""
+    """Processors, memory, load, and the disks that hold `folders()`, which are absolute paths on the machine."""
 
-    def __init__(self, folders: Sequence[Path], proc: Path = Path("/proc")) -> None:
+    def __init__(self, folders: Callable[[], Iterable[str]], proc: Path = Path("/proc")) -> None:
         self._folders = folders
         self._proc = proc
 
@@ -42,13 +43,17 @@ class MachineCollector:
     def _disks(self) -> Iterator[Metric]:
         size = GaugeMetricFamily("node_filesystem_size_bytes", "Size of the disk", labels=["mountpoint"])
         free = GaugeMetricFamily("node_filesystem_avail_bytes", "Free, for programs of users", labels=["mountpoint"])
-        for mountpoint in sorted({_mountpoint(folder) for folder in self._folders if folder.exists()}):
-            found = os.statvfs(mountpoint)
+        for mountpoint in sorted({_mountpoint(folder) for folder in self._folders() if on_machine(folder).exists()}):
+            found = os.statvfs(on_machine(mountpoint))
             size.add_metric([str(mountpoint)], found.f_blocks * found.f_frsize)
             free.add_metric([str(mountpoint)], found.f_bavail * found.f_frsize)
         yield from (size, free)
 
 
-def _mountpoint(folder: Path) -> Path:
+def _mountpoint(folder: str) -> Path:
     """Where the disk that holds the folder is mounted."""
-    return next(parent for parent in (folder.resolve(), *folder.resolve().parents) if parent.is_mount())
+    path = Path(real_path(folder))
+    device = on_machine(path).stat().st_dev
+    while path != path.parent and on_machine(path.parent).stat().st_dev == device:
+        path = path.parent
+    return path

@@ -4,7 +4,6 @@ import asyncio
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 
 from aiohttp import web
 from prometheus_client import PROCESS_COLLECTOR
@@ -129,7 +128,7 @@ async def serve(endpoint: Endpoint, paths: NodePaths, agent: Agent, session: Ses
     lag = LoopLag()
     collectors = (
         ContainerCollector(agent, UsageReader()),
-        MachineCollector((Path("/"), paths.state_dir, Path("/var/lib/docker"))),
+        MachineCollector(lambda: ("/", str(paths.state_dir), agent.description.disk.folder or "/")),
         WorkerCollector(agent, session.connected),
         lag,
         PROCESS_COLLECTOR,

@@ -360,7 +360,8 @@ def _call_from_thread(
 def _is_about_the_same(disk: Disk, reported: Disk) -> bool:
     """Whether a change is not worth a commit: disks change all the time."""
     is_near = abs(disk.free_bytes - reported.free_bytes) < max(reported.free_bytes / 20, reported.size_bytes / 1000)
-    return is_near and (disk.size_bytes, disk.is_full) == (reported.size_bytes, reported.is_full)
+    is_same_disk = (disk.folder, disk.size_bytes) == (reported.folder, reported.size_bytes)
+    return is_same_disk and is_near and disk.is_full == reported.is_full
 
 
 def _without_engine_error(engine_error: str, problems: Iterable[str]) -> list[str]:
