@@ -15,7 +15,7 @@ from dataclasses import replace
 import pytest
 from swarm_worker.net import forwarding, ingress
 from swarm_worker.net.nftables import Rules, Targets
-from swarm_worker.net.port_guard import Sender, Senders
+from swarm_worker.net.port_rules import Sender, Senders
 
 from testbed.process import wait_until
 

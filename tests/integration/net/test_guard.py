@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -27,6 +28,7 @@ while True:
 """
 
 # FORGE TEXT NODE SOURCE VNI TARGET: sends a VXLAN frame to a node, with TEXT for UDP port 7000 of the container TARGET.
+# With the text "lldp" it goes to the MAC address of LLDP.
 FORGE = """
 import socket, struct, sys
 text, node, source, vni, target = sys.argv[1:]
@@ -42,7 +44,13 @@ if source == "own":
 else:
     outer = struct.pack("!4H", 40000, 4790, 8 + len(vxlan), 0) + vxlan
     header = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 0, 1, 0, 64, 17, 0, socket.inet_aton(source), socket.inet_aton(node))
-    socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW).sendto(header + outer, (node, 0))
+    if text == b"lldp":
+        header = header[:2] + struct.pack("!H", 20 + len(outer)) + header[4:]
+        header = header[:10] + struct.pack("!H", -int.from_bytes(header) % 0xFFFF) + header[12:]
+        place = ("eth0", 0x0800, 0, 0, bytes.fromhex("0180c200000e"))
+        socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM).sendto(header + outer, place)
+    else:
+        socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW).sendto(header + outer, (node, 0))
 """
 
 
@@ -85,6 +93,7 @@ def test_only_nodes_send_into_an_overlay(cluster: Cluster, target: Endpoint) -> 
     forge(n2, "stranger", n1, target, source=stranger)
     forge(n1, "container-here", n1, target, container="plain")
     forge(n1, "container-here-as-node", n1, target, source=n2.host.address, container="plain")
+    forge(n1, "lldp", n1, target, source=n2.host.address, container="plain")
     forge(n2, "container-there", n1, target, container="plain")
     forge(n2, "container-there-as-node", n1, target, source=n2.host.address, container="plain")
     forge(n2, "node", n1, target)  # the last one, so that the others had time to arrive
@@ -167,7 +176,8 @@ address, mac = socket.inet_aton(sys.argv[1]), bytes.fromhex(sys.argv[2].replace(
 packets = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
 packets.bind(("eth0", 0))
 arp = bytes([8, 6, 0, 1, 8, 0, 6, 4, 0, 1]) + mac + address + bytes(6) + address
-packets.send(b"\xff" * 6 + mac + bytes.fromhex("".join(sys.argv[3:])) + arp)
+for everyone in (b"\xff" * 6, bytes.fromhex("0180c200000e")):  # LLDP's address passes no rule of a bridge
+    packets.send(everyone + mac + bytes.fromhex("".join(sys.argv[3:])) + arp)
 """
 
 
@@ -233,3 +243,36 @@ def test_a_task_of_which_only_one_port_was_there_at_first_is_guarded_at_both(clu
         n1.invalidate()
         cluster.apply()
         assert n1.sh("nft list set bridge sw_ports ports").count("veth") == guarded
+
+
+def test_a_container_claims_nothing_before_the_worker_knows_of_its_start(cluster: Cluster) -> None:
+    n1, _ = cluster.nodes
+    net = cluster.world.net(RED)
+    places = (("victim", 11), ("client", 12), ("thief", 13), ("late", 14))
+    ends = {name: cluster.world.put(Endpoint(name, net, net.address(last), 1, name)) for name, last in places}
+    victim, client, thief, late = (end.address for end in ends.values())
+    cluster.apply()
+    n1.serve(ends["victim"])
+    n1.idle(ends["client"])
+    cluster.apply()
+    n1.idle(ends["thief"])
+    assert n1.get("task.client", f"http://{victim}/") == [f"victim {client}"]
+    assert n1.get("task.thief", f"http://{victim}/") == [f"victim {thief}"], "under its own address it may send"
+    claim = ["nsenter", "-t", pid(n1, "task.thief"), "-n", "python3", "-c", CLAIM]
+    n1.host.run([*claim, victim, mac_of(thief)])
+    assert mac_of(victim) in n1.sh(f"nsenter -t {pid(n1, 'task.client')} -n ip neigh show {victim}")
+
+    n1.idle(ends["late"])
+    n1.host.run([*claim, late, mac_of(late)])  # no rule can tell these two apart yet
+    cluster.apply()
+    ports = dict(re.findall(r'"(veth\w+)" \. (\S+?),?\s', n1.sh("nft list set bridge sw_ports macs")))
+    assert ports[n1.sh(f"bridge fdb | grep {mac_of(late)}").split()[2]] == mac_of(late), "it keeps nothing of that"
+
+
+def test_ports_stay_bound_when_a_worker_starts_while_the_engine_is_down(cluster: Cluster, target: Endpoint) -> None:
+    n1, _ = cluster.nodes
+    cluster.apply()
+    n1.stop()
+    n1.host.engine.crash()
+    n1.apply(cluster.world)
+    assert mac_of(target.address) in n1.sh("nft list set bridge sw_ports bound_macs")

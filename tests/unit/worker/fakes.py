@@ -26,6 +26,7 @@ from swarm_api.types_pb2 import RegistrySource
 from swarm_worker.core.events import Container, ContainerExited, EngineDown, EngineUp, Phase
 from swarm_worker.net.errors import Problem
 from swarm_worker.net.firewall_watch import FirewallWatch
+from swarm_worker.net.port_watch import PortWatch
 from swarm_worker.tasks.runtime import (
     CreateOrder,
     ImageMissingError,
@@ -120,6 +121,7 @@ class FakeNetwork:
     resolvers: tuple[str, ...] = ("10.0.0.1",)
     problems: list[Problem] = field(default_factory=list)
     firewall_watch: FirewallWatch | None = None
+    port_watch: PortWatch | None = None
     condition: NodeDescription = field(default_factory=NodeDescription)
 
     def apply(self, assignments: Iterable[Assignment]) -> Sequence[Any]:

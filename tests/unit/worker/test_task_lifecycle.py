@@ -41,6 +41,15 @@ def test_a_task_waits_for_its_network_and_says_why() -> None:
     assert story.networks("net1") == [Prepare(task)]
 
 
+def test_a_container_starts_when_the_firewall_knows_its_addresses() -> None:
+    story = Story()
+    story.networks("net1")
+    task = make_task(networks=["net1"])
+    assert story.assigned(task, applied=False) == [Prepare(task)]
+    assert story.done(Step.PREPARE, container(Phase.CREATED)) == []
+    assert story.networks("net1") == [Start("t1", "c1")]
+
+
 def test_a_task_waits_for_its_secrets_and_configs() -> None:
     story = Story()
     task = make_task()

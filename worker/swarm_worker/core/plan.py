@@ -69,7 +69,7 @@ def _bring_up(record: TaskRecord, context: NodeContext) -> None:
     elif record.container is None:
         _prepare(record, context)
     elif record.container.phase is Phase.CREATED:
-        _start(record, record.container)
+        _start(record, record.container, context)
     elif record.container.phase is Phase.RUNNING:
         _record_health(record, record.container)
     else:
@@ -100,13 +100,15 @@ def _missing_requirement(record: TaskRecord, context: NodeContext) -> str:
     return f"waiting for {', '.join(missing)}" if missing else ""
 
 
-def _start(record: TaskRecord, container: Container) -> None:
+def _start(record: TaskRecord, container: Container, context: NodeContext) -> None:
     if record.half_made:
         _remove(record, container)
         return
     record.advance(TaskState.TASK_STATE_READY, "prepared")
     if record.task.spec.one_off and not record.has_user:
         return
+    if record.task.networks and context.network_generation < record.network_generation:
+        return  # the firewall does not know its addresses yet, and would drop its first packets
     if record.task.desired_state == TaskState.TASK_STATE_RUNNING and not record.awaits_listing:
         record.advance(TaskState.TASK_STATE_STARTING, "starting")
         record.current_step, record.started = Step.START, True

@@ -4,11 +4,11 @@ import socket
 from collections.abc import Iterable
 from typing import Any
 
-from swarm_worker.net.netlink import IPRoute, ignoring_not_found, kernel_errors
+from swarm_worker.net.netlink import ON_BRIDGE, STATIC, IPRoute, ignoring_not_found, kernel_errors
 
 
-def by_place(ports: Iterable[str]) -> dict[tuple[str, int], str]:
-    """These interfaces by the bridge they belong to and the network namespace they lead to. Raises KernelError.
+def places_of(ports: Iterable[str]) -> dict[str, tuple[str, int]]:
+    """The bridge that each interface belongs to, and the network namespace that it leads to. Raises KernelError.
 
     Those that belong to no bridge, or are gone, are left out.
     """
@@ -19,8 +19,18 @@ def by_place(ports: Iterable[str]) -> dict[tuple[str, int], str]:
                 link: Any = ip.link("get", ifname=port)[0]
                 bridge, namespace = link.get_attr("IFLA_MASTER"), link.get_attr("IFLA_LINK_NETNSID")
                 if bridge is not None and namespace is not None:
-                    found[socket.if_indextoname(bridge), namespace] = port
+                    found[port] = (socket.if_indextoname(bridge), namespace)
     return found
+
+
+def pin(entries: Iterable[tuple[str, str]]) -> None:
+    """Have each (port, MAC address) in the FDB of the port's bridge until the port is gone. Raises KernelError."""
+    with kernel_errors("tell a bridge where its containers are"), IPRoute() as ip:
+        indexes = {name: index for index, name in socket.if_nameindex()}
+        for port, mac in entries:
+            if port in indexes:
+                with ignoring_not_found():
+                    ip.fdb("replace", ifindex=indexes[port], lladdr=mac, flags=ON_BRIDGE, state=STATIC)
 
 
 def namespaces_of(pids: Iterable[int]) -> dict[int, int]:

@@ -1,7 +1,7 @@
 """All of the node's firewall rules. Each table has its module:
 
     sw_guard    guard.py          who may send packets to the overlays and the loopback, and connect to the manager
-    sw_ports    port_guard.py     under which addresses a container may send
+    sw_ports    port_rules.py     under which addresses a container may send
     sw_forward  forwarding.py     what the node forwards from and to containers
     sw_vip      virtual_ips.py    virtual IP -> endpoint
     sw_ing      ingress.py        published port -> endpoint
@@ -68,7 +68,7 @@ class Firewall:
                 steps.run(self._guards[IPV6].verify)
         for family, routing in self._routing.items():
             routing.apply(plan.of_family(family), steps, full=full)
-        steps.run(partial(self._port_guard.update, full=full) if plan.networks else self._port_guard.remove)
+        steps.run(partial(self._port_guard.update, plan, full=full) if plan.networks else self._port_guard.remove)
 
     def leave(self) -> None:
         """Remove the guard, when the node has no VXLAN device any more. Raises CommandError."""

@@ -37,6 +37,8 @@ from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_guard"
 _VXLAN_ID = "@th,96,24"  # in a packet: 24 bits after the UDP header and the first half of VXLAN's
+#: A bridge hands these frames to the node as if their port belonged to no bridge, so they pass all rules for bridges.
+_FOR_THE_BRIDGE = "meta pkttype multicast ether daddr 01:80:c2:00:00:00-01:80:c2:00:00:0f"
 PROBE_BYTES = 12  # of a datagram of `swarm-cli doctor`, with its UDP header: too short for VXLAN's
 MAX_CONNECTIONS = 200  # to a node's manager and worker, from one address
 
@@ -71,6 +73,7 @@ class Guard(Rules):
                 f'    iifname "{WIREGUARD_DEVICE}" jump tunnels',
                 f'    {ip} daddr {self.family.loopback} iifname "{BRIDGE_PREFIX}*" drop',
                 "    meta l4proto tcp accept",
+                f"    {_FOR_THE_BRIDGE} drop",
                 f'    udp dport {self.overlay_port} meta iifkind "bridge" fib saddr . iif oif missing drop',
                 f"    udp dport {self.overlay_port} {ip} saddr @nodes fib daddr type local notrack",
                 "  }",
@@ -128,6 +131,7 @@ class Ipv6Guard(Rules):
                 "  set clients { type ipv6_addr; size 65535; flags dynamic; }",
                 "  chain input {",
                 "    type filter hook input priority -10;",
+                f"    {_FOR_THE_BRIDGE} drop",
                 f'    iifname != "lo" {_to_cluster(self.cluster_ports)} {limit}',
                 "  }",
                 "}",

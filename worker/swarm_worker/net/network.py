@@ -48,6 +48,7 @@ from swarm_worker.net.impatient_driver import ImpatientDriver
 from swarm_worker.net.ipv6_transit import Ipv6Transit
 from swarm_worker.net.overlay_keys import OverlayKeys
 from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, is_plain_name, mac_of, make_plan
+from swarm_worker.net.port_watch import PortWatch
 from swarm_worker.net.steps import Steps
 from swarm_worker.net.tunnels import tunnels_of
 from swarm_worker.net.wireguard_support import missing_support
@@ -87,6 +88,7 @@ class NodeNetwork:
         self._driver = ImpatientDriver(driver)
         self._firewall = Firewall(self._driver, cluster_ports, self._underlay)
         self.firewall_watch = FirewallWatch()
+        self.port_watch = PortWatch()
         self._overlays: Overlays | None = None
         self._keys = OverlayKeys(NodePaths(state_dir).overlay_key_file)
         self._wireguard: WireGuard | None = None
@@ -193,6 +195,7 @@ class NodeNetwork:
     def close(self) -> None:
         """Release resources. The networking stays in place: containers keep their connections without a worker."""
         self.firewall_watch.close()
+        self.port_watch.close()
         self._resolver.close()
 
     # -- carrying out a plan

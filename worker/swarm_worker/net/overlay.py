@@ -31,15 +31,23 @@ from typing import Any, NamedTuple
 from swarm_api import naming
 from swarm_api.defaults import MIN_IPV6_MTU
 
+from swarm_worker.net.commands import run
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import IPV4, IPV6, Family, family_of
-from swarm_worker.net.netlink import IPRoute, exists, ignoring_not_found, kernel_errors
+from swarm_worker.net.netlink import (
+    ON_BRIDGE,
+    ON_DEVICE,
+    PERMANENT,
+    STATIC,
+    IPRoute,
+    exists,
+    ignoring_not_found,
+    kernel_errors,
+)
 from swarm_worker.net.plan import NetworkPlan, NetworkView, mac_of
 from swarm_worker.net.sysctl import DEVICES, merge_tunnelled_segments
 
 _VXLAN_OVERHEAD_BYTES, _WIREGUARD_OVERHEAD_BYTES = 30, 40  # each without its IP header
-_ON_DEVICE, _ON_BRIDGE = 2, 4  # NTF_SELF, NTF_MASTER
-_STATIC, _PERMANENT = 0x40, 0x80  # NUD_NOARP, NUD_PERMANENT
 #: An IPv6 virtual IP works at once (IFA_F_NODAD), and is deprecated: the node never uses it as a source address.
 _IPV6_VIRTUAL_IP = {"prefixlen": 128, "flags": 2, "preferred_lft": 0}
 _HOST_PREFIX_LENGTHS = {socket.AF_INET: 32, socket.AF_INET6: 128}
@@ -216,7 +224,7 @@ class Overlays:
     def ensure(self, spec: OverlaySpec, underlay: Underlay) -> None:
         """Create or update the devices, the bridge's addresses and an entry for every peer; delete nothing yet.
 
-        Raises KernelError.
+        Raises NetworkError.
         """
         with self._forgetting_on_error(spec, "create"):
             # The engine may have replaced the bridge.
@@ -311,6 +319,8 @@ class Overlays:
         index = bridge["index"]
         if bridge.get_attr("IFLA_ADDRESS") != mac_of(spec.gateway):  # Docker chose a random one
             self._ip.link("set", index=index, address=mac_of(spec.gateway))
+        if (DEVICES / spec.bridge / "bridge/no_linklocal_learn").read_text() == "0\n":  # see port_rules.py
+            run(["ip", "link", "set", spec.bridge, "type", "bridge", "no_linklocal_learn", "1"])  # pyroute2 cannot
         present = self._virtual_ips(index)
         for address in spec.virtual_ips - present:
             self._ip.addr("replace", index=index, address=address, **(_IPV6_VIRTUAL_IP if ":" in address else {}))
@@ -360,10 +370,10 @@ class Overlays:
             mac, node = item.get_attr("NDA_LLADDR"), item.get_attr("NDA_DST")
             if node:
                 found.setdefault(item["ifindex"], set()).add(Entry(Kind.REMOTE, mac, node))
-            elif item["state"] == _STATIC and item.get_attr("NDA_MASTER"):
+            elif item["state"] == STATIC and item.get_attr("NDA_MASTER"):
                 found.setdefault(item["ifindex"], set()).add(Entry(Kind.PORT, mac))
         for item in self._ip.get_neighbours(family=socket.AF_UNSPEC):
-            if item["state"] == _PERMANENT:
+            if item["state"] == PERMANENT:
                 entry = Entry(Kind.NEIGHBOUR, item.get_attr("NDA_LLADDR"), item.get_attr("NDA_DST"))
                 found.setdefault(item["ifindex"], set()).add(entry)
         return found
@@ -371,13 +381,13 @@ class Overlays:
     def _add(self, device: int, entry: Entry) -> None:
         """Add an entry, or replace one that leads elsewhere."""
         if entry.kind is Kind.NEIGHBOUR:
-            self._ip.neigh("replace", ifindex=device, dst=entry.target, lladdr=entry.mac, state=_PERMANENT)
+            self._ip.neigh("replace", ifindex=device, dst=entry.target, lladdr=entry.mac, state=PERMANENT)
         elif entry.kind is Kind.REMOTE:
             # Without explicit flags, pyroute2's "replace" would create a local entry, which swallows the packets.
-            state = _STATIC | _PERMANENT
-            self._ip.fdb("replace", ifindex=device, lladdr=entry.mac, dst=entry.target, flags=_ON_DEVICE, state=state)
+            state = STATIC | PERMANENT
+            self._ip.fdb("replace", ifindex=device, lladdr=entry.mac, dst=entry.target, flags=ON_DEVICE, state=state)
         else:
-            self._ip.fdb("replace", ifindex=device, lladdr=entry.mac, flags=_ON_BRIDGE, state=_STATIC)
+            self._ip.fdb("replace", ifindex=device, lladdr=entry.mac, flags=ON_BRIDGE, state=STATIC)
 
     def _delete(self, device: int, entry: Entry) -> None:
         """Delete an entry. One that `_add` has replaced is not found, which is fine."""
@@ -385,9 +395,9 @@ class Overlays:
             if entry.kind is Kind.NEIGHBOUR:
                 self._ip.neigh("del", ifindex=device, dst=entry.target, lladdr=entry.mac)
             elif entry.kind is Kind.REMOTE:
-                self._ip.fdb("del", ifindex=device, lladdr=entry.mac, dst=entry.target, flags=_ON_DEVICE)
+                self._ip.fdb("del", ifindex=device, lladdr=entry.mac, dst=entry.target, flags=ON_DEVICE)
             else:
-                self._ip.fdb("del", ifindex=device, lladdr=entry.mac, flags=_ON_BRIDGE)
+                self._ip.fdb("del", ifindex=device, lladdr=entry.mac, flags=ON_BRIDGE)
 
     @contextlib.contextmanager
     def _forgetting_on_error(self, spec: OverlaySpec, verb: str) -> Iterator[None]:

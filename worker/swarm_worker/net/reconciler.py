@@ -15,6 +15,7 @@ from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.core.events import NetworksApplied
 from swarm_worker.net.errors import Problem
 from swarm_worker.net.firewall_watch import FirewallWatch
+from swarm_worker.net.port_watch import PortWatch
 
 POLL_INTERVAL_S = 5.0  # without a change: retries what failed, reads back what the kernel has
 REPAIR_DELAY_S = 0.5  # after another program's change of the firewall, which may be followed by more
@@ -29,6 +30,10 @@ class Network(Protocol):
     @property
     def firewall_watch(self) -> FirewallWatch | None:
         """Notices when another program changes the firewall; None when there is nothing to notice."""
+
+    @property
+    def port_watch(self) -> PortWatch | None:
+        """Notices when a container is gone; None when there is nothing to notice."""
 
     def apply(self, assignments: Iterable[Assignment]) -> Sequence[Problem]:
         """Make the node's networking equal to the complete current set."""
@@ -116,9 +121,11 @@ class NetworkReconciler:
 
     async def _wait(self) -> None:
         """Wait for a trigger, or until it is time to look without one."""
-        loop, watch = asyncio.get_running_loop(), self._network.firewall_watch
+        loop, watch, ports = asyncio.get_running_loop(), self._network.firewall_watch, self._network.port_watch
         if watch:
             loop.add_reader(watch.fileno(), self._on_firewall, watch)
+        if ports:
+            loop.add_reader(ports.fileno(), self._on_ports, ports)
         try:
             async with asyncio.timeout(POLL_INTERVAL_S):
                 await self._wake.wait()
@@ -127,11 +134,17 @@ class NetworkReconciler:
         finally:
             if watch:
                 loop.remove_reader(watch.fileno())
+            if ports:
+                loop.remove_reader(ports.fileno())
 
     def _on_firewall(self, watch: FirewallWatch) -> None:
         if watch.read() and not self._has_left:
             log.warning("another program changed the firewall; the rules of the networks are restored")
             self._repair_soon()
+
+    def _on_ports(self, watch: PortWatch) -> None:
+        if watch.read():
+            self._wake.set()
 
     def _repair_soon(self) -> None:
         self._repairs = True

@@ -8,7 +8,7 @@ import pytest
 from swarm_worker.net import commands, conntrack, forwarding, guard, ingress, virtual_ips
 from swarm_worker.net.families import IPV4
 from swarm_worker.net.nftables import Targets
-from swarm_worker.net.port_guard import Sender, Senders
+from swarm_worker.net.port_rules import Sender, Senders
 
 from tests.unit.worker.net.assignments import NODE_ADDRESS, OTHER, endpoint, gateway, network, plan, port, service
 
@@ -157,6 +157,7 @@ def test_a_container_that_ends_takes_its_permissions_with_it() -> None:
         'delete element bridge sw_ports macs { "veth2" . 02:42:0a:80:01:0c }',
         'delete element bridge sw_ports senders { "veth2" . 02:42:0a:80:01:0c . 10.128.1.12 }',
         'delete element bridge sw_ports ports { "veth2" }',
+        "delete element bridge sw_ports bound_macs { 02:42:0a:80:01:0c }",
     ]
 
 
