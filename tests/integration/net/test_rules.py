@@ -217,3 +217,23 @@ def test_a_flush_is_noticed_among_our_own_changes() -> None:
         watch.close()
 
     alone(work)
+
+
+@pytest.mark.parametrize("iptables", ["iptables-legacy", "ip6tables-legacy"])
+def test_changes_of_iptables_legacy_are_noticed(iptables: str) -> None:
+    def work() -> None:
+        watch = FirewallWatch()
+        assert not watch.read() and not watch.must_be_polled, "looking creates no table"
+        run([iptables, "-w", "-A", "FORWARD", "-j", "ACCEPT"])
+        assert not watch.read_flushes() and watch.must_be_polled
+        for chain in ("INPUT", "OUTPUT"):
+            run([iptables, "-w", "-A", chain, "-j", "ACCEPT"])
+        assert not watch.read()
+        for read in (watch.read, watch.read_flushes):
+            run([iptables, "-w", "-F"])
+            assert read()
+            run([iptables, "-w", "-A", "FORWARD", "-j", "ACCEPT"])
+            assert watch.read()
+        watch.close()
+
+    alone(work)

@@ -1,6 +1,6 @@
 """Notices at once when another program changes what our rules depend on, such as `nft flush ruleset` or `iptables -F`.
 
-The kernel announces every change of nftables, iptables' included (but not those of iptables-legacy).
+The kernel announces every change of nftables, iptables' included.  Those of iptables-legacy have to be polled.
 """
 
 import socket
@@ -8,6 +8,8 @@ import struct
 from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
+
+from swarm_worker.net.legacy_iptables import forward_sizes
 
 _NETLINK_NETFILTER = 12
 _SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP, _NFNLGRP_NFTABLES = 270, 1, 7
@@ -33,6 +35,12 @@ class FirewallWatch:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER)
         self._socket.bind((0, 0))
         self._socket.setsockopt(_SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP, _NFNLGRP_NFTABLES)
+        self._legacy_sizes = forward_sizes()
+
+    @property
+    def must_be_polled(self) -> bool:
+        """Whether read() may find changes that were not announced."""
+        return bool(self._legacy_sizes)
 
     def fileno(self) -> int:
         """The socket's, for an event loop."""
@@ -41,11 +49,13 @@ class FirewallWatch:
     def read(self) -> bool:
         """Read all announcements; whether one concerns us: something was taken from our tables, or FORWARD changed."""
         announced, is_complete = self._announced()
-        return not is_complete or any(map(_concerns_us, announced))
+        return any(self._legacy_growth()) or not is_complete or any(map(_concerns_us, announced))
 
     def read_flushes(self) -> bool:
         """Read all announcements, ours among them; whether a table of ours is gone, or our first rule in FORWARD."""
         announced, _ = self._announced()  # a large change of ours overflows the socket, too
+        if any(growth < 0 for growth in self._legacy_growth()):
+            return True
         tables: Counter[bytes] = Counter()  # a table that is written as a whole is deleted and made again
         for kind, table, chain, attributes in announced:
             if table.startswith(_OURS):
@@ -57,6 +67,11 @@ class FirewallWatch:
     def close(self) -> None:
         """Stop watching."""
         self._socket.close()
+
+    def _legacy_growth(self) -> list[int]:
+        """By how much each chain FORWARD of iptables-legacy grew since the last call."""
+        before, self._legacy_sizes = self._legacy_sizes, forward_sizes()
+        return [size - before.get(family, 0) for family, size in self._legacy_sizes.items()]
 
     def _announced(self) -> tuple[list[_Message], bool]:
         """All since the last call, and whether none was lost."""

@@ -1,6 +1,7 @@
 """Keeps the node's networking equal to the assignments: applies one set at a time, always the latest."""
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ from swarm_worker.net.port_watch import PortWatch
 
 POLL_INTERVAL_S = 5.0  # without a change: retries what failed, reads back what the kernel has
 REPAIR_DELAY_S = 0.5  # after another program's change of the firewall, which may be followed by more
+FIREWALL_POLL_INTERVAL_S = 0.5  # where the kernel announces no changes
 STOP_TIMEOUT_S = 5.0  # a task that has to stop waits no longer than this to be taken out of load balancing
 
 log = structlog.get_logger(__name__)
@@ -128,6 +130,8 @@ class NetworkReconciler:
             loop.add_reader(ports.fileno(), self._on_ports, ports)
         try:
             async with asyncio.timeout(POLL_INTERVAL_S):
+                while watch and watch.must_be_polled and not await self._is_woken_within(FIREWALL_POLL_INTERVAL_S):
+                    self._on_firewall(watch)
                 await self._wake.wait()
         except TimeoutError:
             log.debug("networks checked without a change")
@@ -136,6 +140,12 @@ class NetworkReconciler:
                 loop.remove_reader(watch.fileno())
             if ports:
                 loop.remove_reader(ports.fileno())
+
+    async def _is_woken_within(self, timeout_s: float) -> bool:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._wake.wait()
+        return self._wake.is_set()
 
     def _on_firewall(self, watch: FirewallWatch) -> None:
         if watch.read() and not self._has_left:

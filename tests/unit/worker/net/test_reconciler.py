@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import os
+import socket
+import struct
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+import pytest
 from swarm_api.dispatcher_pb2 import Assignment
 from swarm_worker.core.assignments import AssignmentSet
+from swarm_worker.net import reconciler
 from swarm_worker.net.firewall_watch import FirewallWatch
+from swarm_worker.net.port_watch import PortWatch
 from swarm_worker.net.reconciler import NetworkReconciler
 
 from tests.unit.worker.fakes import FakeNetwork
@@ -18,6 +23,8 @@ from tests.unit.worker.waiting import until
 
 class FakeWatch(FirewallWatch):
     """Announces what is written to its pipe: `!` concerns us, and `x` is a flush."""
+
+    must_be_polled = False
 
     def __init__(self) -> None:
         self._reader, self.writer = os.pipe2(os.O_NONBLOCK)
@@ -52,6 +59,42 @@ def test_a_foreign_change_of_the_firewall_is_repaired_at_once() -> None:
         return network.log
 
     assert asyncio.run(scenario()) == ["invalidate", "apply 0"]
+
+
+def test_a_change_that_is_not_announced_is_found_by_polling() -> None:
+    class Silent(FakeWatch):
+        must_be_polled = True
+        changes = iter([False, True])
+
+        def read(self) -> bool:
+            return next(self.changes, False)
+
+    async def scenario() -> list[str]:
+        network = FakeNetwork(firewall_watch=Silent())
+        running = asyncio.create_task(NetworkReconciler(network, AssignmentSet(), lambda _: None).run())
+        await until(lambda: "apply 0" in network.log)
+        running.cancel()
+        return network.log
+
+    assert asyncio.run(scenario()) == ["invalidate", "apply 0"]
+
+
+def test_the_networking_is_applied_when_a_port_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Ports(PortWatch):
+        def __init__(self) -> None:
+            self._socket, self.kernel = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+
+    async def scenario() -> None:
+        network = FakeNetwork(port_watch=(watch := Ports()))
+        running = asyncio.create_task(NetworkReconciler(network, AssignmentSet(), lambda _: None).run())
+        watch.kernel.send(struct.pack("=IH", 16, 17))  # RTM_DELLINK
+        await until(lambda: network.log == ["apply 0"])
+        running.cancel()
+        watch.close()
+        watch.kernel.close()
+
+    monkeypatch.setattr(reconciler, "POLL_INTERVAL_S", 3600)
+    asyncio.run(scenario())
 
 
 def test_what_another_program_changes_during_a_repair_is_repaired_too() -> None:
