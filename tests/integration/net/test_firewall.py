@@ -46,6 +46,8 @@ def test_networks_need_none_of_dockers_rules(cluster: Cluster, web: None, damage
     n1.invalidate()
     (problem,) = n1.apply(cluster.world)["problems"]
     assert "systemctl restart docker" in problem
+    n1.stop()
+    assert n1.apply(cluster.world)["problems"] == [problem], "the next worker knows it, too"
     assert n1.get("task.here", "http://web/") == [f"web {RED.address(12)}"]
     assert n2.get("task.there", "http://web/") == [f"web {RED.address(13)}"]
     for client in (n1, n2):

@@ -12,6 +12,7 @@ All work without the engine's own rules, which an operator or another program ma
 
 from collections.abc import Sequence
 from functools import partial
+from pathlib import Path
 
 from swarm_api.defaults import VXLAN_PORT
 
@@ -29,13 +30,13 @@ from swarm_worker.net.sysctl import has_ipv6
 class Firewall:
     """Keeps the tables equal to the plan. For one thread at a time."""
 
-    def __init__(self, driver: NetworkDriver, cluster_ports: frozenset[int], underlay: Family = IPV4) -> None:
+    def __init__(self, driver: NetworkDriver, cluster_ports: frozenset[int], underlay: Family, run_dir: Path) -> None:
         self._underlay = underlay
         self._cluster_ports = cluster_ports
         self._overlay_port = VXLAN_PORT
         self._guards = {family: Table(guard.TABLE, family.nft) for family in FAMILIES}
         self._port_guard = PortGuard(driver)
-        self._routing = {family: _Routing(family) for family in FAMILIES}
+        self._routing = {family: _Routing(family, run_dir / f"engine-uses-{family.iptables}") for family in FAMILIES}
 
     @property
     def engine_rules_lost(self) -> bool:
@@ -79,15 +80,16 @@ class Firewall:
 class _Routing:
     """The rules that forward and redirect the packets of one IP version."""
 
-    def __init__(self, family: Family) -> None:
+    def __init__(self, family: Family, mark: Path) -> None:
+        """`mark` records until a reboot that the engine had rules: after a flush it looks like one that writes none."""
         self._family = family
+        self._mark = mark
         self._tables = (
             (Table(forwarding.TABLE, family.nft), forwarding.forwarding),
             (Table(virtual_ips.TABLE, family.nft), virtual_ips.virtual_ips),
             (Table(ingress.TABLE, family.nft), ingress.ports),
         )
         self._networks: frozenset[str] | None = None  # None: those of an earlier worker, perhaps
-        self._engine_had_rules = False
         self.engine_rules_lost = False
 
     def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> None:
@@ -106,17 +108,20 @@ class _Routing:
 
     def _pass_other_firewalls(self) -> None:
         engine_has_rules = forwarding.pass_other_firewalls(self._family)
-        self.engine_rules_lost = self._engine_had_rules and not engine_has_rules
+        self.engine_rules_lost = not engine_has_rules and self._mark.exists()
         if self.engine_rules_lost:
             raise CommandError(
                 "Another program removed Docker's firewall rules, so ports in host mode do not answer: restart the "
                 "engine (systemctl restart docker)."
             )
-        self._engine_had_rules = engine_has_rules
+        if engine_has_rules:
+            self._mark.parent.mkdir(parents=True, exist_ok=True)
+            self._mark.touch()
 
     def _remove(self) -> None:
         for table, _ in self._tables:
             table.remove()
         forwarding.leave_other_firewalls(self._family)
         self._networks = frozenset()
-        self._engine_had_rules = self.engine_rules_lost = False
+        self._mark.unlink(missing_ok=True)
+        self.engine_rules_lost = False
