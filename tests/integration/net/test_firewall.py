@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 import pytest
 from swarm_api.types_pb2 import PortConfig
@@ -84,3 +85,15 @@ def test_a_local_port_keeps_the_clients_address_and_a_loopback_port_is_for_the_n
     for node in cluster.nodes:
         assert node.sh("curl -sS -m 3 http://127.0.0.1:8081/").startswith("web "), "for programs on any node"
         assert "curl: (7)" in n2.sh(f"curl -sS -m 3 http://{node.host.address}:8081/"), "for no one else"
+
+
+def test_a_flush_does_not_make_the_node_an_ipv6_router(cluster: Cluster) -> None:
+    n1, _ = cluster.nodes
+    cluster.world.net(replace(RED, ipv6_subnet="fd00:1::/64"))
+    n1.apply(cluster.world)
+    assert "-P FORWARD DROP" in n1.sh("ip6tables -S FORWARD")
+    n1.sh("nft flush ruleset ip6")
+    assert "-P FORWARD ACCEPT" in n1.sh("ip6tables -S FORWARD")
+    n1.invalidate()
+    n1.apply(cluster.world)
+    assert "-P FORWARD DROP" in n1.sh("ip6tables -S FORWARD")

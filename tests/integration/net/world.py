@@ -46,6 +46,7 @@ class Net:
     ingress: bool = False
     internal: bool = False
     encrypted: bool = False
+    ipv6_subnet: str = ""
 
     def address(self, last: int) -> str:
         return f"{self.subnet}.{last}"
@@ -135,6 +136,7 @@ class World:
             internal=net.internal,
             vxlan_port=4790,
             encrypted=net.encrypted,
+            ipv6_subnet=net.ipv6_subnet,
             overlay_key=self.overlay_keys.get(node, b""),
         )
 

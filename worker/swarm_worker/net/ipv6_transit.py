@@ -9,11 +9,11 @@ from pathlib import Path
 from swarm_worker.net.commands import run
 from swarm_worker.net.errors import NetworkError
 from swarm_worker.net.families import IPV6
-from swarm_worker.net.sysctl import forwards_ipv6
+from swarm_worker.net.sysctl import forwards_ipv6, has_ipv6
 
 
 class Ipv6Transit:
-    """Sets the policy once in each process, unless the machine was a router before."""
+    """Sets the policy, unless the machine was a router before."""
 
     def __init__(self, mark: Path) -> None:
         """`mark` records that it was none: after a reboot the engine turns on forwarding before the worker starts."""
@@ -24,10 +24,19 @@ class Ipv6Transit:
         """Call it before the engine makes a network with IPv6. Raises NetworkError."""
         if self._is_closed or (forwards_ipv6() and not self._mark.exists()):
             return
-        run([IPV6.iptables, "-w", "-P", "FORWARD", "DROP"])
+        _drop()
         try:
             self._mark.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._mark.touch()
         except OSError as error:
             raise NetworkError(f"The file {self._mark} could not be written: {error.strerror}.") from error
         self._is_closed = True
+
+    def restore(self) -> None:
+        """Set the policy again if the node set it and still forwards: a flush removes it. Raises CommandError."""
+        if self._mark.exists() and has_ipv6() and forwards_ipv6():
+            _drop()
+
+
+def _drop() -> None:
+    run([IPV6.iptables, "-w", "-P", "FORWARD", "DROP"])

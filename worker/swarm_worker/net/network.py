@@ -205,6 +205,7 @@ class NodeNetwork:
         with self._open_overlays(plan) as overlays:
             if full:
                 self._forget_applied(overlays)
+                steps.run(self._ipv6_transit.restore)
             guarded = steps.run(partial(self._firewall.close_overlays, plan, full=full))
             connected = self._connect(plan, overlays, steps) if overlays and guarded else []
             for macvlan in plan.macvlans:
