@@ -746,6 +746,7 @@ class Task(_message.Message):
     START_AFTER_FIELD_NUMBER: _builtins.int
     REPLACES_FIELD_NUMBER: _builtins.int
     MOVED_FIELD_NUMBER: _builtins.int
+    EVADES_NETWORK_FAULT_FIELD_NUMBER: _builtins.int
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
     RESTRICTED_FIELD_NUMBER: _builtins.int
     ON_ONLY_NODE_FIELD_NUMBER: _builtins.int
@@ -761,6 +762,8 @@ class Task(_message.Message):
     """The task this one replaces in its slot."""
     moved: _builtins.bool
     """Created by a rebalance: its node is already chosen, and the task it replaces runs until this one does."""
+    evades_network_fault: _builtins.bool
+    """The task that it replaces had to leave a node with a fault of its networking."""
     restricted: _builtins.bool
     """Its policy was `restricted` when it was created: its node keeps containers from exchanging the folders that it mounts."""
     on_only_node: _builtins.bool
@@ -818,6 +821,7 @@ class Task(_message.Message):
         start_after: _timestamp_pb2.Timestamp | None = ...,
         replaces: _builtins.str = ...,
         moved: _builtins.bool = ...,
+        evades_network_fault: _builtins.bool = ...,
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
         restricted: _builtins.bool = ...,
         on_only_node: _builtins.bool = ...,
@@ -826,7 +830,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "desired_state", b"desired_state", "endpoint", b"endpoint", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "on_only_node", b"on_only_node", "replaces", b"replaces", "restricted", b"restricted", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "on_only_node", b"on_only_node", "replaces", b"replaces", "restricted", b"restricted", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -23,6 +23,7 @@ _COLUMNS = (
     Column("PORTS", rank=4),
 )
 _LONG, _SHORT = 200, 80  # characters of an error: of the last one in a slot, and of those before it
+_FAULT = "replaced: its node had a network problem"
 _STYLES = {
     TaskState.TASK_STATE_RUNNING: "green",
     TaskState.TASK_STATE_COMPLETE: "green",
@@ -44,6 +45,7 @@ def task_table(
     outdated = _outdated(tasks)
     with_version = bool(outdated)
     table = Table((*_COLUMNS[:3], Column("VERSION", rank=2), *_COLUMNS[3:]) if with_version else _COLUMNS)
+    evaded = {task.replaces for task in tasks if task.evades_network_fault}
     previous = None
     explained = set()  # slots whose last error is in the table
     for task in tasks:
@@ -57,7 +59,7 @@ def task_table(
             else state_name(task.status.state).capitalize()
         )
         name = naming.task_name(task, node_name(task.node_id, nodes) or task.id[:12])
-        loss = _loss(task, nodes)
+        loss = _loss(task, nodes) or (_FAULT if task.id in evaded and not task.status.err else "")
         most = _SHORT if slot in explained else _LONG
         table.add(
             task.id if whole else task.id[:12],

@@ -123,6 +123,12 @@ def test_the_last_error_of_a_slot_is_long_and_those_before_it_are_short() -> Non
     assert len(task_table(failed, {}, whole=True).rows[2][6].text) == 315  # type: ignore[union-attr]  # a Cell
 
 
+def test_a_task_that_left_a_network_problem_says_so() -> None:
+    tasks = [Task(id="new", slot=1, replaces="old", evades_network_fault=True), Task(id="old", slot=1)]
+    errors = [row[6].text for row in task_table(tasks, {}).rows if isinstance(row[6], Cell)]
+    assert errors == ["", "replaced: its node had a network problem"]
+
+
 def test_a_narrow_terminal_shows_whole_subnets() -> None:
     network = Network(id="tlo8egpqfyuq", subnet="10.200.100.0/24", vni=4099)
     network.spec.annotations.name = "warehouse_front"

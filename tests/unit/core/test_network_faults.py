@@ -6,6 +6,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.status import node_seen
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
+from tests.unit.core.test_events import told
 
 RULES_LOST = NetworkFaults(engine_rules_lost=True)
 
@@ -45,6 +46,8 @@ def test_a_task_whose_host_port_is_dead_moves() -> None:
     report(cluster, "n1", RULES_LOST)
     cluster.run(30)
     assert cluster.nodes_of("web") == ["n2"]
+    assert any("which leaves: its node has a network problem" in sentence for sentence in told(cluster.snapshot))
+    assert [task.evades_network_fault for task in cluster.running("web")] == [True]
 
 
 def test_a_task_stays_when_the_other_nodes_are_full() -> None:

@@ -28,6 +28,7 @@ class Cause(StrEnum):
     NODE_LOST = "node_lost"
     DRAIN = "drain"
     PLACEMENT = "placement"
+    NETWORK_FAULT = "network_fault"
     PARTNER = "partner"  # it shared the network of a task that has ended
     REBALANCE = "rebalance"
     UPDATE = "update"  # or a restart that a user asked for
@@ -46,6 +47,8 @@ def cause_of_replacement(view: View, new: Task) -> Cause:
     old = view.tasks.get(new.replaces)
     if new.moved:
         return Cause.REBALANCE
+    if new.evades_network_fault:
+        return Cause.NETWORK_FAULT
     if old is None:
         return Cause.UNKNOWN
     if old.status.state == TASK_STATE_FAILED:

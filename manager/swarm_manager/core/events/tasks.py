@@ -35,6 +35,7 @@ _REASONS = {
     Cause.COMPLETED: "ended",
     Cause.DRAIN: "leaves: its node is drained",
     Cause.PLACEMENT: "leaves: its node does not fit any more",
+    Cause.NETWORK_FAULT: "leaves: its node has a network problem",
     Cause.PARTNER: "ended with the task whose network it shared",
 }
 

@@ -15,6 +15,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, Test
 from swarm_manager.core.orchestrate.restart import earliest_start_ns, restart_decision
+from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.schedule.volumes import has_local_volumes
 from swarm_manager.core.state.objects import is_live
 
@@ -57,7 +58,7 @@ def replace(
     order: UpdateConfig.Order.ValueType,
     *,
     is_update: bool = False,
-) -> None:
+) -> Task:
     """Create a new task in the slot for the old one, which stops before or after the new one runs.
 
     `is_update`: see `ServiceReconciler.create`.
@@ -68,7 +69,7 @@ def replace(
         old = wanted[-2]
     if order == UpdateConfig.ORDER_STOP_FIRST:
         old = reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
-    reconciler.create(slot, replaces=old, is_update=is_update)
+    return reconciler.create(slot, replaces=old, is_update=is_update)
 
 
 def recreate(reconciler: ServiceReconciler, slot: Slot) -> None:
@@ -162,7 +163,8 @@ def _move_from_node(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules,
             return  # only rebalancing wanted the move: the old task stays where it is
     not_before_ns = earliest_start_ns(slot, reconciler.restart, is_outdated)
     if not_before_ns is not None and not reconciler.must_wait(not_before_ns):
-        replace(reconciler, slot, newest, _order_of_moving(reconciler))
+        has_fault = newest.node_id in reconciler.txn.facts and should_move(reconciler.txn, newest)
+        replace(reconciler, slot, newest, _order_of_moving(reconciler)).evades_network_fault = has_fault
 
 
 def _order_of_moving(reconciler: ServiceReconciler) -> UpdateConfig.Order.ValueType:
