@@ -27,6 +27,7 @@ from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, ref
 from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.writes import check_spec
 from swarm_manager.core.access.policies import policy_of
+from swarm_manager.core.allocate.addresses import free_count, pool_of
 from swarm_manager.core.allocate.subnets import address_pools, routed_ipv6_subnets, routed_subnets
 from swarm_manager.core.dispatch.assignments import is_serving
 from swarm_manager.core.state.objects import copy_of
@@ -85,6 +86,7 @@ def new_network(view: View, spec: NetworkSpec) -> Network:
         raise BadRequestError("The cluster makes its ingress network by itself; there is only one.")
     _refuse_foreign_subnet(view, spec)
     if ipv4_config(spec).subnet:
+        _refuse_unusable_range(view, spec)
         _refuse_overlap(view, spec)
     if is_macvlan(spec):
         _refuse_addresses_of_nodes(view, ipaddress.IPv4Network(ipv4_config(spec).ip_range))
@@ -104,6 +106,17 @@ def _refuse_foreign_subnet(view: View, spec: NetworkSpec) -> None:
         raise RefusedError(
             f"Network {name} asks for the subnet {foreign}, and the policy restricted allows only "
             f"{', '.join(map(str, pools))}; choose one there, or name none and let the cluster choose."
+        )
+
+
+def _refuse_unusable_range(view: View, spec: NetworkSpec) -> None:
+    network = Network(spec=spec, subnet=ipv4_config(spec).subnet)
+    needed, purpose = (1, "a task") if is_macvlan(spec) else (2, "a task and its node's gateway")
+    if free_count(view, network) < needed:
+        own = "the first address" if is_macvlan(spec) else "the first four addresses"
+        raise BadRequestError(
+            f"Network {spec.annotations.name} has no room for {purpose} in {pool_of(network)}, because {own} of a "
+            "subnet, its last one and those that you reserve are left out; choose a larger range, or reserve fewer."
         )
 
 

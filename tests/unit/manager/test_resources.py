@@ -1,6 +1,7 @@
 """The nouns of the Control API on a store without Raft."""
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable
 from typing import Any
@@ -476,6 +477,34 @@ async def test_subnets_asked_for_do_not_overlap(control: ControlRpcs, store: Mem
     second.spec.ClearField("ipam")
     with pytest.raises(BadRequestError, match="ingress"):
         await control.CreateNetwork(second)
+
+
+@pytest.mark.parametrize(
+    ("driver", "ip_range", "reserved", "is_refused"),
+    [
+        ("overlay", "10.9.0.0/30", (), True),  # the engines' slice
+        ("overlay", "10.9.0.5/32", (), True),
+        ("overlay", "10.9.0.6/31", (), True),  # with the broadcast address
+        ("overlay", "", (4, 5), True),
+        ("overlay", "", (4,), False),
+        ("overlay", "10.9.0.4/31", (), False),
+        ("macvlan", "10.9.0.0/31", (), True),  # the subnet's own address, and the router's
+        ("macvlan", "10.9.0.7/32", (), True),
+        ("macvlan", "10.9.0.2/32", (2,), True),
+        ("macvlan", "10.9.0.2/32", (), False),
+    ],
+)
+async def test_a_network_has_room_for_a_task(
+    control: ControlRpcs, driver: str, ip_range: str, reserved: tuple[int, ...], is_refused: bool
+) -> None:
+    request = CreateNetworkRequest()
+    request.spec.annotations.name, request.spec.driver = "small", driver
+    config = request.spec.ipam.add(subnet="10.9.0.0/29", ip_range=ip_range)
+    config.reserved.update({f"host{last}": f"10.9.0.{last}" for last in reserved})
+    if driver == "macvlan":
+        config.gateway, request.spec.driver_opts["parent"] = "10.9.0.1", "eth0"
+    with pytest.raises(BadRequestError, match="has no room for a task") if is_refused else contextlib.nullcontext():
+        await control.CreateNetwork(request)
 
 
 # Nodes, the cluster
