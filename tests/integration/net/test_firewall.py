@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 from swarm_api.types_pb2 import PortConfig
 
+from testbed.engine import DEFAULT_OPTIONS
 from testbed.process import wait_until
 from tests.integration.net.world import Cluster, Endpoint, Net
 
@@ -97,3 +98,19 @@ def test_a_flush_does_not_make_the_node_an_ipv6_router(cluster: Cluster) -> None
     n1.invalidate()
     n1.apply(cluster.world)
     assert "-P FORWARD DROP" in n1.sh("ip6tables -S FORWARD")
+
+
+def test_an_engine_that_writes_no_rules_is_no_problem(cluster: Cluster) -> None:
+    n1, _ = cluster.nodes
+    n1.host.engine.stop()
+    n1.sh("nft flush ruleset")
+    n1.host.engine.start([*DEFAULT_OPTIONS, "--iptables=false"])
+    try:
+        cluster.world.net(RED)
+        for _ in range(2):
+            assert n1.apply(cluster.world)["problems"] == [], "each one would be logged, and tried again"
+            n1.invalidate()
+        assert "DOCKER" not in n1.sh("iptables -S")
+    finally:
+        n1.host.engine.crash()
+        cluster.testbed.power_on(n1.host)
