@@ -243,6 +243,16 @@ def test_each_node_has_a_part_of_an_attachable_network_for_plain_containers() ->
     assert sorted(cluster.snapshot.networks[network_id].attachable_ranges) == ["n2", "n3"]
 
 
+def test_plain_containers_get_no_reserved_address() -> None:
+    cluster = SimulatedCluster("n1")
+    network = Network(id="net")
+    network.spec.annotations.name, network.spec.attachable = "net", True
+    network.spec.ipam.add(subnet="10.0.0.0/24", reserved={"printer": "10.0.0.130"})
+    cluster.put(network)
+    cluster.run()
+    assert cluster.snapshot.networks["net"].attachable_ranges["n1"] == "10.0.0.144/28"
+
+
 def test_a_network_that_becomes_attachable_keeps_the_addresses_of_its_tasks() -> None:
     cluster = SimulatedCluster("n1", "n2")
     network_id = cluster.add_network("net", "10.0.0.0/25")

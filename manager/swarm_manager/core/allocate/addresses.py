@@ -94,7 +94,7 @@ def free_addresses(view: View, network: Network, keep_free: int = 0) -> Iterator
     used = view.used_addresses(network.id)
     if len(used) >= len(span) - keep_free:
         return
-    reserved = _reserved(network)
+    reserved = reserved_addresses(network)
     for number in _circle(span, view.last_addresses.get(network.id)):
         address = address_text(number)
         if address not in used and address not in reserved:
@@ -106,11 +106,12 @@ def free_count(view: View, network: Network) -> int:
     if not network.subnet:
         return 0
     span, used = usable_range(network), view.used_addresses(network.id)
-    reserved = sum(address_number(text) in span for text in _reserved(network) if text not in used)
+    reserved = sum(address_number(text) in span for text in reserved_addresses(network) if text not in used)
     return max(0, len(span) - len(used) - reserved)
 
 
-def _reserved(network: Network) -> set[str]:
+def reserved_addresses(network: Network) -> set[str]:
+    """The addresses that the network's spec keeps from all containers."""
     return {address for ipam in network.spec.ipam for address in (*ipam.reserved.values(), ipam.gateway) if address}
 
 

@@ -13,10 +13,10 @@ from swarm_api.objects_pb2 import OBJECT_KIND_NETWORK, Network, NetworkAttachmen
 from swarm_api.spec.networks import is_macvlan
 
 from swarm_manager.core.allocate.addresses import (
-    address_number,
     attachable_ranges,
     free_addresses,
     free_count,
+    reserved_addresses,
     usable_range,
 )
 from swarm_manager.core.state.objects import copy_of, is_assigned
@@ -50,8 +50,8 @@ def _allocate_ranges(txn: PlanningTransaction, network: Network) -> None:
     if not missing:
         return
     taken = {*network.attachable_ranges.values()}
-    used = [address_number(address) for address in txn.used_addresses(network.id)]  # from before it was attachable
-    taken |= {str(IPv4Network((number, ATTACHABLE_PREFIX_LENGTH), strict=False)) for number in used}
+    used = [*txn.used_addresses(network.id), *reserved_addresses(network)]  # some from before it was attachable
+    taken |= {str(IPv4Network((address, ATTACHABLE_PREFIX_LENGTH), strict=False)) for address in used}
     free = (text for part in attachable_ranges(network) if (text := str(part)) not in taken)
     new = copy_of(network)
     new.attachable_ranges.update(zip(missing, free, strict=False))
