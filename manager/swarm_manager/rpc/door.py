@@ -19,8 +19,8 @@ Theory of operation
 """
 
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping
-from contextlib import aclosing, contextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from contextlib import aclosing
 from typing import Any
 
 import grpc
@@ -69,7 +69,7 @@ class Door:
 
     async def handle(self, caller: Caller, method: str, request: Request, deadline: float | None = None) -> bytes:
         """The answer of an RPC that has one; StatusError when it is refused or fails."""
-        with self._recorded(caller, method, streams=not isinstance(request, bytes)):
+        with _RecordedCall(self._observer, caller, method, streams=not isinstance(request, bytes)):
             rule = self._admit(caller, method)
             if not isinstance(request, bytes):
                 (answer,) = [answer async for answer in self._streamed(caller, rule, request, deadline)]
@@ -84,7 +84,7 @@ class Door:
         self, caller: Caller, method: str, request: Request, deadline: float | None = None
     ) -> AsyncIterator[bytes]:
         """The answers of an RPC that streams them; StatusError when it is refused or breaks."""
-        with self._recorded(caller, method, streams=True):
+        with _RecordedCall(self._observer, caller, method, streams=True):
             rule = self._admit(caller, method)
             async with aclosing(self._streamed(caller, rule, request, deadline)) as answers:
                 async for answer in answers:
@@ -162,29 +162,45 @@ class Door:
             async for answer in answers:
                 yield _serialized(answer)
 
-    @contextmanager
-    def _recorded(self, caller: Caller, method: str, *, streams: bool) -> Iterator[None]:
-        """Turn an error that ends the call into its status, and record the call."""
-        began = time.perf_counter()
-        code = grpc.StatusCode.CANCELLED  # the caller went away, unless something else comes first
-        refusal = ""
-        try:
-            yield
-            code = grpc.StatusCode.OK
-        except Exception as error:  # noqa: BLE001 - it is raised as a status
-            status = status_of(error)
-            if status is None:
-                _log.error("request failed", rpc=method, exc_info=error)
-                status = StatusError(grpc.StatusCode.INTERNAL, _INTERNAL)
-            code = status.code
-            refusal = "" if status is error else str(status)  # else it comes from the leader
-            try:
-                raise status from error
-            finally:
-                del status  # it refers to this frame, and both to the request: garbage collection would have to free it
-        finally:
-            duration_s = time.perf_counter() - began
-            self._observer.record(HandledCall(caller, _name(method), streams, code, duration_s, refusal))
+
+class _RecordedCall:
+    """A context that turns an error that ends the call into its status, and records the call.
+
+    No `contextmanager`: from Python 3.12 on, a generator that replaces an error leaves a reference cycle, which keeps
+    the request until the next full garbage collection.
+    """
+
+    def __init__(self, observer: Observer, caller: Caller, method: str, *, streams: bool) -> None:
+        self._observer = observer
+        self._caller = caller
+        self._method = method
+        self._streams = streams
+        self._began = time.perf_counter()
+
+    def __enter__(self) -> None:
+        return
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if error is None:
+            self._record(grpc.StatusCode.OK)
+        elif not isinstance(error, Exception):  # the caller went away
+            self._record(grpc.StatusCode.CANCELLED)
+        elif isinstance(error, StatusError):  # from the leader
+            self._record(error.code)
+        else:
+            raise self._refusal(error) from error
+
+    def _refusal(self, error: Exception) -> StatusError:
+        status = status_of(error)
+        if status is None:
+            _log.error("request failed", rpc=self._method, exc_info=error)
+            status = StatusError(grpc.StatusCode.INTERNAL, _INTERNAL)
+        self._record(status.code, str(status))
+        return status
+
+    def _record(self, code: grpc.StatusCode, refusal: str = "") -> None:
+        duration_s = time.perf_counter() - self._began
+        self._observer.record(HandledCall(self._caller, _name(self._method), self._streams, code, duration_s, refusal))
 
 
 def _name(method: str) -> str:
