@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from swarm_api.containers_pb2 import NodeUsage
 
 from swarm_cli.render.output import as_json, echo, one_line
-from swarm_cli.render.text import Table, cut_table
+from swarm_cli.render.text import Table, cut_table, not_shown
 from swarm_cli.render.usage import ClusterUsage, usage_data
 from swarm_cli.session import Session
 
@@ -17,7 +17,7 @@ _MORE = "{} more; --sort cpu shows the busiest first, and --no-stream shows all.
 
 def follow(session: Session, answers: Iterable[NodeUsage], usage: ClusterUsage, table: Callable[[], Table]) -> None:
     """Take the answers of the nodes into `usage`, and show it as it changes."""
-    if session.format == "table" and sys.stdout.isatty():
+    if session.format == "table" and sys.stdout.isatty() and not session.wide:  # lines that wrap cannot be redrawn
         _redraw(answers, usage, table)
         return
     named: list[str] = []
@@ -55,6 +55,8 @@ def _redraw(answers: Iterable[NodeUsage], usage: ClusterUsage, table: Callable[[
         """As many rows as fit above the notes."""
         notes = [Text(one_line(problem), style="red") for problem in usage.problems[:_MAX_PROBLEMS]]
         shown = table()
+        if hidden := not_shown(shown, console.width):
+            notes.append(Text(hidden, style="dim"))
         room = console.height - len(notes) - 2  # less the titles, and the line on which Ctrl-C ends
         if len(shown.rows) > room:
             notes.insert(0, Text(_MORE.format(len(shown.rows) - room + 1), style="dim"))

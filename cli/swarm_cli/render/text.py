@@ -61,24 +61,29 @@ def print_table(table: Table, *, wide: bool = False) -> None:
 
         console = Console(highlight=False)
         if wide:
-            full_width = max(map(len, plain_lines(table)), default=0)
-            console = Console(highlight=False, width=max(console.width, full_width))
-        shown = fitting(table, console.width)
-        console.print(rich_table(shown, console.width))
-        if hidden := _hidden(table, shown):
-            echo(f"Not shown: {', '.join(hidden)}; --wide shows all columns.", color="bright_black")
+            console = Console(highlight=False, width=max(console.width, _full_width(table)))
+        console.print(rich_table(fitting(table, console.width), console.width))
+        if note := not_shown(table, console.width):
+            echo(note, color="bright_black")
         return
     for line in plain_lines(table):
         echo(line)
 
 
-def _hidden(table: Table, shown: Table) -> list[str]:
-    """The titles of columns that have contents and are not shown."""
-    return [
+def _full_width(table: Table) -> int:
+    """How wide the table is when nothing is cut or wrapped."""
+    return max(map(len, plain_lines(table)), default=0)
+
+
+def not_shown(table: Table, width: int, remedy: str = "--wide") -> str:
+    """A sentence that names the columns that have contents and do not fit into `width` characters; empty if all do."""
+    shown = fitting(table, width).columns
+    hidden = [
         column.title
         for index, column in enumerate(table.columns)
-        if column not in shown.columns and any(cell_text(row[index]) for row in table.rows)
+        if column not in shown and any(cell_text(row[index]) for row in table.rows)
     ]
+    return f"Not shown: {', '.join(hidden)}; {remedy} shows all columns." if hidden else ""
 
 
 def plain_lines(table: Table) -> list[str]:

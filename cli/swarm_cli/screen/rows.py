@@ -3,13 +3,13 @@
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar
 
-from rich.table import Table as RichTable
+from rich.console import Group
 from rich.text import Text
 from textual import events
 from textual.binding import Binding, BindingType
 from textual.widget import Widget
 
-from swarm_cli.render.text import Table, cut_table
+from swarm_cli.render.text import Table, cut_table, not_shown
 from swarm_cli.screen.lists import id_of
 
 
@@ -71,14 +71,16 @@ class Rows(Widget, can_focus=True):
 
     @property
     def _height(self) -> int:
-        """How many rows fit below the titles."""
-        return max(self.size.height - 1, 1)
+        """How many rows fit between the titles and the line that names hidden columns."""
+        return max(self.size.height - 2, 1)
 
-    def render(self) -> RichTable | Text:
+    def render(self) -> Group | Text:
         if not self._rows:
             return Text(self._nothing, style="dim")
         self._top = max(min(self._top, self._index, len(self._rows) - self._height), self._index - self._height + 1, 0)
         visible = self._rows[self._top : self._top + self._height]
-        table = cut_table(self._table(visible), self.size.width)
-        table.rows[self._index - self._top].style = "reverse"
-        return table
+        table, width = self._table(visible), self.size.width
+        shown = cut_table(table, width)
+        shown.rows[self._index - self._top].style = "reverse"
+        note = not_shown(table, width, "a wider terminal")
+        return Group(shown, Text(note, style="dim", no_wrap=True, overflow="ellipsis"))

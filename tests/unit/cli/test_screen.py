@@ -144,6 +144,15 @@ async def test_the_busiest_task_comes_first_and_leads_to_its_log(cluster: Served
         await shows(pilot, f"swarm-cli task logs -f --tail 100 {tasks[3].id}")
 
 
+async def test_columns_that_do_not_fit_are_named(cluster: ServedCluster, app: ClusterScreen, swarm: Run) -> None:
+    assert swarm("service", "create", "-d", "--name", "long", f"example.com/{'x' * 30}:1").code == 0
+    async with app.run_test(size=(80, 24)) as pilot:
+        await pilot.press("3")
+        await shows(pilot, "long.1", "Not shown: IMAGE;", without="example.com")
+        await pilot.resize_terminal(140, 24)
+        await shows(pilot, "example.com", without="Not shown")
+
+
 async def test_a_lost_manager_is_named_and_the_list_stays(cluster: ServedCluster, app: ClusterScreen) -> None:
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, "n1", "n2")

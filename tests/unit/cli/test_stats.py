@@ -73,12 +73,28 @@ def test_a_task_of_a_global_service_is_named_by_its_host_name(cluster: ServedClu
     assert re.search(r"such as agent\.n[12]\.$", swarm("task", "kill", "agent").err)
 
 
-def test_a_full_screen_still_names_missing_nodes_and_says_what_is_left_out(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in {"TTY_COMPATIBLE": "1", "TERM": "xterm", "COLUMNS": "80", "LINES": "24"}.items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+
+
+@pytest.mark.parametrize("wide", [False, True])
+def test_columns_that_do_not_fit_are_named_and_wide_shows_them(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], wide: bool
+) -> None:
+    on_a_terminal(monkeypatch)
+    answer = NodeUsage(node="n1", containers=[ContainerUsage(name=f"{'w' * 25}.1", processes=4711)])
+    found = ClusterUsage()
+    follow(Session(wide=wide), [answer, answer], found, lambda: usage_table(found, "task", "name"))
+    shown = capsys.readouterr().out
+    assert ("4711" in shown, "Not shown: PIDS; --wide shows all columns." in shown) == (wide, not wide)
+
+
+def test_a_full_screen_still_names_missing_nodes_and_says_what_is_left_out(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    on_a_terminal(monkeypatch)
     many = [ContainerUsage(name=f"web.{slot}") for slot in range(40)]
     answers = [NodeUsage(node="n1", containers=many), NodeUsage(node="n2", problem="It is down.")]
     found = ClusterUsage()
