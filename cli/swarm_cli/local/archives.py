@@ -18,10 +18,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from swarm_api.streams.payloads import CHUNK_BYTES
+
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.render.output import echo
 
-_CHUNK_BYTES = 1020 * 1024  # each message costs the same, and managers take up to 1 MiB
 _BLOCK = tarfile.BLOCKSIZE
 
 
@@ -103,7 +104,7 @@ def _content(file: str, size: int) -> Iterator[bytes]:
     left = size
     with Path(file).open("rb") as source:
         while left:
-            data = source.read(min(left, _CHUNK_BYTES))
+            data = source.read(min(left, CHUNK_BYTES))
             if not data:
                 raise CliError(f"{file} became shorter while it was copied; copy it again.")
             left -= len(data)
@@ -141,7 +142,7 @@ class _Chunks(io.RawIOBase):
     def seek(self, position: int, whence: int = os.SEEK_SET) -> int:
         if whence != os.SEEK_SET or position < self._position:
             raise tarfile.StreamError("seeking backwards is not allowed")
-        while self.read(min(position - self._position, _CHUNK_BYTES)):
+        while self.read(min(position - self._position, CHUNK_BYTES)):
             continue
         return self._position
 
@@ -162,7 +163,7 @@ def unpack(chunks: Iterable[bytes], folder: str, own_name: str, name: str, *, ke
     folders: list[tarfile.TarInfo] = []
     with tarfile.open(fileobj=_Chunks(chunks), mode="r:") as tar:
         tar.extraction_filter = _unchanged
-        tar.copybufsize = _CHUNK_BYTES  # type: ignore[attr-defined]
+        tar.copybufsize = CHUNK_BYTES  # type: ignore[attr-defined]
         for entry in tar:
             entry.name = _inside(root, entry.name, own_name, name)
             if entry.islnk():
@@ -232,10 +233,10 @@ def read_stdin() -> Iterator[bytes]:
     """
     parts: list[bytes] = []
     size = 0
-    while data := os.read(sys.stdin.fileno(), _CHUNK_BYTES - size):
+    while data := os.read(sys.stdin.fileno(), CHUNK_BYTES - size):
         parts.append(data)
         size += len(data)
-        if size >= _CHUNK_BYTES // 4:  # a pipe gives little at a time
+        if size >= CHUNK_BYTES // 4:  # a pipe gives little at a time
             yield b"".join(parts)
             parts, size = [], 0
     yield b"".join(parts)

@@ -29,7 +29,7 @@ from swarm_api.dispatcher_pb2 import TunnelDownward, TunnelUpward
 from swarm_api.objects_pb2 import ObjectKind
 from swarm_api.runtime.cancellation import reraise_if_cancelled
 from swarm_api.streams.heap import reuse_large_buffers
-from swarm_api.streams.payloads import carrying
+from swarm_api.streams.payloads import MAX_MESSAGE_BYTES, carrying
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.state.snapshot import View
@@ -40,7 +40,6 @@ from swarm_manager.store.interface import Store
 DIAL_NODE = "/swarm.v1.Dispatcher/DialNode"
 OPEN_TIMEOUT_S = 8.0  # nodes find a new leader within a second or two
 REDIAL_S = 1.5
-MAX_REQUEST_BYTES = 1024 * 1024  # the node keeps a few
 _OPENING = 16  # tunnels that one node opens at a time
 _POLL_INTERVAL_S = 0.1  # after the leader had no session of the node
 
@@ -80,8 +79,8 @@ class _Tunnel:
         """The requests, each when it may be sent."""
         await self._take_grant()
         async for request in self.requests:
-            if len(request) > MAX_REQUEST_BYTES:
-                raise BadRequestError(f"a message to a container has at most {MAX_REQUEST_BYTES // 1024} KiB")
+            if len(request) > MAX_MESSAGE_BYTES:
+                raise BadRequestError(f"a message to a container has at most {MAX_MESSAGE_BYTES // 1024} KiB")
             yield request
             await self._take_grant()
 

@@ -139,7 +139,7 @@ class Containers:
         return next(chunks).stat, (chunk.data for chunk in chunks)
 
     def put_archive(self, task_id: str, folder: str, chunks: Iterable[bytes]) -> None:
-        """Extract a tar archive in a folder of a task's container.  `chunks`, of at most 1020 KiB, may raise."""
+        """Extract a tar archive in a folder of a task's container.  `chunks`, of at most CHUNK_BYTES, may raise."""
         raised: list[Exception] = []
 
         def requests() -> Iterator[bytes]:

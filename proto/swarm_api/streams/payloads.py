@@ -1,5 +1,7 @@
-"""Serializes messages that only carry bytes, such as the chunks of a stream, without protobuf's copies."""
+"""Messages that only carry bytes, such as the chunks of a stream: their size, and how to make them with few copies."""
 
+MAX_MESSAGE_BYTES = 1024 * 1024  # of a message to a container; a node keeps a few for each stream
+CHUNK_BYTES = MAX_MESSAGE_BYTES - 4096  # leaves room for the message around it; smaller ones cost as much each
 _LENGTH_DELIMITED = 2  # the wire type of bytes: https://protobuf.dev/programming-guides/encoding/
 
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 from swarm_api.containers_pb2 import PutArchiveRequest
+from swarm_api.streams.payloads import MAX_MESSAGE_BYTES
 from swarm_cli.errors import CliError
 from swarm_cli.local.archives import Place, local_place, packed, placed, read_stdin, top_entry, unpack
-from swarm_manager.dispatcher.tunnels import MAX_REQUEST_BYTES
 
 FILE, FOLDER, NOTHING = {}, {"is_folder": True}, {"exists": False}
 
@@ -174,8 +174,8 @@ def test_managers_take_the_chunks_of_a_file_and_of_standard_input(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "large"
-    file.write_bytes(bytes(3 * MAX_REQUEST_BYTES))
+    file.write_bytes(bytes(3 * MAX_MESSAGE_BYTES))
     with file.open() as stdin:
         monkeypatch.setattr(sys, "stdin", stdin)
         chunks = [*read_stdin(), *packed(str(file), "large", follow=False, keep_owner=False)]
-    assert max(PutArchiveRequest(data=chunk).ByteSize() for chunk in chunks) <= MAX_REQUEST_BYTES
+    assert max(PutArchiveRequest(data=chunk).ByteSize() for chunk in chunks) <= MAX_MESSAGE_BYTES

@@ -19,12 +19,11 @@ from swarm_api.containers_pb2 import (
     PutArchiveResponse,
     StatPathRequest,
 )
-from swarm_api.streams.payloads import carrying
+from swarm_api.streams.payloads import CHUNK_BYTES, carrying
 
 from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 
-_CHUNK_BYTES = 1024 * 1024  # managers take up to 4 MiB from a node
 _WRITE_BYTES = 128 * 1024  # what the engine's socket does not take at once, asyncio copies three more times
 _STAT = "X-Docker-Container-Path-Stat"
 _STALL_S = 30.0
@@ -50,7 +49,7 @@ class ArchiveRpcs(ContainerRpcs):
         """A path in a task's container as a tar archive."""
         path = f"/containers/{self._container(request.task_id).id}/archive"
         loop = asyncio.get_running_loop()
-        options: dict[str, Any] = {"params": {"path": request.path}, "read_bufsize": _CHUNK_BYTES // 4}
+        options: dict[str, Any] = {"params": {"path": request.path}, "read_bufsize": CHUNK_BYTES // 4}
         try:
             async with self._engine.request("GET", path, **options) as response:
                 yield ArchiveChunk(stat=_stat(response.headers[_STAT]))
@@ -104,7 +103,7 @@ async def _in_chunks(content: aiohttp.StreamReader) -> AsyncIterator[list[bytes]
     while data := await content.readany():
         parts.append(data)
         size += len(data)
-        if size >= _CHUNK_BYTES:
+        if size >= CHUNK_BYTES:
             yield parts
             parts, size = [], 0
     yield parts

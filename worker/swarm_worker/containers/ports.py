@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
 
 from swarm_api.containers_pb2 import ForwardRequest, ForwardResponse
-from swarm_api.streams.payloads import carrying
+from swarm_api.streams.payloads import CHUNK_BYTES, carrying
 
 from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.containers.namespaces import in_network_of
@@ -17,7 +17,6 @@ from swarm_worker.core.record import TaskRecord
 from swarm_worker.net.families import family_of
 from swarm_worker.tasks.runtime import RefusedError, UnavailableError
 
-_CHUNK_BYTES = 1024 * 1024
 _CONNECT_TIMEOUT_S = 5.0
 
 
@@ -35,7 +34,7 @@ class PortRpcs(ContainerRpcs):
         sending = asyncio.create_task(_send(requests, connection))
         try:
             yield ForwardResponse()
-            while data := await asyncio.get_running_loop().sock_recv(connection, _CHUNK_BYTES):
+            while data := await asyncio.get_running_loop().sock_recv(connection, CHUNK_BYTES):
                 yield carrying(ForwardResponse.DATA_FIELD_NUMBER, data)
         except ConnectionError as error:
             raise UnavailableError(f"The task closed the connection to its port {start.port}.") from error
