@@ -17,7 +17,8 @@ def runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """A file that gets an x each time that the module `slow` is run."""
     file = tmp_path / "runs"
     file.touch()
-    (tmp_path / "slow.py").write_text(f"with open({str(file)!r}, 'a') as file: file.write('x')\nANSWER = 42\n")
+    source = f"with open({str(file)!r}, 'a') as file: file.write('x')\nANSWER = 42\ndef answer(): return ANSWER\n"
+    (tmp_path / "slow.py").write_text(source)
     monkeypatch.syspath_prepend(tmp_path)
     yield file
     sys.modules.pop("slow", None)
@@ -41,13 +42,31 @@ def test_afterwards_imports_give_the_module_itself_and_stand_ins_still_lead_to_i
     assert (stand_in.ANSWER, runs.read_text()) == (42, "x")
 
 
+@pytest.mark.parametrize(
+    "use",
+    [
+        "from slow import *; assert ANSWER == 42",
+        "import slow; assert 'ANSWER' in dir(slow)",
+        "import slow; assert vars(slow)['ANSWER'] == 42",
+        "import slow; assert slow.__loader__",
+        "import slow; slow.ANSWER = 7; assert slow.answer() == 7",
+        "import slow; del slow.ANSWER; assert not hasattr(slow, 'ANSWER')",
+        "import importlib.util; assert importlib.util.find_spec('slow')",
+    ],
+)
+@pytest.mark.usefixtures("runs")
+def test_a_library_can_do_with_a_stand_in_what_it_does_with_a_module(use: str) -> None:
+    with deferred("slow"):
+        exec(use, {})
+
+
 @pytest.mark.parametrize("command", [("exec", "web", "true"), ("cp", "web:/file", ".")])
 def test_commands_into_containers_import_nothing_that_is_slow_and_unused(
     cluster: ServedCluster, command: tuple[str, ...]
 ) -> None:
     code = (
         "import os, sys\nfrom swarm_cli import main\n"
-        "os._exit = lambda _: print(*(name for name, one in sys.modules.items() if '__file__' in vars(one)))\n"
+        "os._exit = lambda _: print(*(name for name, one in sys.modules.items() if type(one) is type(os)))\n"
         "main.main()"
     )
     done = subprocess.run([sys.executable, "-c", code, *command], capture_output=True, text=True, check=True)
