@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 _STARTED_S = time.monotonic()
 _ANSWER_WITHIN_S = 4.6  # "no manager answers" must appear within five seconds
 _MIN_BUDGET_S = 2.0
+_MAX_BUDGET_S = 30.0
 
 
 @dataclass(slots=True)
@@ -34,6 +35,7 @@ class Session:
     stale: bool = False
     quiet: bool = False  #: of a list, print only what names the objects
     wide: bool = False  #: print all columns of a table
+    _start_took_s: float = field(default_factory=lambda: time.monotonic() - _STARTED_S, repr=False)
     _client: "Client | None" = field(default=None, repr=False)
 
     @property
@@ -46,7 +48,9 @@ class Session:
             # On a busy machine, starting Python takes a second.
             left_s = max(_ANSWER_WITHIN_S - (time.monotonic() - _STARTED_S), _MIN_BUDGET_S)
             self._client = self.connect()
-            self._client.connection.first_budget_s = min(left_s, CALL_BUDGET_S)
+            # A machine that needed longer than that to start is overloaded, and will be as slow to connect.
+            overloaded_s = min(self._start_took_s, _MAX_BUDGET_S)
+            self._client.connection.first_budget_s = max(min(left_s, CALL_BUDGET_S), overloaded_s)
             if self.stale:
                 self._print_staleness(self._client)
         return self._client

@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import click
 import grpc
@@ -95,6 +96,16 @@ def test_no_manager_is_3(tmp_path: Path, swarm: Run, cluster: ServedCluster) -> 
     assert done.code == 3
     assert "There is no quorum: 2 of 3 managers are gone" in done.err
     assert done.err.count("\n") == 1
+
+
+@pytest.mark.usefixtures("cluster")
+@pytest.mark.parametrize(("start_s", "budget_s"), [(0, 4), (1.6, 3), (15, 15), (600, 30)])
+def test_a_machine_that_was_slow_to_start_gets_as_long_to_connect(
+    monkeypatch: pytest.MonkeyPatch, start_s: float, budget_s: float
+) -> None:
+    monkeypatch.setattr(session, "time", SimpleNamespace(monotonic=lambda: start_s))
+    monkeypatch.setattr(session, "_STARTED_S", 0)
+    assert session.Session().client.connection.first_budget_s == pytest.approx(budget_s)
 
 
 def test_not_converged_is_4(cluster: ServedCluster, swarm: Run) -> None:
