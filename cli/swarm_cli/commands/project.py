@@ -7,6 +7,7 @@ from typing import Any
 import click
 from swarm_api.client.errors import NotFoundError
 from swarm_api.client.resources import make_filter
+from swarm_api.compose import NoFileError
 from swarm_api.compose.load import Project
 from swarm_api.compose.selection import pulled, selected, with_settings
 from swarm_api.containers_pb2 import LogSelection
@@ -32,7 +33,7 @@ from swarm_cli.actions.show_tasks import project_task_options, show_tasks
 from swarm_cli.actions.wait import Wait, name_if_down, wait_for, wait_until_stopped
 from swarm_cli.commands.service_running import change, port_argument, show_ports
 from swarm_cli.commands.stack import show_stacks, stack_services
-from swarm_cli.errors import CliError
+from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import (
     each,
     format_option,
@@ -160,14 +161,20 @@ def ls(show_all: bool, filters: dict[str, list[str]]) -> None:
 @project_log_options
 @log_options
 def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> None:
-    """Print the logs of this folder's compose project.
+    """Print the logs of services, tasks or a compose project.
 
     SERVICE is a name in the compose file; default: all. Unless options choose a project, it may also be any service
     or task of the cluster, such as shop_web.2.
     """
     session = current()
     if not services:
-        show_logs(session, LogSelection(stack=project.stack()), **options)
+        try:
+            stack = project.stack()
+        except NoFileError:
+            raise InputError(
+                "There is no compose file here; name a service, as in 'swarm-cli logs SERVICE', or a file with --file."
+            ) from None
+        show_logs(session, LogSelection(stack=stack), **options)
         return
     if project != ProjectChoice():
         session.stack = project.stack()

@@ -25,6 +25,10 @@ class ComposeError(Exception):
         self.problems = problems
 
 
+class NoFileError(ComposeError):
+    """No compose file was named, and the folder has none."""
+
+
 class TooLargeError(ComposeError):
     """The files unfold to too much; nothing more of them is read."""
 

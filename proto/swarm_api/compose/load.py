@@ -8,7 +8,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from swarm_api.compose import DEFAULT_FILES, MAX_PROBLEMS, ComposeError
+from swarm_api.compose import DEFAULT_FILES, MAX_PROBLEMS, ComposeError, NoFileError
 from swarm_api.compose.extends import resolve_extends
 from swarm_api.compose.include import Inclusion, add_included
 from swarm_api.compose.interpolate import Template, interpolate
@@ -123,7 +123,7 @@ def _folder_of(paths: Sequence[str]) -> Path:
 def find_files(folder: Path, lookup: Lookup) -> list[str]:
     """The files that COMPOSE_FILE names, or the compose file of the folder or of one around it, with its override file.
 
-    ComposeError when there is none.
+    NoFileError when there is none.
     """
     separator = lookup("COMPOSE_PATH_SEPARATOR") or os.pathsep
     if chosen := list(filter(None, (lookup("COMPOSE_FILE") or "").split(separator))):
@@ -133,7 +133,7 @@ def find_files(folder: Path, lookup: Lookup) -> list[str]:
             if (place / name).is_file():
                 overrides = [str(place / other) for other in _OVERRIDES if (place / other).is_file()]
                 return [str(place / name), *overrides[:1]]
-    raise ComposeError(
+    raise NoFileError(
         f"There is no compose file in {folder.absolute()} ({', '.join(DEFAULT_FILES)}); name one with -f FILE."
     )
 
