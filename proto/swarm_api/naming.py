@@ -81,14 +81,19 @@ def node_name(node: "Node") -> str:
     return node.spec.annotations.name or hostname_of(node) or node.id
 
 
-def task_name(task: "Task", node: str = "") -> str:
-    """`web.3` for a replicated task; for a global one `web.NODE`, with the node's id unless its name is given."""
+def task_name(task: "Task", node: str) -> str:
+    """What people call a task whose node has the name `node`: `web.3` if it is replicated, `web.NODE` if global."""
     return f"{task.service_annotations.name}.{task.slot or node or task.node_id}"
+
+
+def stable_task_name(task: "Task") -> str:
+    """What programs call a task, as in labels: a global one has its node's id, because a node can be renamed."""
+    return task_name(task, task.node_id)
 
 
 def container_name(task: "Task") -> str:
     """The task's container: unique, and never a service's name (Docker's resolver would answer it by itself)."""
-    return f"{task_name(task)}.{task.id}"
+    return f"{stable_task_name(task)}.{task.id}"
 
 
 def bridge_name(network_id: str) -> str:

@@ -1,4 +1,4 @@
-"""What nodes answer about builds, registries and volumes, for a cluster in this process."""
+"""What nodes answer about builds, registries, volumes and signals, for a cluster in this process."""
 # ruff: noqa: N802 - the names of RPCs
 
 import hashlib
@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 from google.protobuf.message import Message
 from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildStart
-from swarm_api.containers_pb2 import DeleteVolumeDataResponse
+from swarm_api.containers_pb2 import DeleteVolumeDataResponse, PauseTaskResponse, SignalTaskResponse
 from swarm_api.images.image_names import pinned_name
 from swarm_api.images_pb2 import Image, NodeImages
 from swarm_api.registries_pb2 import CheckLoginResponse, PublishImageResponse, ResolveImageRequest, ResolveImageResponse
@@ -44,6 +44,12 @@ class EnginesWithImages:
 
     async def DeleteVolumeData(self, _: object) -> Message:
         return DeleteVolumeDataResponse()
+
+    async def SignalTask(self, _: object) -> Message:
+        return SignalTaskResponse()
+
+    async def PauseTask(self, _: object) -> Message:
+        return PauseTaskResponse()
 
     async def CheckLogin(self, _: object) -> Message:
         return CheckLoginResponse()

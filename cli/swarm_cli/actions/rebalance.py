@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.control_pb2 import RebalanceResponse
-from swarm_api.naming import node_name
+from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import Node, Task
 from swarm_api.states import is_over, is_wanted
 
@@ -64,12 +64,12 @@ def wait_drained(session: Session, node: Node, wait: Wait) -> None:
 
 def tasks_left(client: "Client", node: Node) -> list[str]:
     """The tasks that a drained node still has, and why."""
-    return [_describe(client, task) for task in client.tasks.list(node_ids=[node.id]) if not is_over(task)]
+    return [_describe(client, task, node) for task in client.tasks.list(node_ids=[node.id]) if not is_over(task)]
 
 
-def _describe(client: "Client", task: Task) -> str:
+def _describe(client: "Client", task: Task, node: Node) -> str:
     """`web.1`, and why its replacement is waiting."""
-    name = f"{task.service_annotations.name}.{task.slot or task.node_id[:12]}"
+    name = task_name(task, node_name(node))
     if not is_wanted(task):
         return f"{name} is being stopped"
     others = client.tasks.list(service_ids=[task.service_id])

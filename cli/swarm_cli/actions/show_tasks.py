@@ -1,9 +1,11 @@
 """Listing tasks, for `service ps`, `node ps`, `stack ps` and `ps`."""
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any, TypeVar
 
 import click
+from swarm_api.client.errors import DeniedError
 from swarm_api.control_pb2 import ListTasksResponse
 from swarm_api.naming import name_in_file, task_name
 from swarm_api.objects_pb2 import Task
@@ -68,6 +70,15 @@ def show_tasks(
             echo(name_in_file(services_of, name))
         return
     session.show(ListTasksResponse(tasks=shown), lambda: task_table(shown, nodes, whole=no_trunc))
+
+
+def task_names(session: Session, tasks: Sequence[Task]) -> dict[str, str]:
+    """The tasks' names by their ids; for a user who may not see nodes, a global task has its node's id."""
+    nodes = {}
+    if not all(task.slot for task in tasks):
+        with suppress(DeniedError):
+            nodes = {node.id: node for node in session.client.nodes.list()}
+    return {task.id: task_name(task, node_name(task.node_id, nodes) if nodes else "") for task in tasks}
 
 
 def _any(values: list[str] | None, test: Callable[[str], bool]) -> bool:

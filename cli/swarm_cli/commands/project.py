@@ -14,7 +14,7 @@ from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import StackChange
 from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.kinds import name_of
-from swarm_api.naming import STACK_LABEL, container_name, name_in_file, name_in_stack, task_name
+from swarm_api.naming import STACK_LABEL, name_in_file, name_in_stack
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Service, Volume
 from swarm_api.spec.modes import is_job, is_scaled_to_zero, is_stopped
 from swarm_api.specs_pb2 import ServiceSpec
@@ -29,7 +29,7 @@ from swarm_cli.actions.remove_images import pinned_images, remove_images
 from swarm_cli.actions.remove_volumes import remove_volume
 from swarm_cli.actions.scale import parse_targets, scale_one
 from swarm_cli.actions.show_logs import log_options, show_logs
-from swarm_cli.actions.show_tasks import project_task_options, show_tasks
+from swarm_cli.actions.show_tasks import project_task_options, show_tasks, task_names
 from swarm_cli.actions.wait import Wait, name_if_down, wait_for, wait_until_stopped
 from swarm_cli.commands.service_running import change, port_argument, show_ports
 from swarm_cli.commands.stack import show_stacks, stack_services
@@ -343,15 +343,19 @@ def _each_task(
     listed = current().client.tasks.list(service_ids=[one.id for one in services])
     chosen = [task for task in listed if task.status.state in states]
     lost = set(filter(partial(name_if_down, current()), {task.node_id for task in chosen}))
-    tasks = {container_name(task): task for task in chosen if task.node_id not in lost}
-    if not tasks:
+    names = task_names(current(), [task for task in chosen if task.node_id not in lost])
+    ids: dict[str, list[str]] = {}  # during an update, two tasks may have the same name
+    for task_id, name in names.items():
+        ids.setdefault(name, []).append(task_id)
+    if not ids:
         echo("No task runs.", err=True)
 
     def act_on(name: str) -> None:
-        act(tasks[name].id)
-        echo(task_name(tasks[name]))
+        for task_id in ids[name]:
+            act(task_id)
+            echo(name)
 
-    each(list(tasks), what, act_on)
+    each(list(ids), what, act_on)
 
 
 @click.command()

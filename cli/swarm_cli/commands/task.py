@@ -9,11 +9,13 @@ from swarm_api.objects_pb2 import Task
 
 from swarm_cli.actions.process import find_task, names_in_project
 from swarm_cli.actions.show_logs import log_options, show_logs
+from swarm_cli.actions.show_tasks import task_names
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import InputError
 from swarm_cli.flags.common import each, format_option, wait_options
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
+from swarm_cli.render.template import is_template, print_with, scope_of
 from swarm_cli.session import current
 
 _ids = click.argument("ids", nargs=-1, required=True, metavar="TASK...")
@@ -32,8 +34,12 @@ def task() -> None:
 @format_option
 def inspect(ids: tuple[str, ...]) -> None:
     """Show detailed information on tasks."""
-    session = current()
-    show_objects([_task(one) for one in ids], session.format)
+    session, tasks = current(), [_task(one) for one in ids]
+    if is_template(session.format):
+        names = task_names(session, tasks)
+        print_with(session.format, [scope_of(one, {"name": names[one.id]}) for one in tasks])
+    else:
+        show_objects(tasks, session.format)
 
 
 @task.command("restart")

@@ -13,8 +13,8 @@ from types import MappingProxyType
 from typing import Any
 
 from google.protobuf.message import Message
-from swarm_api.naming import node_name, task_name
-from swarm_api.objects_pb2 import Node, Task
+from swarm_api.naming import node_name
+from swarm_api.objects_pb2 import Node
 from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import Annotations
 
@@ -73,8 +73,8 @@ def scope_of(source: Any, columns: Mapping[str, str] = MappingProxyType({})) -> 
     """What a template sees of an object, or of the row of a table that shows it."""
     annotations = getattr(source, "annotations", None) or getattr(getattr(source, "spec", None), "annotations", None)
     names: dict[str, Any] = {}
-    if isinstance(source, Node | Task):
-        names["name"] = node_name(source) if isinstance(source, Node) else task_name(source)
+    if isinstance(source, Node):
+        names["name"] = node_name(source)
     elif isinstance(annotations, Annotations):
         names["name"] = annotations.name
     if isinstance(annotations, Annotations):

@@ -6,7 +6,6 @@ Theory of operation
     own services.  So only those may enter it who may change policies.  The same holds for a privileged command.
 """
 
-from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.privileges import privileges
 from swarm_api.specs_pb2 import PrivilegePolicy, TaskSpec
@@ -19,6 +18,7 @@ from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError
 from swarm_manager.rpc.authorization import grants
+from swarm_manager.store.lookup import name_in
 
 
 def require_entry(view: View, task: Task, *, privileged: bool = False) -> None:
@@ -31,7 +31,7 @@ def require_entry(view: View, task: Task, *, privileged: bool = False) -> None:
     networks = view.tasks.get(task.shares_network_of, task).spec.networks  # a sidecar is in those of its partner
     spec = TaskSpec(container=task.spec.container, networks=networks)
     if beyond := privileges(spec, policy, bind_roots, macvlans_of(view, spec)):
-        power = f"the container of {task_name(task)} has {', '.join(beyond)}"
+        power = f"the container of {name_in(view, task)} has {', '.join(beyond)}"
     elif privileged and policy != PrivilegePolicy.PRIVILEGE_POLICY_PRIVILEGED:
         power = "a privileged command has power over its node"
     else:

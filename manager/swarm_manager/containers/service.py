@@ -231,11 +231,11 @@ class ContainerRpcs:
         view = await self._store.catch_up()
         task = find(view, TASK, text)
         require(view, [verb], kind, permission_name(task))
+        node = view.name_of_node(task.node_id)
         if not task.node_id:
             why = task.status.err or task.status.message or "it was just created"
-            raise RefusedError(f"Task {task_name(task)} is on no node yet: {why}")
+            raise RefusedError(f"Task {task_name(task, node)} is on no node yet: {why}")
         if view.node_is_gone(task.node_id):
-            node = view.name_of_node(task.node_id)
             raise RefusedError(f"Task {task_name(task, node)} is on node {node}, which is down.")
         return task
 

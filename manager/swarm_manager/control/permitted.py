@@ -59,7 +59,7 @@ def select(view: View, things: Iterable[M], wanted: Filter) -> list[M]:
 def described(view: View, obj: Stored) -> str:
     """The object for a refusal: with its name only if the caller may see it."""
     noun = kind_of(obj).noun
-    return f"{noun} {lookup.shown_name(obj)}" if sees(view)(obj) else f"a {noun} that you may not see"
+    return f"{noun} {lookup.name_in(view, obj)}" if sees(view)(obj) else f"a {noun} that you may not see"
 
 
 # Writing

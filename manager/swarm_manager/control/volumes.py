@@ -19,7 +19,6 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.ids import new_id
 from swarm_api.kinds import NODE, VOLUME, name_of
-from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Node, Volume, VolumeMove
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.templates import as_pattern
@@ -39,7 +38,7 @@ from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, RefusedError
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.change_sets import ChangeSetBuilder
-from swarm_manager.store.lookup import first_few
+from swarm_manager.store.lookup import first_few, name_in
 
 
 class VolumeRpcs(ResourceServicer):
@@ -220,6 +219,6 @@ def refuse_used_volume(view: View, volume: Volume) -> None:
         if name in (*volume_patterns(task.spec), *local_volumes(task, view.nodes.get(task.node_id, Node())))
     ]
     if users:
-        seen = sorted({task_name(task) for task in filter(sees(view), users)})
+        seen = sorted({name_in(view, task) for task in filter(sees(view), users)})
         who = first_few(seen) or "tasks that you may not see"
         raise RefusedError(f"Volume {name} is used by {who}; first stop the service ('swarm-cli service stop').")

@@ -9,7 +9,7 @@ from typing import Any
 
 from aiohttp import web
 from swarm_api.addresses import join_address, split_address
-from swarm_api.naming import node_name, task_name
+from swarm_api.naming import node_name, stable_task_name
 from swarm_api.objects_pb2 import NetworkAttachment, Node, Service, Task
 from swarm_api.states import is_wanted, state_name
 from swarm_api.text.enums import label
@@ -110,7 +110,7 @@ def _task_labels(view: View, service: Service, task: Task, joined: NetworkAttach
         "service_name": annotations.name,
         "service_mode": service.spec.WhichOneof("mode") or "replicated",
         "task_id": task.id,
-        "task_name": task_name(task),
+        "task_name": stable_task_name(task),
         "task_slot": str(task.slot),
         "task_state": state_name(task.status.state),
         "task_desired_state": state_name(task.desired_state),

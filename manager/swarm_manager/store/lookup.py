@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import Filter
 from swarm_api.kinds import SERVICE, TASK, Kind, O, is_leaving
-from swarm_api.naming import node_name, task_name
+from swarm_api.naming import node_name, stable_task_name, task_name
 from swarm_api.objects_pb2 import Node, Stack, Task
 from swarm_api.states import is_wanted
 from swarm_api.text.similar_names import did_you_mean
@@ -34,8 +34,13 @@ def shown_name(thing: Any) -> str:
     if isinstance(thing, Node):
         return node_name(thing)
     if isinstance(thing, Task):
-        return task_name(thing)
+        return stable_task_name(thing)
     return annotations_of(thing).name
+
+
+def name_in(view: View, thing: Any) -> str:
+    """`shown_name` for a sentence: a task of a global service has the name of its node, and not its id."""
+    return task_name(thing, view.name_of_node(thing.node_id)) if isinstance(thing, Task) else shown_name(thing)
 
 
 def first_few(names: Sequence[str]) -> str:
@@ -49,7 +54,7 @@ def find(view: View, kind: Kind[O], text: str, sees: Callable[[Any], bool] = lam
         raise BadRequestError(f"which {kind.noun}? give its id or its name")
     found = search(view, kind, text, sees)
     if found is None:
-        known = (shown_name(thing) for thing in view.all_of(kind.number) if sees(thing) and not is_leaving(thing))
+        known = (name_in(view, thing) for thing in view.all_of(kind.number) if sees(thing) and not is_leaving(thing))
         raise NotFoundError(f"there is no {kind.noun} {text!r}{did_you_mean(text, known)}")
     return found
 

@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from swarm_api.naming import container_name, task_name
+from swarm_api.naming import container_name, stable_task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.patterns import PatternError, parse_pattern
 from swarm_api.specs_pb2 import Affinity
@@ -98,6 +98,6 @@ def _image_names(task: Task) -> tuple[str, ...]:
 
 _NAMES_OF: dict[str, Callable[[Task], tuple[str, ...]]] = {
     "service": lambda task: (task.service_annotations.name, task.service_id),
-    "container": lambda task: (task_name(task), task.id, container_name(task)),
+    "container": lambda task: (stable_task_name(task), task.id, container_name(task)),
     "image": _image_names,
 }

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from swarm_api.kinds import NETWORK, SECRET, SERVICE, name_of
-from swarm_api.naming import name_in_stack, task_name
+from swarm_api.naming import name_in_stack, stable_task_name
 from swarm_api.states import is_wanted
 from swarm_cli.actions.process import full_names
 from swarm_cli.session import Session
@@ -55,7 +55,7 @@ def edit(old: str, new: str) -> None:
 
 
 def slots(cluster: ServedCluster) -> dict[str, str]:
-    return {task_name(task): task.id for task in cluster.snapshot.tasks.values() if is_wanted(task)}
+    return {stable_task_name(task): task.id for task in cluster.snapshot.tasks.values() if is_wanted(task)}
 
 
 def test_a_plan_has_each_field_and_each_task(cluster: ServedCluster, swarm: Run) -> None:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 
 from swarm_api.containers_pb2 import ContainerUsage, NodeUsage, WatchUsageRequest
-from swarm_api.naming import task_name
+from swarm_api.naming import stable_task_name
 from swarm_api.objects_pb2 import Task
 
 from swarm_worker.containers.base import ContainerRpcs
@@ -38,7 +38,7 @@ class UsageRpcs(ContainerRpcs):
 def _message(task: Task, now: Usage, before: tuple[Task, Usage] | None) -> ContainerUsage:
     return ContainerUsage(
         task_id=task.id,
-        name=task_name(task),
+        name=stable_task_name(task),
         service=task.service_annotations.name,
         cpus=0.0 if before is None else _cpus(before[1], now),
         memory_bytes=now.memory_bytes,

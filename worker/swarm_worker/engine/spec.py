@@ -101,7 +101,7 @@ def labels(order: CreateOrder) -> dict[str, str]:
     task = order.task
     ours = {
         naming.TASK_ID_LABEL: task.id,
-        naming.TASK_NAME_LABEL: naming.task_name(task),
+        naming.TASK_NAME_LABEL: naming.stable_task_name(task),
         naming.SERVICE_ID_LABEL: task.service_id,
         naming.SERVICE_NAME_LABEL: task.service_annotations.name,
         naming.NODE_ID_LABEL: order.node_id,

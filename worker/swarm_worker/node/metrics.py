@@ -68,7 +68,7 @@ def _values(record: TaskRecord) -> Labels:
     task, container_id = record.task, record.container.id if record.container else ""
     labels = {
         naming.SERVICE_NAME_LABEL: task.service_annotations.name,
-        naming.TASK_NAME_LABEL: naming.task_name(task),
+        naming.TASK_NAME_LABEL: naming.stable_task_name(task),
         naming.TASK_ID_LABEL: task.id,
         naming.STACK_LABEL: task.service_annotations.labels.get(naming.STACK_LABEL, ""),
     }

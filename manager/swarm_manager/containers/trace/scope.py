@@ -64,7 +64,7 @@ class Scope:
 
     def task(self, task: Task) -> str:
         """A task for people: `web.2 on n4`."""
-        name = task_name(task) if task.slot else task.service_annotations.name
+        name = task_name(task, self.node(task)) if task.slot else task.service_annotations.name
         return f"{name} on {self.node(task)}" if task.node_id else name
 
     def _open(self, service: Service) -> bool:
