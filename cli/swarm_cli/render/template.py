@@ -1,13 +1,13 @@
 """Output templates as in `docker ... --format '{{.Name}}: {{json .Spec}}'`.
 
 What a template can name are the columns of the command's table, and the fields of the API (as `--format json` prints
-them), in any case and with or without `_`.  Of Go's functions there are `json`, `join` and `index`; for conditions and
-loops there is JSONPath (json_path.py).
+them), in any case and with or without `_`.  Of Go's templates there are `range`, `if` and `else`, and the
+functions of `_FUNCTIONS`; there are no pipelines and no parentheses.
 """
 
 import re
 import shlex
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any
@@ -23,11 +23,14 @@ from swarm_cli.render.output import as_json, echo
 from swarm_cli.render.plain_data import field_data, to_data
 from swarm_cli.render.text import Column, Table, plain_lines
 
-_ACTION = re.compile(r"\{\{-?\s*(.*?)\s*-?\}\}", re.DOTALL)
+_ACTION = re.compile(r"(?:\s*\{\{-|\{\{)\s*(.*?)\s*(?:-\}\}\s*|\}\})", re.DOTALL)  # `-` trims the text next to it
+_BLOCK = re.compile(r"(?:if|(range)(?:\s+(?:(\$\w+)\s*,\s*)?(\$\w+)\s*:=)?)\s+(.*)", re.DOTALL)
+_TWO_FIELDS = re.compile(r"\w+\s+\S+\s+[.$]")  # a second argument is a constant
+_STRING = re.compile(r'"([^"]*)"')
 _NOT_IN_NAMES = re.compile(r"[\s_-]")
 _TABLE = "table "
 _REMEDY = "use --format json with jq for more"
-_ARGUMENTS = {"json": 1, "join": 2, "index": 2}
+_ARGUMENTS = {"json": 1, "println": 1, "join": 2, "index": 2, "eq": 2, "ne": 2}
 #: Docker's names of the fields that templates name most.
 _DOCKER_NAMES = {"tasktemplate": "task", "containerspec": "container", "addr": "address"}
 
@@ -36,29 +39,45 @@ _DOCKER_NAMES = {"tasktemplate": "task", "containerspec": "container", "addr": "
 class _Action:
     """What stands between braces: a path, and a function that is applied to its value."""
 
+    start: str  #: of the path: `.` or a variable
     path: tuple[str, ...]
     function: str = ""
     argument: str = ""
 
     def __str__(self) -> str:
-        return "." + ".".join(self.path)
+        return ".".join((self.start.strip("."), *self.path)) or "."
+
+
+@dataclass(frozen=True, slots=True)
+class _Block:
+    """`if` or `range` up to its `end`; `otherwise` is what follows `else`."""
+
+    action: _Action
+    body: "tuple[_Part, ...]"
+    otherwise: "tuple[_Part, ...]"
+    is_range: bool
+    key_variable: str
+    item_variable: str
+
+
+_Part = str | _Action | _Block
 
 
 @dataclass(frozen=True, slots=True)
 class Template:
     """A parsed template; `is_table`: it began with `table`, so its texts are columns between tabs, with titles."""
 
-    parts: tuple[str | _Action, ...]
+    parts: tuple[_Part, ...]
     is_table: bool = False
 
     @property
     def titles(self) -> list[str]:
         """`CURRENT STATE` for `{{.CurrentState}}`."""
-        return "".join(part if isinstance(part, str) else _title(part) for part in self.parts).split("\t")
+        return "".join(map(_title, self.parts)).split("\t")
 
     def apply(self, scope: Any) -> str:
         """The text for a value: a message, plain data, or a `Scope`.  InputError for a field that does not exist."""
-        return "".join(part if isinstance(part, str) else _evaluate(part, scope) for part in self.parts)
+        return "".join(_texts(self.parts, {".": scope, "$": scope}))
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,10 +106,15 @@ def print_with(text: str, scopes: Iterable[Any]) -> None:
     template = parse(text)
     lines = [template.apply(scope) for scope in scopes]
     if template.is_table:
-        table = Table([Column(title) for title in template.titles], [line.split("\t") for line in lines])
+        table = Table([Column(title) for title in template.titles], [_cells(line, template) for line in lines])
         lines = plain_lines(table)
     for line in lines:
         echo(line)
+
+
+def _cells(line: str, template: Template) -> list[str]:
+    """A cell for each title, whatever tabs a value or a `range` has added."""
+    return line.split("\t", len(template.titles) - 1)
 
 
 def is_template(text: str) -> bool:
@@ -103,10 +127,40 @@ def parse(text: str) -> Template:
     is_table = text.startswith(_TABLE)
     text = text.removeprefix(_TABLE).replace(r"\t", "\t").replace(r"\n", "\n")
     pieces = _ACTION.split(text)
-    parts = tuple(_action(piece) if index % 2 else piece for index, piece in enumerate(pieces) if piece or index % 2)
-    if any("{{" in part or "}}" in part for part in parts if isinstance(part, str)):
+    if any("{{" in piece or "}}" in piece for piece in pieces[::2]):
         raise InputError(f"The template {text!r} has a '{{{{' without its '}}}}', or the other way round.")
+    parts, closer = _parts(enumerate(pieces))
+    if closer:
+        raise InputError(f"{{{{{closer}}}}} belongs to no {{{{range}}}} or {{{{if}}}}.")
     return Template(parts, is_table)
+
+
+def _parts(pieces: Iterator[tuple[int, str]]) -> tuple[tuple[_Part, ...], str]:
+    """The parts up to the next `else` or `end`, and which of them it is.  Texts have even numbers, actions odd ones."""
+    parts: list[_Part] = []
+    for number, piece in pieces:
+        if number % 2 == 0:
+            parts.append(piece)
+        elif piece in ("else", "end"):
+            return tuple(parts), piece
+        elif piece == "println":
+            parts.append("\n")
+        elif string := _STRING.fullmatch(piece):
+            parts.append(string[1])
+        elif head := _BLOCK.fullmatch(piece):
+            parts.append(_block(head, pieces))
+        else:
+            parts.append(_action(piece))
+    return tuple(parts), ""
+
+
+def _block(head: re.Match[str], pieces: Iterator[tuple[int, str]]) -> _Block:
+    is_range, key_variable, item_variable, action = head.groups("")
+    body, closer = _parts(pieces)
+    otherwise, closer = _parts(pieces) if closer == "else" else ((), closer)
+    if closer != "end":
+        raise InputError(f"{{{{{head[0]}}}}} lacks its {{{{end}}}}.")
+    return _Block(_action(action), body, otherwise, bool(is_range), key_variable, item_variable)
 
 
 def _action(text: str) -> _Action:
@@ -117,25 +171,59 @@ def _action(text: str) -> _Action:
     function = words.pop(0) if words and words[0] in _ARGUMENTS else ""
     if function == "join" and len(words) == 1:
         words.append(", ")
-    if len(words) != _ARGUMENTS.get(function, 1) or not words[0].startswith("."):
+    if len(words) != _ARGUMENTS.get(function, 1) or not words[0].startswith((".", "$")) or _TWO_FIELDS.match(text):
         raise InputError(
             f"{{{{{text}}}}} is not supported: write a field such as {{{{.Name}}}}, {{{{json .Spec}}}}, "
-            f'{{{{join .List ","}}}} or {{{{index .Labels "key"}}}}; {_REMEDY}.'
+            f'{{{{join .List ","}}}}, {{{{index .Labels "key"}}}}, {{{{range .List}}}} or {{{{if eq .Name "web"}}}}; '
+            f"{_REMEDY}."
         )
-    path = tuple(name for name in words[0].split(".") if name)
-    return _Action(path, function, words[1] if len(words) > 1 else "")
+    start, *path = words[0].split(".")
+    return _Action(start or ".", tuple(filter(None, path)), function, words[1] if len(words) > 1 else "")
 
 
-def _title(action: _Action) -> str:
-    return re.sub(r"(?<=[a-z])(?=[A-Z])|_", " ", action.path[-1] if action.path else "").upper()
+def _title(part: _Part) -> str:
+    if isinstance(part, str):
+        return part
+    path = (part.action if isinstance(part, _Block) else part).path
+    return re.sub(r"(?<=[a-z])(?=[A-Z])|_", " ", path[-1] if path else "").upper()
 
 
-def _evaluate(action: _Action, scope: Any) -> str:
-    value = scope
+def _texts(parts: Iterable[_Part], variables: Mapping[str, Any]) -> Iterator[str]:
+    for part in parts:
+        if isinstance(part, str):
+            yield part
+        elif isinstance(part, _Action):
+            yield _text(_data(_evaluate(part, variables)))
+        else:
+            rounds = _rounds(part, variables)
+            for inner in rounds:
+                yield from _texts(part.body, inner)
+            if not rounds:
+                yield from _texts(part.otherwise, variables)
+
+
+def _rounds(block: _Block, variables: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """The variables for each time that a block's body is printed.  As in Go, an object that is set counts as true."""
+    value = _evaluate(block.action, variables)
+    if not block.is_range:
+        return [variables] if value else []
+    if not isinstance(value, list | dict | None):
+        raise InputError(f"{block.action} is neither a list nor a map, so {{{{range}}}} cannot go through it.")
+    items = value.items() if isinstance(value, dict) else enumerate(value or ())
+    return [{**variables, block.key_variable: key, block.item_variable: item, ".": item} for key, item in items]
+
+
+def _evaluate(action: _Action, variables: Mapping[str, Any]) -> Any:
+    if action.start not in variables:
+        raise InputError(f"{action}: there is no variable {action.start}; only {{{{range}}}} declares some.")
+    value = variables[action.start]
     for name in action.path:
         value = _field(value, name, action)
-    value = to_data(value.source if isinstance(value, Scope) else value)
-    return _FUNCTIONS[action.function](value, action)
+    return _FUNCTIONS[action.function](_data(value), action) if action.function else value
+
+
+def _data(value: Any) -> Any:
+    return to_data(value.source if isinstance(value, Scope) else value)
 
 
 def _field(value: Any, name: str, action: _Action) -> Any:
@@ -166,7 +254,10 @@ def _field(value: Any, name: str, action: _Action) -> Any:
     field, part = value.DESCRIPTOR.fields_by_name[found], getattr(value, found)
     if field.has_presence and not value.HasField(found):
         return None
-    return part if isinstance(part, Message) else field_data(field, part)
+    if isinstance(part, Message):
+        return part
+    is_messages = field.message_type is not None and not field.message_type.GetOptions().map_entry
+    return list(part) if is_messages else field_data(field, part)  # a message knows which fields it can have
 
 
 def _fields(value: Any) -> Mapping[str, Any]:
@@ -186,7 +277,7 @@ def _plain(name: str) -> str:
     return _NOT_IN_NAMES.sub("", name).lower()
 
 
-def _text(value: Any, _action: _Action | None = None) -> str:
+def _text(value: Any) -> str:
     if value is None:
         return ""
     if isinstance(value, bool):
@@ -204,17 +295,19 @@ def _join(value: Any, action: _Action) -> str:
     return action.argument.join(map(_text, value or ()))
 
 
-def _index(value: Any, action: _Action) -> str:
+def _index(value: Any, action: _Action) -> Any:
     if isinstance(value, list) and action.argument.isdecimal():
-        return _text(next(iter(value[int(action.argument) :]), None))
+        return next(iter(value[int(action.argument) :]), None)
     if not isinstance(value, dict | None):
         raise InputError(f"{action} has no {action.argument!r}: it is not a map.")
-    return _text((value or {}).get(action.argument))
+    return (value or {}).get(action.argument)
 
 
-_FUNCTIONS: dict[str, Callable[[Any, _Action], str]] = {
-    "": _text,
+_FUNCTIONS: dict[str, Callable[[Any, _Action], Any]] = {
     "json": _json,
     "join": _join,
     "index": _index,
+    "println": lambda value, _: f"{_text(value)}\n",
+    "eq": lambda value, action: _text(value) == action.argument,
+    "ne": lambda value, action: _text(value) != action.argument,
 }

@@ -18,7 +18,7 @@ def shop(cluster: ServedCluster, swarm: Run) -> ServedCluster:
     """A cluster with the service shop_web, which has two tasks and a label."""
     label = ("-l", "team=a", "-l", "com.example.tier=front")
     assert swarm("service", "create", "-d", "--name", "shop_web", "--replicas", "2", *label, "nginx:1").code == 0
-    assert swarm("service", "create", "-d", "--name", "db", "postgres").code == 0
+    assert swarm("service", "create", "-d", "--name", "db", "-p", "15432:5432", "postgres").code == 0
     swarm("service", "create", "-d", "--mode", "global", "--name", "agent", "agent")
     return cluster
 
@@ -45,6 +45,19 @@ def shop(cluster: ServedCluster, swarm: Run) -> ServedCluster:
         ("node ls", "{{.Hostname}} {{.Status}} {{.Status.State}}", "n1 Ready ready"),
         ("node inspect n1", "{{.Name}} {{ .Spec.Availability }}", "n1 active"),
         ("info", "{{.cluster_id}}", "cluster"),
+        ("service ls", "{{range $k, $v := .Labels}}{{$k}}={{$v}} {{end}}", "com.example.tier=front team=a "),
+        ("service ls", "{{range .Labels}}{{$.Name}}:{{.}} {{end}}", "shop_web:front shop_web:a "),
+        ("service ls", "{{.Name}} {{range .Labels}}x{{else}}none{{end}}", "db none"),
+        ("service inspect db", "{{range .Endpoint.Ports}}{{.PublishedPort}}>{{.TargetPort}} {{end}}", "15432>5432 "),
+        ("service inspect db", "{{range $i, $p := .Endpoint.Ports}}{{$i}}:{{$p.Protocol}}{{end}}", "0:tcp"),
+        ("service inspect db", r"a {{- range $p := .Endpoint.Ports -}} {{println $p.TargetPort}}b{{end}}", "a5432"),
+        ("service inspect db", r'{{.Name}}{{"\n"}}x', "db"),
+        ("service ls", "{{.Name}} {{if .Labels}}some{{else}}none{{end}}", "shop_web some"),
+        ("service ls", "{{.Name}} {{if .Labels}}some{{else}}none{{end}}", "db none"),
+        ("service ls", "{{.Name}} {{if .Spec.Global}}global{{end}}", "agent global"),
+        ("service ls", '{{if eq .Name "db"}}{{.Image}}{{end}}', "postgres"),
+        ("service ls", "{{if ne .Spec.Replicated.Replicas 2}}-{{else}}{{.Name}}{{end}}", "shop_web"),
+        ("service ls", '{{range .Labels}}{{if eq . "a"}}[{{.}}]{{end}}{{end}}', "[a]"),
         ("service ls", "jsonpath={.services[?(@.spec.task.container.image=='postgres')].spec.annotations.name}", "db"),
         ("node ls", r'jsonpath={range .nodes[*]}{.description.hostname}={.status.state}{"\n"}{end}', "n1=ready"),
         ("service inspect shop_web", r"jsonpath={[0].spec.annotations.labels.com\.example\.tier}", "front"),
@@ -79,7 +92,15 @@ def test_a_template_that_begins_with_table_has_titles(shop: ServedCluster, swarm
         ("{{.Nmae}}", "did you mean 'name'?"),
         ("{{.Spec.Zebra}}", "there is no field Zebra; there are: annotations, "),
         ("{{.Name.First}}", "there is no field Name"),
-        ("{{range .Ports}}{{.}}{{end}}", "is not supported: write a field such as {{.Name}}"),
+        ("{{.Name | upper}}", "is not supported: write a field such as {{.Name}}"),
+        ("{{range .Labels}}{{.}}", "{{range .Labels}} lacks its {{end}}"),
+        ("{{if .Name}}a{{else}}b{{else}}c{{end}}", "{{if .Name}} lacks its {{end}}"),
+        ("{{.Name}}{{end}}", "{{end}} belongs to no {{range}} or {{if}}"),
+        ("{{if}}a{{end}}", "is not supported"),
+        ("{{range .Name}}{{.}}{{end}}", ".Name is neither a list nor a map"),
+        ("{{range .Endpoint.Ports}}{{.TragetPort}}{{end}}", "did you mean 'target_port'?"),
+        ("{{if eq .Name .Image}}a{{end}}", "is not supported"),
+        ("{{$name}}", "there is no variable $name"),
         ("{{.Name", "without its"),
         ("jsonpath={.services[}", "is not a JSONPath"),
         ("jsonpath={.services", "lacks a closing brace"),
