@@ -3,7 +3,7 @@
 import queue
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
 
 import grpc
@@ -44,7 +44,7 @@ class LogStream:
         """The tasks whose logs could not be read, or not to the end."""
         return self._merge.missing
 
-    def __iter__(self) -> Iterator[list[LogLine]]:
+    def __iter__(self) -> Generator[list[LogLine]]:
         retries = StreamRetries(self._connection)
         while True:
             # Root on a manager's machine may not do this on the other managers.

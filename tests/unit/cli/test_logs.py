@@ -1,11 +1,18 @@
 """The commands that print logs, from the client through a manager to nodes that have nothing but logs."""
 
 import json
+import re
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from itertools import chain, islice
+from pathlib import Path
 
 import grpc
 import pytest
-from swarm_api.client.log_merge import LogLine
+from swarm_api.client.client import Client
+from swarm_api.client.log_merge import LogLine, LogOptions
+from swarm_api.containers_pb2 import LogSelection
 from swarm_api.kinds import TASK
 from swarm_api.types_pb2 import TaskState
 from swarm_cli.render.logs import LogWriter
@@ -105,6 +112,31 @@ def test_a_missing_service_is_not_taken_for_the_beginning_of_a_tasks_id(cluster:
     task_id = cluster.running("web")[0].id
     assert "There is no service" in swarm("service", "logs", task_id[:3]).err
     assert swarm("service", "logs", "web.1").out
+
+
+def test_a_user_who_has_no_compose_file_finds_the_log_of_a_service(
+    swarm: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert re.search(r"Containers:\n +logs .*service", swarm("--help").out)
+    assert "'swarm-cli logs SERVICE'" in swarm("logs").err
+    assert swarm("logs", "web").out == swarm("service", "logs", "web").out
+
+
+def test_200_followers_at_once_get_all_lines_in_order(cluster: ServedCluster) -> None:
+    later = [b"%d" % number for number in range(6)]
+
+    def each_gets(*texts: bytes) -> None:
+        received = pool.map(lambda lines: tuple(line.text for line in islice(lines, len(texts))), followers)
+        assert list(received) == [texts] * 200
+
+    # One connection and few threads: gRPC's threads poll, and 800 of them would leave no time for the manager.
+    with Client.connect(budget_s=30) as client, ThreadPoolExecutor(10) as pool, ExitStack() as stack:
+        streams = [iter(client.logs(LogSelection(services=["web"]), LogOptions(follow=True))) for _ in range(200)]
+        followers = [chain.from_iterable(stack.enter_context(closing(stream))) for stream in streams]
+        each_gets(b"one", b"two", b"\x1b[2Jthree", b"four")
+        write(cluster, cluster.tasks("web")[0].id, *(Frame(5 + at, text + b"\n") for at, text in enumerate(later)))
+        each_gets(*later)
 
 
 def test_wrong_requests_are_refused(swarm: Run) -> None:
