@@ -147,6 +147,29 @@ def test_a_copy_to_a_full_disk_says_so(swarm: Swarm) -> None:
     swarm.cli("service", "rm", "full")
 
 
+def test_files_are_copied_from_a_task_that_has_ended_without_its_secrets(swarm: Swarm, tmp_path: Path) -> None:
+    swarm.hosts[0].run(["swarm-cli", "secret", "create", "key", "-"], stdin="hush")
+    swarm.cli("network", "create", "reports")
+    job = ("--name", "report", "--mode", "replicated-job", "--secret", "key", "--network", "reports")
+    swarm.cli("service", "create", *job, IMAGE, "sh", "-c", "wc -c < /run/secrets/key > /result")
+    for path in ("/result", "/run/secrets/key"):
+        swarm.cli("cp", f"report.1:{path}", tmp_path)
+    assert [(tmp_path / name).read_text() for name in ("result", "key")] == ["4\n", ""]
+
+
+def test_attach_passes_on_input_and_returns_the_exit_code(swarm: Swarm) -> None:
+    answer = 'while read line; do echo "got $line"; [ $line = last ] && exit 3; done'
+    create = ("service", "create", "--name", "reader", "--interactive", "--restart-condition", "none")
+    swarm.cli(*create, IMAGE, "sh", "-c", answer)
+    with on_terminal(swarm.hosts[1], "swarm-cli", "attach", "reader") as terminal:
+        terminal.type("first\r")
+        terminal.expect("got first")
+        terminal.type("\x03")
+        assert terminal.process.wait(ENDS_WITHIN_S) == 130
+    done = swarm.hosts[1].run(["swarm-cli", "attach", "reader"], stdin="piped\nlast\n", check=False)
+    assert (done.returncode, done.stdout) == (3, "got piped\ngot last\n"), done.stderr
+
+
 @pytest.fixture(scope="module")
 def prepared(swarm: Swarm) -> Swarm:
     streams.prepare(swarm)

@@ -33,6 +33,12 @@ def choose_task(session: Session, name: str) -> Task:
     return found.task
 
 
+def get_task(session: Session, name: str) -> Task:
+    """The task with this ID or name, in any state; in a compose file's folder, a name first means that project's."""
+    (meant,) = names_in_project(session, [name]) if "." in name else [name]
+    return session.client.tasks.get(meant)
+
+
 def full_names(session: Session, name: str) -> list[str]:
     """In a compose project, the name of a service first means that project's; only that, if options chose one."""
     if session.stack is not None:

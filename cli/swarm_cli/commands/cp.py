@@ -2,11 +2,13 @@
 
 import posixpath
 import sys
+from contextlib import suppress
 
 import click
+from swarm_api.client.errors import NotFoundError, PreconditionError
 from swarm_api.containers_pb2 import PathStat
 
-from swarm_cli.actions.process import choose_task
+from swarm_cli.actions.process import choose_task, get_task
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.local.archives import Place, local_place, packed, placed, read_stdin, top_entry, unpack
 from swarm_cli.session import current
@@ -53,10 +55,20 @@ def _split(text: str) -> tuple[str, str]:
     return task, path
 
 
+def _task_id(name: str) -> str:
+    """The task that runs; in a slot where none does, the last one, which still has its files."""
+    try:
+        return choose_task(current(), name).id
+    except PreconditionError:
+        with suppress(NotFoundError):  # the name is a service's
+            return get_task(current(), name).id
+        raise
+
+
 def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bool) -> None:
     if not local_place(parent := Place(target).parts[0]).is_folder:
         raise InputError(f"There is no folder {parent} on this machine; create it first.")
-    containers, task_id = current().client.containers, choose_task(current(), name).id
+    containers, task_id = current().client.containers, _task_id(name)
     if follow:
         path = _resolved(task_id, path)[0]
     own_name = top_entry(path)
@@ -73,7 +85,7 @@ def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bo
 
 
 def _copy_in(path: str, name: str, target: str, *, keep_owner: bool, follow: bool) -> None:
-    containers, task_id = current().client.containers, choose_task(current(), name).id
+    containers, task_id = current().client.containers, _task_id(name)
     path_there, found = _resolved(task_id, target)
     if found is not None and not (found.is_folder or found.is_file):
         raise InputError(f"{name}:{target} is neither a folder nor a file.")

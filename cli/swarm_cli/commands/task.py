@@ -5,9 +5,8 @@ from typing import Any
 import click
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.naming import task_name
-from swarm_api.objects_pb2 import Task
 
-from swarm_cli.actions.process import find_task, names_in_project
+from swarm_cli.actions.process import find_task, get_task
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import task_names
 from swarm_cli.actions.wait import Wait, wait_for
@@ -34,7 +33,8 @@ def task() -> None:
 @format_option
 def inspect(ids: tuple[str, ...]) -> None:
     """Show detailed information on tasks."""
-    session, tasks = current(), [_task(one) for one in ids]
+    session = current()
+    tasks = [get_task(session, one) for one in ids]
     if is_template(session.format):
         names = task_names(session, tasks)
         print_with(session.format, [scope_of(one, {"name": names[one.id]}) for one in tasks])
@@ -54,7 +54,7 @@ def restart(ids: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -
     services: list[str] = []
 
     def act(name: str) -> None:
-        found = _task(name)
+        found = get_task(session, name)
         session.client.services.restart(found.service_id, [found.id])
         echo(found.id)
         services.append(found.service_id)
@@ -71,7 +71,8 @@ def logs(ids: tuple[str, ...], **options: Any) -> None:
 
     A task that has ended keeps its log for as long as 'swarm-cli service ps' lists it.
     """
-    show_logs(current(), LogSelection(tasks=[_task(one).id for one in ids]), **options)
+    session = current()
+    show_logs(session, LogSelection(tasks=[get_task(session, one).id for one in ids]), **options)
 
 
 @task.command("kill")
@@ -95,9 +96,3 @@ def kill(targets: tuple[str, ...], signal: str) -> None:
         echo(found.task.id)
 
     each(targets, "signal", act)
-
-
-def _task(name: str) -> Task:
-    """The task with this ID or name; in the folder of a compose file, a name first means a task of that project."""
-    (meant,) = names_in_project(current(), [name]) if "." in name else [name]
-    return current().client.tasks.get(meant)

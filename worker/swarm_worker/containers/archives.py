@@ -8,6 +8,7 @@ import asyncio
 import base64
 import json
 from collections.abc import AsyncGenerator, AsyncIterator
+from pathlib import Path
 from typing import Any
 
 import aiohttp
@@ -22,6 +23,8 @@ from swarm_api.containers_pb2 import (
 from swarm_api.streams.payloads import CHUNK_BYTES, carrying
 
 from swarm_worker.containers.base import ContainerRpcs
+from swarm_worker.core.events import Phase
+from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 
 _WRITE_BYTES = 128 * 1024  # what the engine's socket does not take at once, asyncio copies three more times
@@ -38,7 +41,7 @@ class ArchiveRpcs(ContainerRpcs):
 
     async def StatPath(self, request: StatPathRequest) -> PathStat:
         """What a path in a task's container is; also after the task has ended."""
-        path = f"/containers/{self._container(request.task_id).id}/archive"
+        path = await self._archive_path(request.task_id)
         try:
             async with self._engine.request("HEAD", path, params={"path": request.path}) as response:
                 return _stat(response.headers[_STAT])
@@ -47,7 +50,7 @@ class ArchiveRpcs(ContainerRpcs):
 
     async def GetArchive(self, request: GetArchiveRequest) -> AsyncGenerator[ArchiveChunk | bytes, None]:
         """A path in a task's container as a tar archive."""
-        path = f"/containers/{self._container(request.task_id).id}/archive"
+        path = await self._archive_path(request.task_id)
         loop = asyncio.get_running_loop()
         options: dict[str, Any] = {"params": {"path": request.path}, "read_bufsize": CHUNK_BYTES // 4}
         try:
@@ -65,7 +68,7 @@ class ArchiveRpcs(ContainerRpcs):
     async def PutArchive(self, requests: AsyncIterator[PutArchiveRequest]) -> PutArchiveResponse:
         """Extract a tar archive in a folder of a task's container."""
         start = (await anext(requests)).start
-        path = f"/containers/{self._container(start.task_id).id}/archive"
+        path = await self._archive_path(start.task_id)
         wanted = {"path": start.folder, "noOverwriteDirNonDir": "true"}
         try:
             async with (
@@ -81,6 +84,15 @@ class ArchiveRpcs(ContainerRpcs):
             if "no space left on device" in str(error):
                 raise RefusedError("The disk of the task's node is full; a part of the files was copied.") from error
             raise
+
+    async def _archive_path(self, task_id: str) -> str:
+        """The path of the task's files in the engine's API; a container that has exited is made ready for a copy."""
+        container = self._container(task_id)
+        if container.phase is Phase.EXITED:
+            mounts = (await self._engine.get(f"/containers/{container.id}/json"))["Mounts"]
+            sources = [Path(mount.get("Source", "")) for mount in mounts]
+            await asyncio.to_thread(TaskFiles(self._paths.run_dir).leave_empty, sources)
+        return f"/containers/{container.id}/archive"
 
 
 async def _data(requests: AsyncIterator[PutArchiveRequest], stall: asyncio.Timeout) -> AsyncIterator[memoryview]:

@@ -2,14 +2,14 @@
 
 Each task has a folder below `<run>/files`, which is on a tmpfs: the run directory usually is on one, else one is
 mounted there.  Containers see single files of it, bind-mounted read-only; only root can read the folder itself.  A file
-is written before its container is created and kept until the task is dropped, so that a container survives a restart
+is written before its container is created and kept until that has exited, so that a container survives a restart
 of the daemon.  Its pinned binds (pinned_binds.py) last as long as its container: `cp` needs them.
 """
 
 import os
 import shutil
 import subprocess
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
 from swarm_api.objects_pb2 import Task
@@ -69,6 +69,19 @@ class TaskFiles:
         """Change what the task's container sees, if it has such a file."""
         if text and (self._resolv_confs / task_id).exists():
             resolv_conf.write_in_place(self._resolv_confs / task_id, text)
+
+    def leave_empty(self, sources: Iterable[Path]) -> None:
+        """Put empty files where those were that an exited container mounts; other sources are left alone.
+
+        The engine mounts a container's files for each copy, and fails when one is missing.  `remove` removes them.
+        """
+        for source in sources:
+            if source.parent.parent == self._folder:
+                self._create_folder()
+            elif source.parent != self._resolv_confs:
+                continue
+            source.parent.mkdir(mode=0o700, exist_ok=True)
+            source.touch()
 
     def remove(self, task_id: str) -> None:
         """Remove the task's files, if it has any."""
