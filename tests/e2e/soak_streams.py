@@ -117,7 +117,7 @@ def test_both_ends_of_an_idle_shell_notice_that_its_manager_is_gone(prepared: Sw
         try:
             command.fails("The connection to the manager broke")
             print(f"the user knew after {time.monotonic() - began:.0f} s")
-            assert time.monotonic() - began < 20  # 13 s are documented
+            assert time.monotonic() - began < 20  # 15 s are documented
             prepared.wait(
                 lambda: not node.run(["pgrep", "-fx", "sleep 777"], check=False).stdout, "its end", DEADLINE_S
             )

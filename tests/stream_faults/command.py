@@ -54,10 +54,10 @@ class Command:
     def hurry(self) -> None:
         self._hurries.set()
 
-    def wait(self) -> int:
+    def wait(self, timeout_s: float = DEADLINE_S) -> int:
         """Its exit code."""
         self.hurry()
-        code = self._process.wait(DEADLINE_S)
+        code = self._process.wait(timeout_s)
         for thread in self._threads:
             thread.join(DEADLINE_S)
         return code

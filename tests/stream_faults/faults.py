@@ -5,13 +5,15 @@ from concurrent.futures import ThreadPoolExecutor
 from signal import SIGCONT, SIGSTOP
 
 from testbed.cluster import Testbed
-from tests.stream_faults.streams import Streams
+from tests.stream_faults.command import Command
+from tests.stream_faults.streams import SERVICE, Streams
 
 Fault = Callable[[Streams, Testbed], None]
 
 _NODE_LOST = "Lost node n5"
 _MANAGER_LOST = "The connection to the manager broke"
 _KILLED = 137
+_FROZEN_S = 90  # 80 s are documented
 
 
 def leader_killed(streams: Streams, _: Testbed) -> None:
@@ -33,6 +35,20 @@ def manager_cut_off(streams: Streams, testbed: Testbed) -> None:
         _all_fail(streams, _MANAGER_LOST)
     finally:
         testbed.switch.set_port(streams.manager.name, up=True)
+
+
+def manager_frozen(streams: Streams, _: Testbed) -> None:
+    through_socket = ("swarm-cli", "exec", f"{SERVICE}.1", "sh", "-c", "echo on; sleep 600")
+    with Command(streams.manager, *through_socket) as local:
+        local.wait_for_output()
+        streams.manager.kill("swarm-manager", SIGSTOP)
+        try:
+            streams.exec.wait(_FROZEN_S)
+            _all_fail(streams, _MANAGER_LOST)
+            local.fails(_MANAGER_LOST)
+            streams.followers_go_on()
+        finally:
+            streams.manager.kill("swarm-manager", SIGCONT)
 
 
 def worker_killed(streams: Streams, _: Testbed) -> None:
@@ -85,5 +101,11 @@ def _all_fail(streams: Streams, reason: str) -> None:
     streams.connection_fails(reason)
 
 
-SHORT: tuple[Fault, ...] = (worker_killed, manager_killed, engine_restarted)
-ALL: tuple[Fault, ...] = (*SHORT, leader_killed, manager_cut_off, worker_frozen, node_cut_off, containers_removed)
+SHORT: tuple[Fault, ...] = (
+    worker_killed,
+    manager_killed,
+    engine_restarted,
+    leader_killed,
+    node_cut_off,
+)
+ALL: tuple[Fault, ...] = (*SHORT, manager_cut_off, manager_frozen, worker_frozen, containers_removed)

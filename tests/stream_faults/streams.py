@@ -45,9 +45,11 @@ class Streams:
         self.attach = self._start("attach", first)
         self.run = self._start("run", SERVICE, "sh", "-c", _TICK)
         self.forward = self._start("port-forward", first, f"{_LOCAL_PORT}:7")
-        self.logs = self._start("service", "logs", "--follow", "--tail", "1", "--filter", "slot=1", SERVICE)
-        self.stats = self._start("stats", first)
-        self.events = self._start("events", "--since", "1h")
+        self.logs = self._start(
+            "service", "logs", "--follow", "--tail", "1", "--filter", "slot=1", SERVICE, may_move=True
+        )
+        self.stats = self._start("stats", first, may_move=True)
+        self.events = self._start("events", "--since", "1h", may_move=True)
         for one in (*self.processes, self.forward, self.logs, self.stats, self.events):
             one.wait_for_output()
         self.connection = stack.enter_context(Command(self.user, *_READ_PORT))
@@ -79,15 +81,19 @@ class Streams:
         assert (self.copy_out.wait(), self.copy_in.wait()) == (0, 0), self.copy_out.errors + self.copy_in.errors
         assert self.copy_out.received_bytes > FILE_BYTES
 
+    def followers_go_on(self) -> None:
+        """Wait until logs, stats and events show something new."""
+        self.logs.goes_on()
+        self.stats.goes_on()
+        before = self.events.received_bytes
+        self.swarm.cli("node", "update", "--label-add", f"seen={uuid4()}", self.user.name, host=self.leader)
+        self.events.wait_for_output(before)
+
     def recover(self) -> None:
         """Wait until all that outlives a fault works again."""
         self.swarm.wait_ready()
         self.swarm.cli("service", "scale", f"{SERVICE}=3")  # waits for its tasks
-        self.logs.goes_on()
-        self.stats.goes_on()
-        before = self.events.received_bytes
-        self.swarm.cli("node", "update", "--label-add", f"seen={uuid4()}", self.user.name)
-        self.events.wait_for_output(before)
+        self.followers_go_on()
         read = ["bash", "-c", f"head -n 1 < /dev/tcp/127.0.0.1/{_LOCAL_PORT}"]
         self.swarm.wait(lambda: self.user.run(read).stdout == "tick\n", "a new connection", DEADLINE_S)
 
@@ -99,8 +105,10 @@ class Streams:
     def _exec_runs(self) -> bool:
         return self.node.run(["pgrep", "-fx", _OF_EXEC], check=False).returncode == 0
 
-    def _start(self, *words: str) -> Command:
-        way = ("--context", SERVICE, "--manager", f"{self.manager.address}:{API_PORT}")
+    def _start(self, *words: str, may_move: bool = False) -> Command:
+        """Start a command through `manager`; with `may_move`, it also knows the others."""
+        managers = dict.fromkeys([self.manager, *(self.swarm.managers if may_move else ())])
+        way = ("--context", SERVICE, "--manager", ",".join(f"{one.address}:{API_PORT}" for one in managers))
         return self._stack.enter_context(Command(self.user, "swarm-cli", *way, *words))
 
 

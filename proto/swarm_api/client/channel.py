@@ -56,7 +56,7 @@ _REFUSED_TIMEOUT_S = 2.0  # when nothing listens, wait this long for a manager t
 _PROBE_TIMEOUT_S = 0.5
 _BACKOFF_S = (0.05, 0.4)  # between rounds: first and longest
 _MIN_ATTEMPT_S = 0.4  # a manager without a leader reports that shortly before the deadline
-_KEEPALIVE = keepalive(10, 3)  # a stream must notice that its manager lost power
+_KEEPALIVE = keepalive(10, 3)  # a stream must notice that its manager lost power, or is frozen
 
 _Request = TypeVar("_Request", bound=Message)
 _Response = TypeVar("_Response")
@@ -67,14 +67,14 @@ Method = Callable[[ControlStub], "grpc.UnaryUnaryMultiCallable[_Request, _Respon
 def open_channel(endpoint: Endpoint) -> grpc.Channel:
     """A channel to one manager: mutual TLS, or its local socket."""
     if endpoint.credentials is None:
-        return grpc.insecure_channel(endpoint.address, channel_options())
+        return grpc.insecure_channel(endpoint.address, channel_options(*_KEEPALIVE))
     return grpc.secure_channel(endpoint.address, tls_credentials(endpoint.credentials), channel_options(*_KEEPALIVE))
 
 
 def open_async_channel(endpoint: Endpoint) -> "grpc.aio.Channel":
     """The same for asyncio."""
     if endpoint.credentials is None:
-        return grpc.aio.insecure_channel(endpoint.address, channel_options())
+        return grpc.aio.insecure_channel(endpoint.address, channel_options(*_KEEPALIVE))
     return grpc.aio.secure_channel(
         endpoint.address, tls_credentials(endpoint.credentials), channel_options(*_KEEPALIVE)
     )
