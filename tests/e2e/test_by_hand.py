@@ -68,6 +68,8 @@ def test_pause_kill_and_down_with_a_timeout(swarm: Swarm, folder: Path) -> None:
     assert compose("pause") == compose("pause", "web") == "hard_web.1\n"
     swarm.wait(lambda: "Paused" in compose("ps"), "the report of the pause", 60)
     assert (states(), is_serving()) == (["paused"], False)
+    for words in (("exec", "hard_web", "true"), ("attach", "hard_web")):
+        assert "The task is paused" in swarm.cli(*words, check=False).stderr
     compose("unpause")
     swarm.wait(is_serving, "traffic for the task", 60)
     compose("kill", "-s", "SIGHUP")

@@ -34,6 +34,7 @@ _NOT_EXECUTABLE, _NOT_FOUND = 126, 127  # exit codes, as a shell has them; some 
 _START_FAILED = 128  # the engine's exit code for a container that it could not start for another reason
 _ATTACH_FAILED = b"exec attach failed"
 _REFUSALS = (b"OCI runtime exec failed", b"cannot exec in", b"unable to find user", _ATTACH_FAILED)  # come as output
+_PAUSED = "The task is paused; let it continue with 'swarm-cli unpause' first."
 _KILLED = 137
 _START_TIMEOUT_S, _START_POLL_INTERVAL_S = 60.0, 0.1
 _POLL_INTERVAL_S = 1.0
@@ -82,7 +83,10 @@ class CommandRpcs(ContainerRpcs):
             return
         container = self._container(start.task_id) if start.begin else self._running(start.task_id)
         record, path = self._record(start.task_id), f"/containers/{container.id}"
-        has_terminal = bool((await self._engine.get(f"{path}/json"))["Config"]["Tty"])
+        found = await self._engine.get(f"{path}/json")
+        if found["State"]["Paused"]:
+            raise RefusedError(_PAUSED)
+        has_terminal = bool(found["Config"]["Tty"])
         wanted = {"stream": "1", "stdout": "1", "stderr": "1", "stdin": str(int(start.stdin))}
         exit_of = {"condition": "next-exit" if start.begin else "not-running"}
         may_go_on = not start.begin
@@ -130,7 +134,12 @@ class CommandRpcs(ContainerRpcs):
             "AttachStderr": not start.detach,
             "Tty": start.HasField("terminal"),
         }
-        created = await self._engine.post(f"/containers/{self._running(start.task_id).id}/exec", body)
+        try:
+            created = await self._engine.post(f"/containers/{self._running(start.task_id).id}/exec", body)
+        except RefusedError as error:
+            if "is paused" in str(error):
+                raise RefusedError(_PAUSED) from error
+            raise
         return f"/exec/{created['Id']}"
 
     async def _start_detached(self, path: str, start: ExecStart) -> ProcessEnd:
