@@ -158,7 +158,8 @@ def test_files_are_copied_from_a_task_that_has_ended_without_its_secrets(swarm: 
 
 
 def test_attach_passes_on_input_and_returns_the_exit_code(swarm: Swarm) -> None:
-    answer = 'while read line; do echo "got $line"; [ $line = last ] && exit 3; done'
+    # It answers when the input has ended.
+    answer = 'while read line; do sleep 0.5; echo "got $line"; [ $line = last ] && exit 3; done'
     create = ("service", "create", "--name", "reader", "--interactive", "--restart-condition", "none")
     swarm.cli(*create, IMAGE, "sh", "-c", answer)
     with on_terminal(swarm.hosts[1], "swarm-cli", "attach", "reader") as terminal:

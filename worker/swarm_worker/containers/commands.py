@@ -87,6 +87,8 @@ class CommandRpcs(ContainerRpcs):
         if found["State"]["Paused"]:
             raise RefusedError(_PAUSED)
         has_terminal = bool(found["Config"]["Tty"])
+        # Where the input stays open for the next caller, the engine would take its end for the end of the output.
+        passes_end = bool(found["Config"]["StdinOnce"])
         wanted = {"stream": "1", "stdout": "1", "stderr": "1", "stdin": str(int(start.stdin))}
         exit_of = {"condition": "next-exit" if start.begin else "not-running"}
         may_go_on = not start.begin
@@ -94,7 +96,9 @@ class CommandRpcs(ContainerRpcs):
             async with self._engine.request("POST", f"{path}/wait", params=exit_of) as exited:
                 async with (
                     self._engine.upgraded(f"{path}/attach", **wanted) as (reader, writer),
-                    Input(_inputs(requests), writer, partial(self._resize, path), start) as given,
+                    Input(
+                        _inputs(requests), writer, partial(self._resize, path), start, passes_end=passes_end
+                    ) as given,
                 ):
                     yield ProcessOutput(started=True)
                     if start.begin:

@@ -28,13 +28,23 @@ class Input:
     """What a process gets from the caller while this is entered."""
 
     def __init__(
-        self, inputs: AsyncIterator[ProcessInput], writer: asyncio.StreamWriter, resize: Resize, start: Any
+        self,
+        inputs: AsyncIterator[ProcessInput],
+        writer: asyncio.StreamWriter,
+        resize: Resize,
+        start: Any,
+        *,
+        passes_end: bool = True,
     ) -> None:
-        """`start` is the request that says whether there is input, and of what size the terminal is."""
+        """`start` is the request that says whether there is input, and of what size the terminal is.
+
+        Without `passes_end`, the engine does not learn that the input has ended.
+        """
         self._inputs = inputs
         self._writer = writer
         self._resize = resize
         self._has_stdin = start.stdin
+        self._passes_end = passes_end
         self._size = start.terminal if start.HasField("terminal") else None
         self._last = b""
         self._tasks: list[asyncio.Task[None]] = []
@@ -63,7 +73,7 @@ class Input:
                 if one.stdin and self._has_stdin:
                     self._writer.write(one.stdin)
                     await self._writer.drain()
-            if self._has_stdin:
+            if self._has_stdin and self._passes_end:
                 self._writer.write_eof()
         async for _ in self._inputs:
             pass
