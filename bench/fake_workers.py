@@ -32,8 +32,8 @@ from swarm_api.security.join_token import JoinToken
 from swarm_api.types_pb2 import TaskState
 from swarm_worker.core.assignments import AssignmentSet, Verdict
 from swarm_worker.core.reports import PendingReports
+from swarm_worker.manager_link.barrier import Barrier
 from swarm_worker.manager_link.channels import ChannelPool, open_channel
-from swarm_worker.manager_link.drain import DrainBarrier
 from swarm_worker.manager_link.session import SESSION_CONNECT_TIMEOUT_S, Session
 
 if TYPE_CHECKING:
@@ -96,7 +96,8 @@ class FakeWorker:
         self.described = asyncio.Event()
         self.described.set()
         self.has_updates = asyncio.Event()
-        self.drain_barrier = DrainBarrier()
+        self.has_applied = asyncio.Event()
+        self.start_barrier = self.drain_barrier = Barrier(0)  # no task waits
         self.acknowledged = _AcknowledgedReports()
         self.reports: PendingReports = self.acknowledged
         self._start_s = start_s
@@ -108,7 +109,8 @@ class FakeWorker:
         """Take the orders of a message."""
         verdict = self.assignments.apply(message)
         if verdict is Verdict.APPLIED:
-            self.assignments.programmed = self.assignments.received
+            self.assignments.programmed = self.assignments.stored = self.assignments.received
+            self.has_applied.set()
             for item in message.set:
                 if item.WhichOneof("item") == "task":
                     self._pursue(item.task)

@@ -17,6 +17,7 @@ RESTART_GRACE_S = 30.0
 MAINTENANCE_GRACE_S = 600.0
 MAX_DRAIN_S = 60.0  # a task that has to stop waits no longer for other nodes to take it out of load balancing
 MAX_LAG_S = 10.0  # nor for a node whose daemon runs and is further behind
+MAX_START_DELAY_S = 2.0  # a new task waits no longer for other nodes to learn its addresses
 ORPHAN_AFTER_S = 24 * 3600.0
 NODES_DUE_AFTER_S = 300.0  # after a restore: time to reconnect the old nodes to the new manager
 

@@ -697,7 +697,7 @@ class HeartbeatRequest(_message.Message):
     APPLIED_SEQUENCE_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     applied_sequence: _builtins.int
-    """of the last message of this session whose assignments the node's networking has applied"""
+    """of the last message of this session whose assignments the node's networking has applied;"""
     @_builtins.property
     def sent_at(self) -> _timestamp_pb2.Timestamp:
         """on the node's clock, which the leader compares with its own"""
@@ -819,15 +819,19 @@ class WaitAppliedRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SESSION_ID_FIELD_NUMBER: _builtins.int
+    STARTING_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
+    starting: _builtins.bool
+    """Wait only for the caller and the nodes in the networks of its tasks that have not started, and for none that is two seconds behind."""
     def __init__(
         self,
         *,
         session_id: _builtins.str = ...,
+        starting: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["session_id", b"session_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["session_id", b"session_id", "starting", b"starting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -95,6 +95,7 @@ class DispatcherServicer:
     def WaitApplied(self, request, context):
         """Returns when the other nodes' names and load balancing reflect all that was committed before the call. A node calls it before it
         stops a task. Nodes that are down, or more than ten seconds behind (a minute if their daemon restarts), are not waited for.
+        A node also calls it before it starts a task: see `starting`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -44,6 +44,7 @@ class DispatcherStub:
     WaitApplied: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.WaitAppliedRequest, _dispatcher_pb2.WaitAppliedResponse]
     """Returns when the other nodes' names and load balancing reflect all that was committed before the call. A node calls it before it
     stops a task. Nodes that are down, or more than ten seconds behind (a minute if their daemon restarts), are not waited for.
+    A node also calls it before it starts a task: see `starting`.
     """
     DialNode: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.DialNodeRequest, _dispatcher_pb2.DialNodeResponse]
     """Has the leader ask a node to open a tunnel to the manager that calls. For a manager's own process.
@@ -70,6 +71,7 @@ class DispatcherAsyncStub(DispatcherStub):
     WaitApplied: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.WaitAppliedRequest, _dispatcher_pb2.WaitAppliedResponse]  # type: ignore[assignment]
     """Returns when the other nodes' names and load balancing reflect all that was committed before the call. A node calls it before it
     stops a task. Nodes that are down, or more than ten seconds behind (a minute if their daemon restarts), are not waited for.
+    A node also calls it before it starts a task: see `starting`.
     """
     DialNode: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.DialNodeRequest, _dispatcher_pb2.DialNodeResponse]  # type: ignore[assignment]
     """Has the leader ask a node to open a tunnel to the manager that calls. For a manager's own process.
@@ -117,6 +119,7 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_dispatcher_pb2.WaitAppliedResponse, _abc.Awaitable[_dispatcher_pb2.WaitAppliedResponse]]:
         """Returns when the other nodes' names and load balancing reflect all that was committed before the call. A node calls it before it
         stops a task. Nodes that are down, or more than ten seconds behind (a minute if their daemon restarts), are not waited for.
+        A node also calls it before it starts a task: see `starting`.
         """
 
     @_abc_1.abstractmethod

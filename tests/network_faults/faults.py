@@ -13,8 +13,9 @@ from functools import partial
 from itertools import permutations
 from pathlib import Path
 
+from swarm_api.defaults import MAX_START_DELAY_S
 from swarm_api.objects_pb2 import Task
-from swarm_api.types_pb2 import TASK_STATE_RUNNING
+from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
 from swarm_worker.core.plan import DRAIN_S
 
 from testbed import engine_versions
@@ -23,7 +24,7 @@ from tests.network_faults import handshake
 from tests.network_faults.containers import Container
 from tests.network_faults.judge import Change
 from tests.network_faults.probes import Asker, query, result_of, socket_in
-from tests.network_faults.stage import CLIENT, OTHER_PORT, WEB, Stage, Watched, echo, init_of, on, server
+from tests.network_faults.stage import CLIENT, NEW_CLIENT, OTHER_PORT, WEB, Stage, Watched, echo, init_of, on, server
 
 NEWEST_ENGINE = "28"
 _FLOOD_PACKETS_A_SECOND = 5000
@@ -198,6 +199,24 @@ def late_worker(stage: Stage) -> None:
             stage.scale(service, 1)
             time.sleep(3 * DRAIN_S)
             assert len(stage.containers.serving(service)) == 2, "a container was stopped while a node still sent to it"
+        finally:
+            host.kill("swarm-worker", signal.SIGCONT)
+        stage.settle()
+
+
+def new_client(stage: Stage) -> None:
+    """A worker stands still for a moment while a client comes to another node, which starts when it can be answered."""
+    host, services = stage.victim(), {"client": server({"replicas": 0, **on(stage.swarm.hosts[0])})}
+    with stage.stack("new", services), stage.keeping_silent_nodes():
+        stage.settle()
+        host.kill("swarm-worker", signal.SIGSTOP)
+        impatient_at = time.monotonic() + MAX_START_DELAY_S
+        try:
+            stage.client.services.scale(NEW_CLIENT, 1)  # the command would use up much of the time
+            stage.replicas[NEW_CLIENT] = 1
+            time.sleep(0.8 * MAX_START_DELAY_S)
+            started = [t for t in stage.client.tasks.list(service=NEW_CLIENT) if t.status.state >= TASK_STATE_STARTING]
+            assert not started or time.monotonic() >= impatient_at, "a task started while a node did not know it"
         finally:
             host.kill("swarm-worker", signal.SIGCONT)
         stage.settle()
@@ -411,8 +430,8 @@ def _encryption(stage: Stage) -> Iterator[None]:
 FAULTS: dict[str, Callable[[Stage], None]] = {
     fault.__name__.replace("_", "-"): fault
     for fault in (
-        *(kill, unseen_kill, health, update, crash_loop, leader, worker, late_worker, engine, hung_engine),
-        *(flush, cut, power, freeze, mtu),
+        *(kill, unseen_kill, health, update, crash_loop, leader, worker, late_worker, new_client),
+        *(engine, hung_engine, flush, cut, power, freeze, mtu),
         *(many, full_subnet, aliases, affinity, floods, clock, all_clocks, upgrade),
     )
 }

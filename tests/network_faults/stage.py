@@ -39,6 +39,7 @@ from tests.network_faults.probes import TIMEOUT_S, Asker, Probe, Probes, result_
 
 IMAGES = ("busybox:local", "tools:local")
 WEB, CLIENT, ECHO = "web_web", "web_client", "web_echo"
+NEW_CLIENT = "new_client"  # asks as well, while a fault has it
 WEB_PORT, ECHO_PORT, OTHER_PORT = 8180, 8107, 8181
 NETWORK = "checked"
 _SETTLE_TIMEOUT_S = 120
@@ -355,5 +356,5 @@ class Stage:
         }
         self._deploy("web", services, {"name": NETWORK, "ipam": {"config": [{"subnet": "10.90.0.0/22"}]}})
         self.wait(self.wrong_counts)
-        self._watched = (Watched(WEB, WEB_PORT, (CLIENT, WEB)),)
+        self._watched = (Watched(WEB, WEB_PORT, (CLIENT, WEB, NEW_CLIENT)),)
         self.play(lambda _: None)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.client.errors import LEADER_ADDRESS
-from swarm_api.defaults import MAX_DRAIN_S, MAX_LAG_S
+from swarm_api.defaults import MAX_DRAIN_S, MAX_LAG_S, MAX_START_DELAY_S
 from swarm_api.dispatcher_pb2 import (
     Dial,
     DialNodeRequest,
@@ -35,7 +35,7 @@ from swarm_api.types_pb2 import NODE_STATE_READY
 from swarm_manager.ca.node_certificates import remember
 from swarm_manager.ca.rotation import trusted
 from swarm_manager.core.cluster.heartbeats import period_ns, until_next_ns
-from swarm_manager.core.dispatch import NOTHING, Assignments
+from swarm_manager.core.dispatch import NOTHING, Assignments, nodes_awaited_by_starts
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
@@ -190,7 +190,7 @@ class DispatcherRpcs:
         return UpdateTaskStatusResponse()
 
     async def WaitApplied(self, request: WaitAppliedRequest) -> WaitAppliedResponse:
-        """Wait until the other nodes have applied what was committed so far."""
+        """Wait until the nodes that matter to a stop, or to a start, have applied what was committed so far."""
         self._refuse_unless_leading()
         self._sessions.heard(caller().id, request.session_id)
 
@@ -198,9 +198,13 @@ class DispatcherRpcs:
             node = self._store.snapshot.nodes.get(node_id)
             if node is None or node.status.state != NODE_STATE_READY:
                 return 0.0
+            if request.starting:
+                return MAX_START_DELAY_S
             return MAX_DRAIN_S if is_restarting(node) else MAX_LAG_S
 
-        await self._sessions.wait_applied(set(self._store.snapshot.nodes) - {caller().id}, max_lag_s)
+        snapshot, own = self._store.snapshot, caller().id
+        node_ids = nodes_awaited_by_starts(snapshot, own) if request.starting else set(snapshot.nodes) - {own}
+        await self._sessions.wait_applied(node_ids, max_lag_s)
         return WaitAppliedResponse()
 
     async def DialNode(self, request: DialNodeRequest) -> DialNodeResponse:

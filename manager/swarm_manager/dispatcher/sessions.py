@@ -19,14 +19,15 @@ Theory of operation
     nodes need ten seconds: a shorter limit would move the tasks of the last ones while they still run.
 
     Heartbeats say which message the node has applied.  So the leader knows since when each node is behind, and a task
-    is stopped only when no node sends it connections any more (`wait_applied`, docs/decisions/0016).  That
-    knowledge outlasts the session.  Its times come from `_steady_s`, because their order counts.
+    is started only when the nodes know it, and stopped only when none sends it connections any more (`wait_applied`,
+    docs/decisions/0016).  That knowledge outlasts the session.  Its times come from `_steady_s`: their order counts.
 
     Two daemons can run with one identity, after a disk was cloned.  The one that started later keeps the session.  The
     other is refused from then on, with the reason; otherwise they would take the session from each other endlessly.
 """
 
 import asyncio
+import contextlib
 import secrets
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -58,6 +59,7 @@ class NodeSession:
     boot_id: int
     wake: asyncio.Event = field(default_factory=asyncio.Event)
     urgent: asyncio.Event = field(default_factory=asyncio.Event)  # the reason to wake does not wait for the interval
+    progress: asyncio.Event = field(default_factory=asyncio.Event)  # the node has applied another message
     sequence: int = 0
     sent: NodeAssignments | None = None  # None: nothing yet
     sent_node: NodeSpec | None = None
@@ -78,6 +80,7 @@ class NodeSession:
         """The node has applied all messages up to this one."""
         while self.unapplied and self.unapplied[0][0] <= sequence:
             self.unapplied.popleft()
+            self.progress.set()
 
     def end(self, reason: ManagerError) -> None:
         """End the stream with this reason."""
@@ -202,9 +205,18 @@ class Sessions:
         term, asked_at = self.term, self._steady_s()
         for node_id in node_ids:
             while self._behind_since(node_id) <= asked_at and self._lag_s(node_id) < max_lag_s(node_id):
-                await asyncio.sleep(_POLL_INTERVAL_S)
+                await self._wait_for_progress(node_id)
                 if self.term != term:
                     raise NotLeaderError("This manager does not lead any more.")
+
+    async def _wait_for_progress(self, node_id: str) -> None:
+        """Return when the node has applied another message, and in any case soon: time and sessions end waits, too."""
+        session = self._sessions.get(node_id)
+        progress = session.progress if session else asyncio.Event()
+        progress.clear()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_POLL_INTERVAL_S):
+                await progress.wait()
 
     def _behind_since(self, node_id: str) -> float:
         session = self._sessions.get(node_id)

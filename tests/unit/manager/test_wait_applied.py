@@ -1,4 +1,4 @@
-"""For whom a task's stop waits while daemons restart and the leader is busy (docs/decisions/0016)."""
+"""For whom a task's start and stop wait, also while daemons restart and the leader is busy (docs/decisions/0016)."""
 
 import asyncio
 import contextlib
@@ -6,7 +6,10 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from typing import cast
 
 import pytest
+from swarm_api.defaults import MAX_START_DELAY_S
 from swarm_api.dispatcher_pb2 import SessionMessage, SessionRequest, UpdateTaskStatusRequest, WaitAppliedRequest
+from swarm_api.objects_pb2 import Network, Task, TaskStatus
+from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TaskState
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import DispatcherRpcs
 from swarm_manager.dispatcher.sessions import Sessions
@@ -48,16 +51,28 @@ class Leader:
         await self.rpcs.UpdateTaskStatus(UpdateTaskStatusRequest(session_id=self.session_id, restarting=True))
         await self.streams.aclose()
 
-    async def ask(self) -> "asyncio.Task[object]":
+    async def ask(self, *, starting: bool = False) -> "asyncio.Task[object]":
         """The question of the task's node, after the leader's first look at it."""
         set_caller(Caller(WORKER, "own"))
-        request = WaitAppliedRequest(session_id=self.sessions.open("own", 1).id)
+        own = self.sessions.open("own", 1)
+        self.sessions.compared(own, has_changes=False)
+        request = WaitAppliedRequest(session_id=own.id, starting=starting)
         waiting = asyncio.create_task(self.rpcs.WaitApplied(request))
         await asyncio.sleep(0)
         return waiting
 
-    async def waits(self) -> bool:
-        return (await self.ask()).cancel()
+    async def waits(self, *, starting: bool = False) -> bool:
+        return (await self.ask(starting=starting)).cancel()
+
+    def share_network(self, *, ingress: bool = False, state: "TaskState.ValueType" = TASK_STATE_ASSIGNED) -> None:
+        """Both nodes get a task in one network, of which the other node has not heard."""
+        network = Network(id="net", gateways={"own": "10.0.0.4", "other": "10.0.0.5"})
+        network.spec.annotations.name, network.spec.ingress = "net", ingress
+        tasks = [Task(id=name, node_id=name, status=TaskStatus(state=state)) for name in ("own", "other")]
+        for number, task in enumerate(tasks):
+            task.networks.add(network_id="net", address=f"10.0.0.{10 + number}")
+        self.store.put(network, *tasks)
+        self.sessions.wake(["other"])
 
 
 @pytest.fixture
@@ -112,3 +127,33 @@ async def test_a_change_is_waited_for_when_the_leader_was_late_with_it(leader: L
     leader.sessions.wake(["other"])
     leader.sessions.tick(0.5)
     assert await leader.waits()
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_a_start_waits_only_briefly_for_a_node_in_its_network(leader: Leader, restarts: bool) -> None:
+    leader.share_network()
+    if restarts:
+        await leader.stop_daemon()
+    assert await leader.waits(starting=True)
+    leader.clock.now += MAX_START_DELAY_S
+    assert not await leader.waits(starting=True)
+    assert await leader.waits(), "a stop is more patient"
+
+
+async def test_a_start_waits_for_no_node_that_it_cannot_connect_to(leader: Leader) -> None:
+    leader.sessions.wake(["other"])
+    assert not await leader.waits(starting=True)
+    leader.share_network(ingress=True)
+    assert not await leader.waits(starting=True)
+    leader.share_network(state=TASK_STATE_RUNNING)
+    assert not await leader.waits(starting=True), "the network is that of an older task"
+
+
+async def test_a_start_goes_on_as_soon_as_the_node_confirms(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("swarm_manager.dispatcher.sessions._POLL_INTERVAL_S", 3600.0)
+    leader.share_network()
+    leader.sessions.compared(session := leader.sessions.heard("other", leader.session_id), has_changes=True)
+    waiting = await leader.ask(starting=True)
+    assert not waiting.done()
+    session.applied(2)
+    await asyncio.wait_for(waiting, 10)

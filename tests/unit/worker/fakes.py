@@ -27,6 +27,7 @@ from swarm_worker.core.events import Container, ContainerExited, EngineDown, Eng
 from swarm_worker.net.errors import Problem
 from swarm_worker.net.firewall_watch import FirewallWatch
 from swarm_worker.net.port_watch import PortWatch
+from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import (
     CreateOrder,
     ImageMissingError,
@@ -156,6 +157,13 @@ class FakeNetwork:
         self.log.append("close")
 
 
+class FilesOnDisk(TaskFiles):
+    """For a folder of the tests, which need not be a tmpfs."""
+
+    def _create_folder(self) -> None:
+        self._folder.mkdir(parents=True, exist_ok=True)
+
+
 class FakeLeader(DispatcherServicer):
     """A manager's dispatcher: leads or names the leader, sends the given messages, and accepts reports."""
 
@@ -171,6 +179,7 @@ class FakeLeader(DispatcherServicer):
         self.reports: list[TaskReport] = []
         self.descriptions: list[NodeDescription] = []
         self.heartbeats = 0
+        self.heartbeat_period_ms = 50
         self.known = True
         self.ends_heartbeats = False  # their stream, after the next answer
         self.refuse_reports = False
@@ -180,7 +189,7 @@ class FakeLeader(DispatcherServicer):
         self.answers = asyncio.Event()  # cleared: sessions and heartbeats wait
         self.answers.set()
         self.asked_who_leads = 0
-        self.waiting_sessions: list[str] = []
+        self.questions: list[WaitAppliedRequest] = []
         self.others_applied = asyncio.Event()
         self.others_applied.set()
         self.applied_sequence = 0
@@ -202,7 +211,7 @@ class FakeLeader(DispatcherServicer):
         self.session = f"s{len(self.requests)}"
         self.changed.set()
         first = SessionMessage(session_id=self.session, term=self.term, full=True, set=self.full, sequence=1)
-        first.heartbeat_period.FromMilliseconds(50)
+        first.heartbeat_period.FromMilliseconds(self.heartbeat_period_ms)
         await self.answers.wait()
         yield first
         while (message := await self.messages.get()) is not None:
@@ -242,7 +251,7 @@ class FakeLeader(DispatcherServicer):
         return UpdateTaskStatusResponse()
 
     async def WaitApplied(self, request: WaitAppliedRequest, context: Any) -> WaitAppliedResponse:  # noqa: N802
-        self.waiting_sessions.append(request.session_id)
+        self.questions.append(request)
         self.changed.set()
         await self.others_applied.wait()
         return WaitAppliedResponse()

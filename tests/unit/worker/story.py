@@ -76,6 +76,7 @@ class Story:
         """The task runs."""
         self.assigned(task)
         self.networks(*(attachment.network_id for attachment in task.networks))
+        self.happens(events.NodesKnow(task.id))
         self.done(Step.PREPARE, container(Phase.CREATED))
         self.done(Step.START, container(health=health))
         self.open.clear()

@@ -22,19 +22,11 @@ from swarm_worker.tasks import agent
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.executor import ProvideImage, only_pull
-from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import UnavailableError
 
-from tests.unit.worker.fakes import FakeEngine, FakeNetwork
+from tests.unit.worker.fakes import FakeEngine, FakeNetwork, FilesOnDisk
 from tests.unit.worker.story import make_task
 from tests.unit.worker.waiting import until
-
-
-class _InMemory(TaskFiles):
-    """For a folder of the tests, which need not be a tmpfs."""
-
-    def _create_folder(self) -> None:
-        self._folder.mkdir(parents=True, exist_ok=True)
 
 
 class Node:
@@ -53,7 +45,7 @@ class Node:
             engine,
             network,
             AssignmentsFile(folder),
-            _InMemory(folder),
+            FilesOnDisk(folder),
             node_id="n1",
             cluster_id="cl",
             provide_image=provide,
@@ -93,6 +85,11 @@ async def at_work(
 
 def network(network_id: str) -> Assignment:
     return Assignment(key=f"network/{network_id}", network=NetworkAssignment(network_id=network_id))
+
+
+@pytest.fixture(autouse=True)
+def _no_leader_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(agent, "MAX_START_DELAY_S", 0.0)
 
 
 async def test_a_container_is_created_after_its_network_and_gets_its_addresses(tmp_path: Path) -> None:

@@ -1,6 +1,6 @@
 """What a session may change, and what is kept until it is acknowledged."""
 
-from swarm_api.dispatcher_pb2 import Assignment, SessionMessage
+from swarm_api.dispatcher_pb2 import Assignment, EndpointAssignment, SessionMessage
 from swarm_api.objects_pb2 import TaskStatus
 from swarm_api.types_pb2 import TaskState
 from swarm_worker.core.assignments import AssignmentSet, Verdict
@@ -89,3 +89,20 @@ class TestReports:
         reports.add("a", self.status(TaskState.TASK_STATE_RUNNING))
         reports.forget("a")
         assert reports.batch(10) == []
+
+
+def test_only_what_takes_an_endpoint_out_of_balancing_is_stored_before_it_counts_as_applied() -> None:
+    assigned, serving = AssignmentSet(), Assignment(key="endpoint/n/t", endpoint=EndpointAssignment(serving=True))
+
+    def applied_after(one: SessionMessage) -> int:
+        assigned.apply(one)
+        assigned.programmed = assigned.received
+        return assigned.applied_in(one.session_id)
+
+    assert applied_after(message(1, full=True)) == 0
+    assigned.stored = assigned.received
+    assert applied_after(SessionMessage(session_id="s", term=1, sequence=2, set=[serving])) == 2
+    assert applied_after(message(3, removed=[serving.key])) < 3
+    assigned.stored = assigned.received
+    assert applied_after(message(4, "a")) == 4
+    assert applied_after(message(1, session="next", full=True)) == 0

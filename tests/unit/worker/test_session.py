@@ -8,7 +8,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, SessionMessage
+from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, NetworkAssignment, SessionMessage
 from swarm_api.objects_pb2 import Task
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import NodeRole, TaskState
@@ -17,9 +17,8 @@ from swarm_worker.manager_link.heartbeats import MAX_TIMEOUTS
 from swarm_worker.manager_link.session import Session
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
-from swarm_worker.tasks.files import TaskFiles
 
-from tests.unit.worker.fakes import FakeEngine, FakeLeader, FakeNetwork, served
+from tests.unit.worker.fakes import FakeEngine, FakeLeader, FakeNetwork, FilesOnDisk, served
 from tests.unit.worker.story import make_task
 from tests.unit.worker.waiting import until
 
@@ -47,7 +46,7 @@ class Node:
 async def node(folder: Path, *managers: str, engine: FakeEngine | None = None) -> AsyncIterator[Node]:
     """A node at work."""
     fake, network = engine or FakeEngine(), FakeNetwork()
-    agent = Agent(fake, network, AssignmentsFile(folder), TaskFiles(folder), node_id="n1", cluster_id="cl")
+    agent = Agent(fake, network, AssignmentsFile(folder), FilesOnDisk(folder), node_id="n1", cluster_id="cl")
     told = Node(agent, None, fake, network)  # type: ignore[arg-type]  # set below
     told.session = Session(
         agent,
@@ -408,9 +407,34 @@ async def test_tasks_wait_for_the_other_nodes_with_one_question_in_each_session(
     async with served(leader) as address, node(tmp_path, address) as worker:
         await leader.until(lambda: leader.applied_sequence == 1)
         waiting = asyncio.gather(*(worker.agent.drain_barrier.wait() for _ in range(100)))
-        await leader.until(lambda: leader.waiting_sessions == ["s1"])
+        await leader.until(lambda: [one.session_id for one in leader.questions] == ["s1"])
         leader.messages.put_nowait(None)
-        await leader.until(lambda: leader.waiting_sessions == ["s1", "s2"])
+        await leader.until(lambda: [one.session_id for one in leader.questions] == ["s1", "s2"])
         assert not waiting.done()
         leader.others_applied.set()
         await asyncio.wait_for(waiting, 5)
+
+
+async def test_a_new_task_starts_on_the_leader_s_word(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("swarm_worker.tasks.agent.MAX_START_DELAY_S", 3600.0)
+    leader, network = FakeLeader(), Assignment(key="network/net1", network=NetworkAssignment(network_id="net1"))
+    leader.full = [assigned(make_task(networks=["net1"])), network]
+    leader.others_applied.clear()
+    async with served(leader) as address, node(tmp_path, address) as worker:
+        await leader.until(lambda: latest(leader) >= TaskState.TASK_STATE_READY and bool(leader.questions))
+        assert (worker.engine.calls, [one.starting for one in leader.questions]) == (["create t1"], [True])
+        leader.others_applied.set()
+        await leader.until(lambda: latest(leader) == TaskState.TASK_STATE_RUNNING)
+
+
+async def test_what_was_applied_is_told_before_a_heartbeat_is_due(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarm_worker.tasks.agent.SAVE_DELAY_S", 3600.0)
+    leader = FakeLeader()
+    leader.heartbeat_period_ms = 3_600_000
+    async with served(leader) as address, node(tmp_path, address):
+        await leader.until(lambda: leader.applied_sequence == 1)
+        leader.messages.put_nowait(SessionMessage(sequence=2, set=[assigned(make_task())]))
+        await leader.until(lambda: latest(leader) == TaskState.TASK_STATE_RUNNING and leader.applied_sequence == 2)
+        assert leader.heartbeats == 2

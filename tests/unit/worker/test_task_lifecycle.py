@@ -3,7 +3,7 @@
 import pytest
 from swarm_api.types_pb2 import TaskState
 from swarm_worker.core import events
-from swarm_worker.core.effects import Forget, Prepare, Remove, Resync, Signal, Start, StartTimer
+from swarm_worker.core.effects import AwaitNodes, Forget, Prepare, Remove, Resync, Signal, Start, StartTimer
 from swarm_worker.core.events import Health, Phase, Step
 from swarm_worker.core.plan import DRAIN_S
 
@@ -35,7 +35,7 @@ def test_a_task_desired_ready_is_prepared_but_not_started_until_it_is_wanted_run
 def test_a_task_waits_for_its_network_and_says_why() -> None:
     story = Story()
     task = make_task(networks=["net1"])
-    assert story.assigned(task) == []
+    assert story.assigned(task) == [AwaitNodes("t1")]
     assert story.networks(net1="no bridge") == []
     assert story.last.message == "waiting for its network: no bridge"
     assert story.networks("net1") == [Prepare(task)]
@@ -48,6 +48,20 @@ def test_a_container_starts_when_the_firewall_knows_its_addresses() -> None:
     assert story.assigned(task, applied=False) == [Prepare(task)]
     assert story.done(Step.PREPARE, container(Phase.CREATED)) == []
     assert story.networks("net1") == [Start("t1", "c1")]
+
+
+@pytest.mark.parametrize("nodes_are_faster", [True, False])
+def test_a_container_is_created_at_once_and_started_when_the_nodes_know_it(nodes_are_faster: bool) -> None:
+    story, task = Story(), make_task(networks=["net1"])
+    assert story.assigned(task) + story.networks("net1") == [AwaitNodes("t1"), Prepare(task)]
+    known, created = events.NodesKnow("t1"), events.StepDone("t1", Step.PREPARE, container(Phase.CREATED))
+    assert story.happens(known if nodes_are_faster else created) == []
+    assert story.happens(created if nodes_are_faster else known) == [Start("t1", "c1")]
+    assert story.happens(events.NodesKnow("gone")) == []
+
+
+def test_a_task_that_ran_before_the_daemon_started_waits_for_no_node() -> None:
+    assert Story(engine=False).assigned(make_task(networks=["net1"], state=TaskState.TASK_STATE_RUNNING)) == []
 
 
 def test_a_task_waits_for_its_secrets_and_configs() -> None:

@@ -4,7 +4,7 @@ A session's first message carries the complete set, each further one the changes
 A message with a lower term than an earlier one comes from a leader that was replaced, and is refused.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -42,6 +42,7 @@ class AssignmentSet:
         self.received = Position()
         self.programmed = Position()  # up to which the node's networking has applied them
         self.stored = Position()  # up to which the next daemon would know them
+        self._must_store = Position()  # the last message that may have taken an endpoint out of load balancing
 
     def apply(self, message: SessionMessage) -> Verdict:
         """Apply a message of a session. Nothing changes unless the verdict is APPLIED."""
@@ -52,6 +53,9 @@ class AssignmentSet:
             return Verdict.GAP
         self.term = message.term
         self.received = Position(message.session_id, message.sequence)
+        keys = (*(item.key for item in message.set), *message.removed)
+        if message.full or any(key in self.items and self.items[key].endpoint.serving for key in keys):
+            self._must_store = self.received
         if message.managers:
             self.managers = tuple(message.managers)
         if message.HasField("node"):
@@ -73,12 +77,17 @@ class AssignmentSet:
         return message
 
     def applied_in(self, session_id: str) -> int:
-        """The number of the session's last message that the networking has applied, and a crash cannot undo; or 0."""
-        return min(one.sequence if one.session_id == session_id else 0 for one in (self.programmed, self.stored))
+        """The number of the session's last message that the networking has applied; or 0.
 
-    def has_serving(self, keys: Iterable[str]) -> bool:
-        """Whether any of these is an endpoint that receives traffic."""
-        return any(key in self.items and self.items[key].endpoint.serving for key in keys)
+        No crash puts an endpoint back into load balancing that these messages took out.
+        """
+        reached = (self.programmed, self.stored) if self.needs_storing else (self.programmed,)
+        return min(one.sequence if one.session_id == session_id else 0 for one in reached)
+
+    @property
+    def needs_storing(self) -> bool:
+        """Whether the next daemon might send connections to an endpoint that has left load balancing."""
+        return self.stored.session_id != self._must_store.session_id or self.stored.sequence < self._must_store.sequence
 
     def tasks(self) -> dict[str, Task]:
         """The assigned tasks by id."""

@@ -67,6 +67,13 @@ class StartTimer:
 
 
 @dataclass(frozen=True, slots=True)
+class AwaitNodes:
+    """Wait, for a short time at most, until the nodes in the task's networks know its addresses. Answer: NodesKnow."""
+
+    task_id: str
+
+
+@dataclass(frozen=True, slots=True)
 class Forget:
     """The task has ended and is no longer assigned: drop what is kept for it outside the engine."""
 
@@ -79,4 +86,4 @@ class Resync:
 
 
 EngineEffect = Prepare | Start | RunHooks | Signal | Remove
-Effect = EngineEffect | Report | StartTimer | Forget | Resync
+Effect = EngineEffect | Report | StartTimer | AwaitNodes | Forget | Resync

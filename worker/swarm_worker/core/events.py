@@ -215,6 +215,13 @@ class UserConnected:
     task_id: str
 
 
+@dataclass(frozen=True, slots=True)
+class NodesKnow:
+    """The nodes in a task's networks know its addresses, or are not waited for any longer."""
+
+    task_id: str
+
+
 Event = (
     TasksAssigned
     | NetworksApplied
@@ -234,4 +241,5 @@ Event = (
     | PullAdvanced
     | FetchAdvanced
     | UserConnected
+    | NodesKnow
 )

@@ -16,7 +16,7 @@ from swarm_worker.core import events
 from swarm_worker.core.effects import Effect, Forget, Remove, Resync
 from swarm_worker.core.events import Container, Event, Health, Phase, Step
 from swarm_worker.core.plan import NodeContext, plan, send_kill, send_stop_signal
-from swarm_worker.core.record import PostStart, Stop, TaskRecord
+from swarm_worker.core.record import Addresses, PostStart, Stop, TaskRecord
 
 
 class Machine:
@@ -47,6 +47,7 @@ class Machine:
             events.PullAdvanced: self._on_pull,
             events.FetchAdvanced: self._on_fetch,
             events.UserConnected: self._on_user,
+            events.NodesKnow: self._on_nodes_know,
         }
 
     @property
@@ -273,6 +274,13 @@ class Machine:
         if record is None:
             return []
         record.has_user = True
+        return self._plan([event.task_id])
+
+    def _on_nodes_know(self, event: events.NodesKnow) -> list[Effect]:
+        record = self.records.get(event.task_id)
+        if record is None:
+            return []
+        record.addresses = Addresses.KNOWN
         return self._plan([event.task_id])
 
     def _record_of(self, task_id: str, container_id: str) -> TaskRecord | None:

@@ -11,6 +11,9 @@ Theory of operation
     stopped container of an ended task stays until the manager drops the task (no longer assigned, or desired REMOVE):
     its output is what people want to read after a crash, and the manager's history limit bounds how many there are.
 
+    A container in a network is started when the nodes there know its addresses: until then their containers could not
+    answer it.  That wait is short, and runs while the container is created.
+
     No container is stopped before the node's networking has applied the assignments that no longer want it
     (`record.network_generation`), so that a task is out of DNS and load balancing before it gets its stop signal.  A
     task that other nodes can reach also waits until they have done the same, and at least DRAIN_S
@@ -28,9 +31,9 @@ from dataclasses import dataclass, field
 from swarm_api.states import UNHEALTHY
 from swarm_api.types_pb2 import TaskState
 
-from swarm_worker.core.effects import Prepare, Remove, RunHooks, Signal, Start
+from swarm_worker.core.effects import AwaitNodes, Prepare, Remove, RunHooks, Signal, Start
 from swarm_worker.core.events import Container, Health, Phase, Step
-from swarm_worker.core.record import PostStart, Stop, TaskRecord
+from swarm_worker.core.record import Addresses, PostStart, Stop, TaskRecord
 
 KILL_RETRY_S = 10.0
 DRAIN_S = 1.0  # for requests that are under way, and for clients that have just looked the task up
@@ -63,6 +66,10 @@ def plan(record: TaskRecord, context: NodeContext) -> None:
 
 
 def _bring_up(record: TaskRecord, context: NodeContext) -> None:
+    is_new = record.state < TaskState.TASK_STATE_STARTING
+    if record.task.networks and is_new and record.addresses is Addresses.NOT_AWAITED:
+        record.addresses = Addresses.AWAITED
+        record.pending_effects.append(AwaitNodes(record.task.id))
     if not context.engine_up:
         if record.container is None and not record.started:
             record.advance(TaskState.TASK_STATE_PREPARING, "waiting for the Docker engine")
@@ -105,7 +112,7 @@ def _start(record: TaskRecord, container: Container, context: NodeContext) -> No
         _remove(record, container)
         return
     record.advance(TaskState.TASK_STATE_READY, "prepared")
-    if record.task.spec.one_off and not record.has_user:
+    if record.addresses is Addresses.AWAITED or (record.task.spec.one_off and not record.has_user):
         return
     if record.task.networks and context.network_generation < record.network_generation:
         return  # the firewall does not know its addresses yet, and would drop its first packets

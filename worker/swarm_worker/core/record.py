@@ -25,6 +25,14 @@ class Stop(Enum):
     KILLED = auto()
 
 
+class Addresses(Enum):
+    """How far the wait got for the other nodes to know the task's addresses."""
+
+    NOT_AWAITED = auto()
+    AWAITED = auto()
+    KNOWN = auto()
+
+
 class PostStart(Enum):
     """How far the post_start hooks of a container got."""
 
@@ -46,6 +54,7 @@ class TaskRecord:
     assigned: bool = True
     network_generation: int = 0  # the networking must have applied it before the container is stopped
     current_step: Step | None = None
+    addresses: Addresses = Addresses.NOT_AWAITED
     stop: Stop = Stop.NOT_REQUESTED
     post_start: PostStart = PostStart.NOT_REQUESTED
     awaits_listing: bool = False  # a step failed or got no answer: the next list of containers tells the truth

@@ -4,9 +4,12 @@ A heartbeat that stays unanswered means that the leader is gone, or that it is b
 whenever it is late by a second, it would have a thousand sessions to open, be late by more, and never catch up.  So a
 node asks another manager before it leaves: the others know from Raft whether the leader is alive.  Unless they name
 another leader the session is kept for a while: only this node's connection to the leader may be broken.
+
+A heartbeat also says which message the node has applied.  Tasks wait for that before they start, so it goes out early.
 """
 
 import asyncio
+import contextlib
 import random
 import time
 from collections.abc import Callable
@@ -43,12 +46,15 @@ class Heartbeats:
         session_id: str,
         managers: Callable[[], tuple[str, ...]],
         assignments: AssignmentSet,
+        has_applied: asyncio.Event,
     ) -> None:
         self._pool = pool
         self._address = address
         self._session_id = session_id
         self._managers = managers
         self._assignments = assignments
+        self._has_applied = has_applied
+        self._sent_sequence = 0
 
     async def run(self, stub: "DispatcherAsyncStub", period_s: float) -> None:
         """Send heartbeats until the session ends (SessionError): refused, unanswered, or another manager leads."""
@@ -57,11 +63,19 @@ class Heartbeats:
             call = stub.Heartbeat()  # type: ignore[call-arg]  # requests are written one by one
         try:
             while True:
-                await asyncio.sleep(period_s)
+                await self._wait(period_s)
                 answer = await self._exchange(call, max(TIMEOUT_PERIODS * period_s, MIN_TIMEOUT_S))
                 period_s = answer.period.ToTimedelta().total_seconds() or period_s
         finally:
             call.cancel()
+
+    async def _wait(self, period_s: float) -> None:
+        """Return after `period_s`, or when the node has applied more than the leader knows."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(period_s):
+                while self._assignments.applied_in(self._session_id) <= self._sent_sequence:
+                    self._has_applied.clear()
+                    await self._has_applied.wait()
 
     async def _exchange(self, call: "Call", timeout_s: float) -> HeartbeatResponse:
         """Send one heartbeat and wait for its answer; after each timeout, check that the manager still leads."""
@@ -83,7 +97,7 @@ class Heartbeats:
         try:
             with closed_calls_as_session_errors(self._address):
                 heartbeat = HeartbeatRequest(session_id=self._session_id)
-                heartbeat.applied_sequence = self._assignments.applied_in(self._session_id)
+                heartbeat.applied_sequence = self._sent_sequence = self._assignments.applied_in(self._session_id)
                 heartbeat.sent_at.FromNanoseconds(time.time_ns())
                 await call.write(heartbeat)
                 answer = await call.read()

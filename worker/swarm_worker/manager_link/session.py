@@ -10,6 +10,7 @@ import contextlib
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 import grpc
@@ -23,12 +24,12 @@ from swarm_api.specs_pb2 import NodeSpec
 from swarm_worker.core.assignments import AssignmentSet, Verdict
 from swarm_worker.core.reports import PendingReports
 from swarm_worker.errors import SessionError
+from swarm_worker.manager_link.barrier import Barrier
 from swarm_worker.manager_link.channels import (
     ChannelPool,
     closed_calls_as_session_errors,
     session_error,
 )
-from swarm_worker.manager_link.drain import DrainBarrier
 from swarm_worker.manager_link.heartbeats import Heartbeats
 from swarm_worker.manager_link.leader_discovery import LeaderDiscovery, NotLeaderError
 
@@ -58,7 +59,9 @@ class TaskAgent(Protocol):
 
     assignments: AssignmentSet
     reports: PendingReports
-    drain_barrier: DrainBarrier
+    start_barrier: Barrier
+    drain_barrier: Barrier
+    has_applied: asyncio.Event  # `assignments.applied_in` may have grown
     has_updates: asyncio.Event  # there are reports, or a new description
     description: NodeDescription
     described: asyncio.Event
@@ -233,15 +236,17 @@ class Session:
         reraise_if_cancelled()  # a task group that fails while it is cancelled raises its failure alone
 
     async def _work(self, session: OpenSession) -> None:
+        agent, session_id = self._agent, session.first.session_id
         heartbeats = Heartbeats(
-            self._pool, session.address, session.first.session_id, lambda: self._managers, self._agent.assignments
+            self._pool, session.address, session_id, lambda: self._managers, agent.assignments, agent.has_applied
         )
         period_s = session.first.heartbeat_period.ToTimedelta().total_seconds()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._read(session), name="assignments")
             group.create_task(heartbeats.run(session.stub, period_s), name="heartbeats")
             group.create_task(self._report(session), name="reports")
-            group.create_task(self._agent.drain_barrier.serve(lambda: _wait_applied(session)), name="drain")
+            group.create_task(agent.start_barrier.serve(partial(_wait_applied, session, starting=True)), name="start")
+            group.create_task(agent.drain_barrier.serve(partial(_wait_applied, session, starting=False)), name="drain")
             group.create_task(self._until_renewed(), name="renewal")
 
     async def _read(self, session: OpenSession) -> None:
@@ -309,10 +314,10 @@ class Session:
             self._is_leaving = self._is_leaving and not is_last
 
 
-async def _wait_applied(session: OpenSession) -> None:
+async def _wait_applied(session: OpenSession, *, starting: bool) -> None:
     try:
         with closed_calls_as_session_errors(session.address):
-            await session.stub.WaitApplied(WaitAppliedRequest(session_id=session.first.session_id))
+            await session.stub.WaitApplied(WaitAppliedRequest(session_id=session.first.session_id, starting=starting))
     except grpc.aio.AioRpcError as error:
         if error.code() is not grpc.StatusCode.UNIMPLEMENTED:  # an older leader cannot tell
             raise session_error(error, session.address) from error

@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import Any
 
 import structlog
-from swarm_api.defaults import MAX_PROBLEM_LENGTH, MAX_PROBLEMS
+from swarm_api.defaults import MAX_DRAIN_S, MAX_PROBLEM_LENGTH, MAX_PROBLEMS, MAX_START_DELAY_S
 from swarm_api.dispatcher_pb2 import SessionMessage
 from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage, Task, TaskStatus
 from swarm_api.runtime.latencies import Latencies
@@ -23,7 +23,7 @@ from swarm_worker.core.assignments import AssignmentSet, Verdict
 from swarm_worker.core.machine import Machine
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.core.reports import PendingReports
-from swarm_worker.manager_link.drain import DrainBarrier
+from swarm_worker.manager_link.barrier import Barrier
 from swarm_worker.net.reconciler import Network, NetworkReconciler
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.executor import FileContent, ProvideImage, TaskExecutor, only_pull
@@ -57,7 +57,9 @@ class Agent:
     ) -> None:
         self.assignments = AssignmentSet()
         self.reports = PendingReports()
-        self.drain_barrier = DrainBarrier()
+        self.start_barrier = Barrier(MAX_START_DELAY_S)
+        self.drain_barrier = Barrier(MAX_DRAIN_S)
+        self.has_applied = asyncio.Event()
         self.has_updates = asyncio.Event()  # there are reports, or a new description
         self.description = NodeDescription()
         self.described = asyncio.Event()
@@ -149,9 +151,9 @@ class Agent:
     def apply(self, message: SessionMessage) -> Verdict:
         """Take a message of the session with the leader."""
         keys = [*(item.key for item in message.set), *message.removed]
-        if self.assignments.has_serving(keys):
-            self._saves_at_once.set()
         verdict = self.assignments.apply(message)
+        if self.assignments.needs_storing:
+            self._saves_at_once.set()
         if verdict is not Verdict.APPLIED or self._draining:
             return verdict
         if message.full or any(key.startswith(("task/", "secret/", "config/")) for key in keys):
@@ -203,6 +205,8 @@ class Agent:
             case effects.StartTimer(task_id):
                 self._cancel_timer(task_id)
                 self._timers[task_id] = self._spawn(self._run_timer(effect))
+            case effects.AwaitNodes(task_id):
+                self._spawn(self._await_nodes(task_id))
             case effects.Forget(task_id):
                 self._cancel_timer(task_id)
                 self.reports.forget(task_id)
@@ -239,10 +243,19 @@ class Agent:
     async def _run_timer(self, timer: effects.StartTimer) -> None:
         async with asyncio.TaskGroup() as group:
             if timer.after_other_nodes and not self._draining:  # the others do not know that this node leaves
-                group.create_task(self.drain_barrier.wait())
+                group.create_task(self._await_drained(timer.task_id))
             await asyncio.sleep(timer.delay_s)
         del self._timers[timer.task_id]
         self.post(events.TimerFired(timer.task_id, timer.number))
+
+    async def _await_drained(self, task_id: str) -> None:
+        if not await self.drain_barrier.wait():
+            log.warning("a task is stopped although other nodes may still send it connections", task_id=task_id)
+
+    async def _await_nodes(self, task_id: str) -> None:
+        if not await self.start_barrier.wait():
+            log.info("a task may start although other nodes may not know its addresses", task_id=task_id)
+        self.post(events.NodesKnow(task_id))
 
     def _cancel_timer(self, task_id: str) -> None:
         if timer := self._timers.pop(task_id, None):
@@ -265,6 +278,7 @@ class Agent:
             log.error("a background task failed unexpectedly", exc_info=task.exception())
 
     def _on_networks(self, event: events.NetworksApplied) -> None:
+        self.has_applied.set()
         self.post(event)
         self._network_problems = [text[:MAX_PROBLEM_LENGTH] for text in sorted(event.problems.values())][:MAX_PROBLEMS]
         if self._network_problems != list(self.description.network_problems) and not self._describes_soon:
@@ -339,6 +353,7 @@ class Agent:
             except OSError as error:
                 log.warning("the assignments could not be saved", error=str(error))
             self.assignments.stored = received  # also after a failure: a full disk must not delay the stops of all
+            self.has_applied.set()
 
     def _assignments_to_save(self) -> SessionMessage:
         """The assignments, each task with the state observed on this node: the manager's may lag behind."""

@@ -3,7 +3,7 @@
 May import core.access, core.allocate and core.state.
 """
 
-from swarm_manager.core.dispatch.affected import affected_nodes, stops_serving
+from swarm_manager.core.dispatch.affected import affected_nodes, nodes_awaited_by_starts, stops_serving
 from swarm_manager.core.dispatch.assignment_set import NOTHING, Differences, NodeAssignments
 from swarm_manager.core.dispatch.assignments import Assignments, assignments_for
 
@@ -14,5 +14,6 @@ __all__ = [
     "NodeAssignments",
     "affected_nodes",
     "assignments_for",
+    "nodes_awaited_by_starts",
     "stops_serving",
 ]

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from swarm_api.images.registry_logins import REGISTRY_LABEL
 from swarm_api.objects_pb2 import Cluster, Config, Network, Node, Secret, Service, Task
 from swarm_api.spec.validation_network import is_encrypted
+from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.allocate.gateways import is_on_every_node
 from swarm_manager.core.dispatch.assignments import as_sent, is_kept, is_serving
@@ -48,6 +49,16 @@ def stops_serving(event: Event) -> bool:
     if not isinstance(old, Task) or not old.networks or not is_serving(old):
         return False
     return not isinstance(new, Task) or not is_serving(new)
+
+
+def nodes_awaited_by_starts(view: View, node_id: str) -> set[str]:
+    """The nodes that must know of a node's new tasks before these start: itself, and those that they may connect to.
+
+    In the ingress network a task only answers, and no node sends to it without knowing it.
+    """
+    new = (task for task in view.tasks_on_node(node_id).values() if task.status.state < TASK_STATE_STARTING)
+    networks = map(view.networks.get, {attachment.network_id for task in new for attachment in task.networks})
+    return {node_id}.union(*(_members(view, one.id) for one in networks if one is not None and not one.spec.ingress))
 
 
 def _about_registries(obj: object) -> object:

@@ -1,31 +1,27 @@
-"""Tasks that have to stop wait here until the other nodes send them no more connections (docs/decisions/0016)."""
+"""Tasks wait here until the other nodes know that they start, or that they stop (docs/decisions/0016)."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 
-import structlog
-from swarm_api.defaults import MAX_DRAIN_S
 
-log = structlog.get_logger(__name__)
-
-
-class DrainBarrier:
+class Barrier:
     """Connects the tasks that wait with the session that asks the leader: one question serves all of them."""
 
-    def __init__(self) -> None:
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
         self._waiting: set[asyncio.Event] = set()
         self._arrived = asyncio.Event()
 
-    async def wait(self) -> None:
-        """Return when the other nodes have applied what this one has received, or after MAX_DRAIN_S."""
+    async def wait(self) -> bool:
+        """Return True when the other nodes have applied what this one has received, or False after the timeout."""
         applied = asyncio.Event()
         self._waiting.add(applied)
         self._arrived.set()
         try:
-            async with asyncio.timeout(MAX_DRAIN_S):
-                await applied.wait()
+            async with asyncio.timeout(self._timeout_s):
+                return await applied.wait()
         except TimeoutError:
-            log.warning("a task is stopped although other nodes may still send it connections")
+            return False
         finally:
             self._waiting.discard(applied)
 
