@@ -1,7 +1,7 @@
 """What the change of one endpoint costs a node that knows 1,000: 100 services in five networks.
 
 Measured   the time until the node's networking has applied its assignments (kernel, nftables, resolver), and the CPU
-           time of the worker's process, without that of nft, conntrack and the resolver
+           time of the worker's process, without that of nft and the resolver
 Cases      an endpoint on another node stops serving, goes, comes, serves; five endpoints in each round
 Floor      the same assignments once more, right after each change
 """

@@ -121,7 +121,7 @@ def test_missing_programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_ma
     monkeypatch.setitem(ENVIRONMENT, "PATH", str(tmp_path))
     (tmp_path / "nft").symlink_to("/bin/sh")
     (found,) = check_list("n1", examine(Machine(Config(), is_manager), [Check.SUBJECT_PROGRAMS])).checks
-    assert (found.result, found.remedy) == (result, "apt-get install -y iptables conntrack iproute2")
+    assert (found.result, found.remedy) == (result, "apt-get install -y iptables iproute2")
 
 
 @pytest.fixture

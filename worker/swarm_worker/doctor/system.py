@@ -23,7 +23,7 @@ from swarm_worker.net.wireguard_support import PROGRAM, missing_support
 _MIB = 2**20
 _PROC = Path("/proc")
 _MODULE_FILES = Path("/lib/modules")
-_PROGRAMS = ("nft", "iptables", "conntrack", "ip")
+_PROGRAMS = ("nft", "iptables", "ip")
 _BRIDGE_FILTER = "net.bridge.bridge-nf-call-iptables"
 _FULL_SHARE = 0.8  # of the table of tracked connections
 _LOW_MEMORY_BYTES = 256 * _MIB

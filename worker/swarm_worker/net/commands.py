@@ -1,4 +1,4 @@
-"""Runs the system's network commands (nft, conntrack, ip, iptables, modprobe, wg)."""
+"""Runs the system's network commands (nft, ip, iptables, modprobe, wg)."""
 
 import shutil
 import subprocess

@@ -3,44 +3,89 @@
 nftables picks an endpoint once for each connection, and conntrack remembers it.  That is right while an endpoint
 drains.  Once it is gone its clients would hang, so their entries are deleted: the next packet is routed again, and
 refused at once if no endpoint is left.
+
+The table is read once for any number of endpoints.  The program `conntrack` reads it again for each, which holds up the
+next change for seconds on a busy node.  Everything raises KernelError.
 """
 
+import contextlib
 import re
-from collections.abc import Collection, Iterable, Sequence
+import socket
+from collections.abc import Callable, Collection, Iterable, Iterator
 from ipaddress import ip_address, ip_network
 
-from swarm_worker.net.commands import run
+from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import Family
+from swarm_worker.net.raw_netlink import NESTED, RawNetlink, attribute, attributes
 
-_OK_OR_NOTHING_DELETED = (0, 1)
-_MAX_SINGLE_DELETES = 4
-_REPLY_SOURCE = re.compile(r"\bsrc=(\S+)")
+# From linux/netfilter/nfnetlink_conntrack.h.
+_NETLINK_NETFILTER = 12
+_GET, _DELETE = 0x101, 0x102
+_HEADER_BYTES = 4
+_ORIGINAL, _REPLY, _STATUS, _ID, _ZONE = 1, 2, 3, 12, 18  # of a connection
+_ADDRESSES, _PORTS = 1, 2  # of each of its directions
+_IPV4_SOURCE, _IPV6_SOURCE = 1, 3
+_PROTOCOL, _DESTINATION_PORT = 1, 3
+_DESTINATION_NAT = 1 << 5  # in its status
+
+_Connection = dict[int, bytes]
 
 
 def forget(family: Family, addresses: Collection[str]) -> None:
-    """Delete the entries of connections to these endpoints. Raises CommandError."""
-    if len(addresses) > _MAX_SINGLE_DELETES:  # most have no connection: one listing is cheaper than a command for each
-        addresses = _endpoints(["conntrack", "-f", family.name, "-L"]) & set(addresses)
-    for address in addresses:
-        run(["conntrack", "-f", family.name, "-D", "--reply-src", address], accept=_OK_OR_NOTHING_DELETED)
+    """Delete the entries of connections to these endpoints."""
+    if packed := {ip_address(address).packed for address in addresses}:
+        _delete(family, packed, lambda connection: _endpoint(connection) in packed)
 
 
-def forget_port(family: Family, protocol: str, port: int) -> None:
-    """Delete the entries of a published port, for UDP clients that kept sending while it had no endpoint."""
-    run(
-        ["conntrack", "-f", family.name, "-D", "-p", protocol, "--orig-port-dst", str(port)],
-        accept=_OK_OR_NOTHING_DELETED,
-    )
+def forget_udp_port(family: Family, port: int) -> None:
+    """Delete the entries of a published port, for clients that kept sending while it had no endpoint."""
+    wanted = {_PROTOCOL: bytes([socket.IPPROTO_UDP]), _DESTINATION_PORT: port.to_bytes(2)}.items()
+    _delete(family, [port.to_bytes(2)], lambda one: wanted <= attributes(attributes(one[_ORIGINAL])[_PORTS]).items())
 
 
 def orphans(family: Family, subnets: Iterable[str], known: frozenset[str]) -> set[str]:
-    """Addresses in these subnets that tracked connections lead to, but that no endpoint has. Raises CommandError."""
+    """Addresses in these subnets that tracked connections lead to, but that no endpoint has."""
     networks = [ip_network(subnet) for subnet in subnets]
-    endpoints = _endpoints(["conntrack", "-f", family.name, "-L", "--dst-nat"]) if networks else set()
-    return {address for address in endpoints - known if any(ip_address(address) in network for network in networks)}
+    if not networks:
+        return set()
+    with _table() as table:
+        connections = (attributes(entry, _HEADER_BYTES) for entry in table.dump(_GET, _header(family)))
+        endpoints = {_endpoint(one) for one in connections if int.from_bytes(one[_STATUS]) & _DESTINATION_NAT}
+    return {str(one) for one in map(ip_address, endpoints) if any(one in network for network in networks)} - known
 
 
-def _endpoints(command: Sequence[str]) -> set[str]:
-    """The addresses that answer the listed connections: the second source on each line."""
-    listing = run(command, accept=_OK_OR_NOTHING_DELETED)
-    return {sources[1] for line in listing.splitlines() if len(sources := _REPLY_SOURCE.findall(line)) > 1}
+def _delete(family: Family, hints: Iterable[bytes], is_stale: Callable[[_Connection], bool]) -> None:
+    """Each stale entry contains one of `hints`: the others, which are nearly all, are not decoded."""
+    has_hint = re.compile(b"|".join(map(re.escape, hints))).search
+    with _table() as table:
+        connections = (attributes(one, _HEADER_BYTES) for one in filter(has_hint, table.dump(_GET, _header(family))))
+        for key in [_key(connection) for connection in connections if is_stale(connection)]:
+            with contextlib.suppress(FileNotFoundError):  # it has expired since
+                table.change(_DELETE, _header(family) + key)
+
+
+def _key(connection: _Connection) -> bytes:
+    """What names the connection, and no later one between the same ports."""
+    more = (attribute(kind, connection[kind]) for kind in (_ID, _ZONE) if kind in connection)
+    return attribute(NESTED | _ORIGINAL, connection[_ORIGINAL]) + b"".join(more)
+
+
+def _endpoint(connection: _Connection) -> bytes:
+    """The address that answers."""
+    addresses = attributes(attributes(connection[_REPLY])[_ADDRESSES])
+    return addresses.get(_IPV4_SOURCE) or addresses[_IPV6_SOURCE]
+
+
+def _header(family: Family) -> bytes:
+    return bytes([family.socket_family]).ljust(_HEADER_BYTES, b"\0")
+
+
+@contextlib.contextmanager
+def _table() -> Iterator[RawNetlink]:
+    try:
+        with RawNetlink(_NETLINK_NETFILTER) as table:
+            yield table
+    except OSError as error:
+        raise KernelError(
+            f"Connections to removed tasks could not be cut ({error.strerror}): load the module nf_conntrack_netlink."
+        ) from error

@@ -3,7 +3,7 @@
     NetworkError        itself: the node lacks what a network needs, such as an interface or a large enough MTU
         DriverError     the engine could not create, list or remove a network (raised by the NetworkDriver)
         KernelError     the kernel refused a device, an entry or a setting
-        CommandError    nft, conntrack, iptables, modprobe, wg or wireguard-go failed or is missing
+        CommandError    nft, iptables, modprobe, wg or wireguard-go failed or is missing
         KeyFileError    the key for encrypted networks cannot be read, or is not the one that other nodes know
         ResolverError   the resolver process could not be started or does not answer
 

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 class Family:
     """An IP version."""
 
-    name: str  # for conntrack and sysctl
     nft: str  # the family of a table, and the header in a rule
     address_type: str  # of nftables' sets
     iptables: str  # the command
@@ -17,8 +16,8 @@ class Family:
     header_bytes: int
 
 
-IPV4 = Family("ipv4", "ip", "ipv4_addr", "iptables", "127.0.0.0/8", socket.AF_INET, 20)
-IPV6 = Family("ipv6", "ip6", "ipv6_addr", "ip6tables", "::1/128", socket.AF_INET6, 40)
+IPV4 = Family("ip", "ipv4_addr", "iptables", "127.0.0.0/8", socket.AF_INET, 20)
+IPV6 = Family("ip6", "ipv6_addr", "ip6tables", "::1/128", socket.AF_INET6, 40)
 FAMILIES = (IPV4, IPV6)
 
 

@@ -10,7 +10,7 @@ forwarding.py lets marked connections pass Docker's firewall.  Addresses in over
 and the containers.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -18,7 +18,7 @@ from pathlib import Path
 from swarm_worker.net.families import IPV4, IPV6, Family
 from swarm_worker.net.host import PROC_NET, PortKey, listening_ports
 from swarm_worker.net.nftables import Rules, Targets, changed_items, element_command, elements
-from swarm_worker.net.plan import NetworkPlan, PublishedPort
+from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_ing"
 MARK = "0x7377"  # of connections to published ports
@@ -115,16 +115,15 @@ def ports(plan: NetworkPlan) -> Ports:
     return Ports(targets, local & targets.keys(), loopback & targets.keys(), subnets, plan.family)
 
 
-def port_conflicts(published: Iterable[PublishedPort], proc_net: Path = PROC_NET) -> list[str]:
+def port_conflicts(published: Collection[PortKey], proc_net: Path = PROC_NET) -> list[str]:
     """A warning for each published port that a program on the node listens on: the program gets no connections."""
-    wanted = sorted({(port.protocol, port.published_port) for port in published})
-    if not wanted:
+    if not published:
         return []
     open_ports = listening_ports(proc_net)
     return [
         f"Port {port}/{protocol} is published by a service, but a program on this node listens on it and gets no "
         "connections: publish another port or stop the program."
-        for protocol, port in wanted
+        for protocol, port in sorted(published)
         if (protocol, port) in open_ports
     ]
 

@@ -101,6 +101,7 @@ class NodeNetwork:
         self._plan: NetworkPlan | None = None
         self._ready: frozenset[str] = frozenset()
         self._problems: list[Problem] = []
+        self._port_conflicts: list[str] = []
         self._leaving: frozenset[str] = frozenset()
         self._lasting_faults = LastingFaults()
         self._faults = NetworkFaults()
@@ -227,9 +228,11 @@ class NodeNetwork:
                 steps.run(self._wireguard.remove)
         if full or self._plan is None or plan.other_nodes != self._plan.other_nodes:
             self._path_mtu = path_mtu(plan.other_nodes)
+        if full or self._plan is None or plan.port_keys != self._plan.port_keys:  # the kernel walks all its sockets
+            self._port_conflicts = ingress.port_conflicts(plan.port_keys)
         self._plan = plan
         self._schedule(steps, full=full)
-        warnings = [*plan.refused, *_without_range(plan), *ingress.port_conflicts(plan.ports)]
+        warnings = [*plan.refused, *_without_range(plan), *self._port_conflicts]
         return [*steps.problems, *(Problem(sentence) for sentence in warnings)]
 
     def _open_overlays(self, plan: NetworkPlan) -> "AbstractContextManager[Overlays | None]":
@@ -378,7 +381,7 @@ def _drop_stale_connections(old: NetworkPlan | None, new: NetworkPlan, family: F
     served_before = {(port.protocol, port.published_port) for port in before.ports if port.targets}
     for port in plan.ports:
         if port.protocol == "udp" and port.targets and ("udp", port.published_port) not in served_before:
-            conntrack.forget_port(family, "udp", port.published_port)
+            conntrack.forget_udp_port(family, port.published_port)
 
 
 def _plain_containers(containers: Iterable[Attachment]) -> Iterator[PlainContainer]:

@@ -17,11 +17,12 @@ In a network with IPv6, each NEIGHBOUR and each virtual IP has its IPv6 counterp
 
 A network that has been applied is not checked again until its spec changes or forget() is called.  At start, at regular
 intervals and after every error everything is read back from the kernel, because a power loss, the engine or an operator
-may have removed any of it.  Dumps are expensive in Python, so one of each type serves all networks.
+may have removed any of it.  Changes wait meanwhile, so one dump of each type serves all networks.
 """
 
 import contextlib
 import socket
+import struct
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
@@ -45,9 +46,13 @@ from swarm_worker.net.netlink import (
     kernel_errors,
 )
 from swarm_worker.net.plan import NetworkPlan, NetworkView, mac_of
+from swarm_worker.net.raw_netlink import RawNetlink, attributes
 from swarm_worker.net.sysctl import DEVICES, merge_tunnelled_segments
 
 _VXLAN_OVERHEAD_BYTES, _WIREGUARD_OVERHEAD_BYTES = 30, 40  # each without its IP header
+_GET_NEIGHBOURS = 30  # RTM_GETNEIGH
+_NEIGHBOUR = struct.Struct("=BxxxiHxx")  # of struct ndmsg: family, interface, state
+_TARGET, _MAC, _BRIDGE = 1, 2, 9  # NDA_DST, NDA_LLADDR, NDA_MASTER
 #: An IPv6 virtual IP works at once (IFA_F_NODAD), and is deprecated: the node never uses it as a source address.
 _IPV6_VIRTUAL_IP = {"prefixlen": 128, "flags": 2, "preferred_lft": 0}
 _HOST_PREFIX_LENGTHS = {socket.AF_INET: 32, socket.AF_INET6: 128}
@@ -166,6 +171,31 @@ def _entries_of_peer(address: str, node: str) -> frozenset[Entry]:
     return frozenset({Entry(Kind.NEIGHBOUR, mac, address), Entry(Kind.REMOTE, mac, node), Entry(Kind.PORT, mac)})
 
 
+def dump_entries() -> dict[int, set[Entry]]:
+    """The entries that the kernel has now, by the index of their interface. Raises OSError."""
+    found: dict[int, set[Entry]] = {}
+    for index, state, mac, node, is_on_bridge in _neighbours(socket.AF_BRIDGE):
+        if node:
+            found.setdefault(index, set()).add(Entry(Kind.REMOTE, mac, node))
+        elif state == STATIC and is_on_bridge:
+            found.setdefault(index, set()).add(Entry(Kind.PORT, mac))
+    for index, state, mac, address, _ in _neighbours(socket.AF_UNSPEC):
+        if state == PERMANENT:
+            found.setdefault(index, set()).add(Entry(Kind.NEIGHBOUR, mac, address))
+    return found
+
+
+def _neighbours(family: int) -> Iterator[tuple[int, int, str, str, bool]]:
+    """Of each entry: its interface, its state, its MAC, its IP address if any, and whether it is a bridge's."""
+    with RawNetlink(socket.NETLINK_ROUTE) as kernel:
+        for body in kernel.dump(_GET_NEIGHBOURS, _NEIGHBOUR.pack(family, 0, 0)):
+            _, index, state = _NEIGHBOUR.unpack_from(body)
+            values = attributes(body, _NEIGHBOUR.size)
+            packed = values.get(_TARGET, b"")
+            target = socket.inet_ntop(socket.AF_INET if len(packed) == 4 else socket.AF_INET6, packed) if packed else ""
+            yield index, state, values.get(_MAC, b"").hex(":"), target, _BRIDGE in values
+
+
 class Overlays:
     """The overlay networks of this node. For one thread at a time, within the context of open()."""
 
@@ -273,8 +303,8 @@ class Overlays:
     def devices(self) -> set[str]:
         """The names of all VXLAN devices that the worker created, wanted or not. Raises KernelError."""
         with kernel_errors("list the VXLAN devices"):
-            names = {link.get_attr("IFLA_IFNAME") for link in self._ip.get_links(kind="vxlan")}
-        return {name for name in names if name.startswith(naming.VXLAN_PREFIX)}
+            names = (name for _, name in socket.if_nameindex() if name.startswith(naming.VXLAN_PREFIX))
+            return {name for name in names if _vxlan_settings(self._link(name)) is not None}
 
     # -- devices
 
@@ -359,24 +389,9 @@ class Overlays:
         """The device's entries. The caller keeps the set up to date with its own changes."""
         if spec.network_id not in self._entries:
             if self._dumped_entries is None:
-                self._dumped_entries = self.dump_entries()
+                self._dumped_entries = dump_entries()
             self._entries[spec.network_id] = self._dumped_entries.get(device, set())
         return self._entries[spec.network_id]
-
-    def dump_entries(self) -> dict[int, set[Entry]]:
-        """The entries that the kernel has now, by the index of their interface."""
-        found: dict[int, set[Entry]] = {}
-        for item in self._ip.fdb("dump"):
-            mac, node = item.get_attr("NDA_LLADDR"), item.get_attr("NDA_DST")
-            if node:
-                found.setdefault(item["ifindex"], set()).add(Entry(Kind.REMOTE, mac, node))
-            elif item["state"] == STATIC and item.get_attr("NDA_MASTER"):
-                found.setdefault(item["ifindex"], set()).add(Entry(Kind.PORT, mac))
-        for item in self._ip.get_neighbours(family=socket.AF_UNSPEC):
-            if item["state"] == PERMANENT:
-                entry = Entry(Kind.NEIGHBOUR, item.get_attr("NDA_LLADDR"), item.get_attr("NDA_DST"))
-                found.setdefault(item["ifindex"], set()).add(entry)
-        return found
 
     def _add(self, device: int, entry: Entry) -> None:
         """Add an entry, or replace one that leads elsewhere."""
@@ -410,9 +425,14 @@ class Overlays:
             raise
 
 
-def _is_as_wanted(link: Any, spec: OverlaySpec, underlay: Underlay) -> bool:
+def _vxlan_settings(link: Any) -> Any:
+    """None for another kind of interface."""
     info = link.get_attr("IFLA_LINKINFO")
-    data = info.get_attr("IFLA_INFO_DATA") if info and info.get_attr("IFLA_INFO_KIND") == "vxlan" else None
+    return info.get_attr("IFLA_INFO_DATA") if info and info.get_attr("IFLA_INFO_KIND") == "vxlan" else None
+
+
+def _is_as_wanted(link: Any, spec: OverlaySpec, underlay: Underlay) -> bool:
+    data = _vxlan_settings(link)
     if data is None:
         return False
     have = (

@@ -230,6 +230,11 @@ class NetworkPlan:
         """The ids of all networks that the engine should have."""
         return frozenset(self.networks) | {macvlan.network_id for macvlan in self.macvlans}
 
+    @property
+    def port_keys(self) -> frozenset[tuple[str, int]]:
+        """The protocol and number of each published port."""
+        return frozenset((port.protocol, port.published_port) for port in self.ports)
+
     @cached_property
     def other_nodes(self) -> frozenset[str]:
         """The addresses of the nodes that share a network with this one."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from swarm_worker.net import commands, conntrack, forwarding, guard, ingress, virtual_ips
+from swarm_worker.net import commands, forwarding, guard, ingress, virtual_ips
 from swarm_worker.net.families import IPV4
 from swarm_worker.net.nftables import Targets
 from swarm_worker.net.port_rules import Sender, Senders
@@ -171,14 +171,11 @@ PROC_NET_TCP = """\
 def test_a_port_that_a_program_listens_on_is_reported(tmp_path: Path) -> None:
     (tmp_path / "tcp").write_text(PROC_NET_TCP)
     base = (network("ing", 2, ingress=True), port("ing", "web", 8080, 80), port("ing", "web", 8081, 80))
-    published = plan(*base, port("ing", "web", 8080, 80, "UDP")).ports
+    published = plan(*base, port("ing", "web", 8080, 80, "UDP")).port_keys
     (sentence,) = ingress.port_conflicts(published, tmp_path)
     assert sentence.startswith("Port 8080/tcp is published by a service, but a program on this node listens on it")
 
 
-def test_a_node_without_networks_needs_neither_iptables_nor_conntrack(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_node_without_networks_needs_no_iptables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(commands.ENVIRONMENT, "PATH", str(tmp_path))
     forwarding.leave_other_firewalls(IPV4)
-    assert conntrack.orphans(IPV4, (), frozenset()) == set()

@@ -13,7 +13,7 @@ from swarm_worker.net import forwarding, guard, virtual_ips
 from swarm_worker.net.commands import run
 from swarm_worker.net.families import IPV4, family_of
 from swarm_worker.net.netlink import IPRoute, exists, kernel_errors
-from swarm_worker.net.overlay import Entry, Kind, Overlays
+from swarm_worker.net.overlay import Entry, Kind, dump_entries
 from swarm_worker.net.plan import mac_of
 from swarm_worker.net.ruleset import Ruleset, words_in
 
@@ -85,8 +85,8 @@ def _missing_entries(request: InspectPathEndRequest, remote: str) -> list[str]:
         Entry(Kind.REMOTE, mac, remote): f"the FDB entry for {address} ({mac}) on {device}",
         Entry(Kind.PORT, mac): f"the bridge's FDB entry for {address} ({mac})",
     }
-    with kernel_errors(f"list the entries of {device}"), Overlays(request.own.node_address).open() as overlays:
-        present = overlays.dump_entries().get(socket.if_nametoindex(device), set())
+    with kernel_errors(f"list the entries of {device}"):
+        present = dump_entries().get(socket.if_nametoindex(device), set())
     missing = [phrase for entry, phrase in needed.items() if entry not in present]
     if request.encrypted and f"{remote}/32" not in run(["wg", "show", naming.WIREGUARD_DEVICE, "allowed-ips"]).split():
         missing.append("the other node's WireGuard key")

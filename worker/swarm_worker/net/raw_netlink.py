@@ -1,0 +1,67 @@
+"""Netlink without pyroute2, for tables with thousands of entries: pyroute2 takes a hundred times as long to decode one.
+
+Everything raises OSError. See netlink(7).
+"""
+
+import os
+import socket
+import struct
+from collections.abc import Iterator
+from typing import Self
+
+_MESSAGE = struct.Struct("=IHHII")  # length, type, flags, sequence, port
+_ATTRIBUTE = struct.Struct("=HH")  # length, type
+_REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
+_ERROR, _DONE = 2, 3  # each ends an answer, and holds an error number or 0
+_TYPE_BITS = 0x3FFF  # of an attribute; the others are flags
+_BUFFER_BYTES = 2**16  # the kernel fills at most half of that
+NESTED = 0x8000  # in the type of an attribute that holds attributes
+
+
+class RawNetlink:
+    """A socket for requests, one at a time. Use it in a `with` statement."""
+
+    def __init__(self, protocol: int) -> None:
+        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._socket.close()
+
+    def dump(self, kind: int, body: bytes) -> Iterator[bytes]:
+        """The body of each entry of a table. Read all of them before the next request."""
+        return self._ask(kind, _DUMP, body)
+
+    def change(self, kind: int, body: bytes) -> None:
+        """Return when the kernel has carried out the request."""
+        list(self._ask(kind, _ACK, body))
+
+    def _ask(self, kind: int, flags: int, body: bytes) -> Iterator[bytes]:
+        self._socket.send(_MESSAGE.pack(_MESSAGE.size + len(body), kind, _REQUEST | flags, 0, 0) + body)
+        while True:
+            data, start = self._socket.recv(_BUFFER_BYTES), 0
+            while start < len(data):
+                length, kind, _, _, _ = _MESSAGE.unpack_from(data, start)
+                if kind in (_ERROR, _DONE):
+                    if code := -struct.unpack_from("=i", data, start + _MESSAGE.size)[0]:
+                        raise OSError(code, os.strerror(code))
+                    return
+                yield data[start + _MESSAGE.size : start + length]
+                start += length + -length % 4
+
+
+def attributes(data: bytes, start: int = 0) -> dict[int, bytes]:
+    """The values of the attributes from `start` on, by type."""
+    found = {}
+    while start < len(data):
+        length, kind = _ATTRIBUTE.unpack_from(data, start)
+        found[kind & _TYPE_BITS] = data[start + _ATTRIBUTE.size : start + length]
+        start += length + -length % 4
+    return found
+
+
+def attribute(kind: int, value: bytes) -> bytes:
+    """An attribute of a request."""
+    return _ATTRIBUTE.pack(_ATTRIBUTE.size + len(value), kind) + value + bytes(-len(value) % 4)
