@@ -140,7 +140,8 @@ def test_plain_containers_join_an_attachable_network(swarm: Swarm, tmp_path: Pat
     assert len(set(addresses)) == len(swarm.hosts)
     tasks = [container(swarm, f"front_web.{node['id']}") for node in swarm.nodes()]
     for host, client in zip(swarm.hosts, plain, strict=True):
-        names = {docker(host, "exec", client, "wget", "-qO-", "http://front_web/name") for _ in tasks}
+        # Two rounds: the worker's check of every minute may begin the round again.
+        names = {docker(host, "exec", client, "wget", "-qO-", "http://front_web/name") for _ in 2 * tasks}
         assert names == {task[:12] for _, task in tasks}  # by the service's name and virtual IP, on both nodes
         for other in addresses:  # each other, across nodes
             docker(host, "exec", client, "ping", "-c1", "-W2", other)
