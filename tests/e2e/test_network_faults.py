@@ -16,7 +16,7 @@ from tests.network_faults.judge import Way
 from tests.network_faults.stage import CLIENT, IMAGES, NETWORK, SHORT, WEB, WEB_PORT, Stage
 
 TOO_LONG = {"many", "all-clocks", "freeze", "full-subnet", "clock", "floods"}  # left to `scripts/soak network`
-SLOW = {"late-worker", "hung-engine", "mtu", "affinity", "upgrade"}
+SLOW = {"hung-engine", "upgrade"}
 
 
 @pytest.fixture(scope="module")
