@@ -61,6 +61,11 @@ class Engine:
         """From its next start on, give it these options after the testbed's, and these variables (`NAME=value`)."""
         self._settings_file.write_text(json.dumps([list(options), list(environment)]))
 
+    def install(self, programs: Path) -> None:
+        """From its next start on it is the version in this folder (`engine_versions.fetch`), on this host alone."""
+        self.programs.unlink(missing_ok=True)
+        self.programs.symlink_to(programs)
+
     def pid(self) -> int | None:
         """dockerd's pid on this machine, or None while it does not run."""
         return next((process.pid for process in self._host.processes() if process.name == "dockerd"), None)

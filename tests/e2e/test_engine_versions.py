@@ -3,12 +3,15 @@
 n1   iptables-legacy, the userland proxy, FORWARD DROP
 n2   --iptables=false, FORWARD DROP
 n3   as Docker 29: the containerd image store, and no API version before 1.44
+
+In the cluster that `scripts/test` has, n1 is of the older version and the others of the newer one.
 """
 
 from __future__ import annotations
 
 import pytest
 
+from testbed import engine_versions
 from testbed.cluster import Testbed, in_parallel
 from testbed.engine import EngineError
 from testbed.host import Host
@@ -29,12 +32,23 @@ from tests.e2e.test_network_modes import test_plain_containers_join_an_attachabl
 from tests.engines import OTHERS, fetched
 from tests.network_faults.stage import SHORT, Stage
 
+OLDER, NEWER = OTHERS
+
 
 @pytest.fixture(
-    scope="module", params=[pytest.param(version, marks=pytest.mark.soak) for version in OTHERS[:-1]] + [OTHERS[-1]]
+    scope="module",
+    params=[(OLDER, NEWER, NEWER), *(pytest.param(3 * (version,), marks=pytest.mark.soak) for version in OTHERS)],
+    ids="-".join,
 )
-def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
-    first, second, third = hosts = testbed.renew(3, ALL_IMAGES, engine=fetched(request.param))
+def versions(request: pytest.FixtureRequest) -> list[str]:
+    return [fetched(version) for version in request.param]
+
+
+@pytest.fixture(scope="module")
+def hosts(versions: list[str], testbed: Testbed) -> list[Host]:
+    first, second, third = hosts = testbed.renew(3, ALL_IMAGES, engine=min(versions))
+    for host, version in zip(hosts, versions, strict=True):
+        host.engine.install(engine_versions.fetch(version))
     first.run(["ln", "-sf", "/usr/sbin/iptables-legacy", "/etc/alternatives/iptables"])
     first.engine.configure(["--userland-proxy=true"])
     second.engine.configure(["--iptables=false"])
@@ -48,8 +62,9 @@ def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
     return hosts
 
 
-def test_the_settings_are_in_force(hosts: list[Host]) -> None:
+def test_the_settings_are_in_force(hosts: list[Host], versions: list[str]) -> None:
     first, second, third = hosts
+    assert [host.engine.request("GET", "/version")["Version"].partition(".")[0] for host in hosts] == versions
     assert {"DOCKER-USER", "DROP"} <= set(first.run(["iptables-legacy", "-w", "-S", "FORWARD"]).stdout.split())
     plain = first.run(["docker", "run", "-d", "-p", "80", "busybox:local", "sleep", "1000"]).stdout.strip()
     assert "docker-proxy" in {process.name for process in first.processes()}
@@ -61,7 +76,6 @@ def test_the_settings_are_in_force(hosts: list[Host]) -> None:
         third.engine.request("GET", "/v1.43/info")
 
 
-@pytest.mark.soak
 @pytest.mark.timeout(600)
 def test_answers_follow_the_faults_in_which_the_engine_has_a_part(testbed: Testbed, swarm: Swarm) -> None:
     if stacks := swarm.cli("stack", "ls", "-q").stdout.split():  # of the tests before
@@ -70,6 +84,9 @@ def test_answers_follow_the_faults_in_which_the_engine_has_a_part(testbed: Testb
         swarm.cli("service", "rm", *services)
     swarm.wait(lambda: not any(host.engine.containers() for host in swarm.hosts), "the end of all containers", 90)
     with Stage(testbed, swarm, SHORT) as stage:
-        for fault in ("kill", "crash-loop", "flush", "power"):
-            play(stage, fault)
+        first, _, third = swarm.hosts
+        for host, faults in ((first, ("engine", "unseen-kill")), (third, ("crash-loop", "flush", "power"))):
+            stage.victims = [host]
+            for fault in faults:
+                play(stage, fault)
         stage.use_idle_connections()

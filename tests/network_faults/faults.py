@@ -225,7 +225,7 @@ def new_client(stage: Stage) -> None:
 def engine(stage: Stage) -> None:
     """An engine crashes, misses a change on another node, and is started again."""
     host = stage.victim()
-    with _another_service(stage, stage.swarm.hosts[0]) as service:
+    with _another_service(stage, next(other for other in stage.swarm.hosts if other is not host)) as service:
         host.engine.crash()
         try:
             stage.scale(service, 2)
@@ -252,8 +252,7 @@ def upgrade(stage: Stage) -> None:
     """An engine is replaced by the newest version under its running containers; then these are replaced."""
     host, programs = stage.victim(), engine_versions.fetch(NEWEST_ENGINE, any_package=True)
     host.engine.stop()
-    host.engine.programs.unlink(missing_ok=True)
-    host.engine.programs.symlink_to(programs)
+    host.engine.install(programs)
     _start_engine(stage, host)
     assert host.engine.request("GET", "/version")["Version"].startswith(NEWEST_ENGINE)
     update(stage)

@@ -125,6 +125,7 @@ class Stage:
     def __init__(self, testbed: Testbed, swarm: Swarm, form: Form, seed: int = 1) -> None:
         self.testbed, self.swarm, self.form = testbed, swarm, form
         self.random = random.Random(seed)
+        self.victims = swarm.hosts[2:]  # the first two may be named for faults that spare the idle connections
         self.containers = Containers()
         self.probes = Probes(self._due)
         self.replicas: dict[str, int] = {}  # how many containers of each service must serve
@@ -177,8 +178,8 @@ class Stage:
     # -- for faults
 
     def victim(self) -> Host:
-        """A host to which anything may happen, with a container of `web_web`."""
-        host = self.random.choice(self.swarm.hosts[2:])
+        """One of `victims`, with a container of `web_web`."""
+        host = self.random.choice(self.victims)
         if not self.containers.serving(WEB, host.name):  # tasks do not return to a node that was lost
             self.scale(WEB, self.replicas[WEB] + len(self.swarm.hosts) - 2)
             self.settle()
