@@ -427,7 +427,7 @@ async def test_a_new_task_starts_on_the_leader_s_word(tmp_path: Path, monkeypatc
         await leader.until(lambda: latest(leader) == TaskState.TASK_STATE_RUNNING)
 
 
-async def test_what_was_applied_is_told_before_a_heartbeat_is_due(
+async def test_what_was_applied_is_sent_before_a_heartbeat_is_due(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("swarm_worker.tasks.agent.SAVE_DELAY_S", 3600.0)
