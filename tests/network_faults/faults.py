@@ -31,7 +31,7 @@ _FLOOD_PACKETS_A_SECOND = 5000
 _CLOCK_STEP_S = 50 * 60  # certificates allow for an hour
 _SESSION_S = 180  # WireGuard uses the keys of a handshake no longer
 _MANY = 200
-_STARTS_AT_ONCE = 8  # all hosts share one machine's processors
+_STARTS_AT_ONCE, _STOPS_AT_ONCE = 4, 8  # all hosts share one machine's processors: see docs/proofs.md
 
 # Containers
 
@@ -289,12 +289,11 @@ def _begin_change(stage: Stage, service: str, replicas: int) -> None:
 def many(stage: Stage) -> None:
     """A service grows to 200 endpoints, and shrinks again."""
     with _another_service(stage) as service:
-        steps = range(_STARTS_AT_ONCE, _MANY + 1, _STARTS_AT_ONCE)
-        for replicas in steps:
+        for replicas in range(_STARTS_AT_ONCE, _MANY + 1, _STARTS_AT_ONCE):
             stage.scale(service, replicas)
             stage.wait(stage.wrong_counts)
         stage.settle()
-        for replicas in reversed(steps[:-1]):
+        for replicas in reversed(range(_STOPS_AT_ONCE, _MANY, _STOPS_AT_ONCE)):
             stage.scale(service, replicas)
             stage.wait(stage.wrong_counts)
 
