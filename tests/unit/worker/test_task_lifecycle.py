@@ -45,8 +45,8 @@ def test_a_container_starts_when_the_firewall_knows_its_addresses() -> None:
     story = Story()
     story.networks("net1")
     task = make_task(networks=["net1"])
-    assert story.assigned(task, applied=False) == [Prepare(task)]
-    assert story.done(Step.PREPARE, container(Phase.CREATED)) == []
+    assert story.assigned(task, applied=False) == [AwaitNodes("t1"), Prepare(task)]
+    assert story.happens(events.NodesKnow("t1")) + story.done(Step.PREPARE, container(Phase.CREATED)) == []
     assert story.networks("net1") == [Start("t1", "c1")]
 
 
