@@ -82,7 +82,8 @@ def test_addresses_in_all_networks_and_the_default_route(
     assert runtime.start(made.id).phase is Phase.RUNNING
     inside = host.run(["docker", "exec", made.id, "sh", "-c", "cat /sys/class/net/eth*/address; ip route"]).stdout
     assert set(order.mac_addresses) <= set(inside.split()), inside
-    (attachment,) = networks.attachments([])
+    next_worker = DockerNetworks(DockerApi(f"unix://{host.engine.socket}"))
+    (attachment,) = next_worker.attachments([])
     assert attachment.interfaces == {
         joined.network_id: Interface(joined.address, mac)
         for joined, mac in zip(task.networks, order.mac_addresses, strict=True)

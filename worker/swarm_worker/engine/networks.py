@@ -92,6 +92,8 @@ class DockerNetworks:
 
     def attachments(self, known: Collection[str]) -> list[Attachment]:
         """See `NetworkDriver.attachments`."""
+        if not self._names:  # a new worker does not know the networks yet
+            self.network_ids()
         with self._lock:
             ours = {name: network_id for network_id, name in self._names.items()}
         try:
