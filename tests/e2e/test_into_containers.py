@@ -155,6 +155,7 @@ def test_files_are_copied_from_a_task_that_has_ended_without_its_secrets(swarm: 
     for path in ("/result", "/run/secrets/key"):
         swarm.cli("cp", f"report.1:{path}", tmp_path)
     assert [(tmp_path / name).read_text() for name in ("result", "key")] == ["4\n", ""]
+    assert swarm.cli("cp", tmp_path / "result", "report.1:/", check=False).returncode, "nothing would read it there"
 
 
 def test_attach_passes_on_input_and_returns_the_exit_code(swarm: Swarm) -> None:

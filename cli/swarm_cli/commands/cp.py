@@ -55,20 +55,21 @@ def _split(text: str) -> tuple[str, str]:
     return task, path
 
 
-def _task_id(name: str) -> str:
+def _source_task_id(name: str) -> str:
     """The task that runs; in a slot where none does, the last one, which still has its files."""
     try:
         return choose_task(current(), name).id
     except PreconditionError:
-        with suppress(NotFoundError):  # the name is a service's
-            return get_task(current(), name).id
+        if "." in name:  # a service's name, such as `db`, may also be how the id of another task begins
+            with suppress(NotFoundError):
+                return get_task(current(), name).id
         raise
 
 
 def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bool) -> None:
     if not local_place(parent := Place(target).parts[0]).is_folder:
         raise InputError(f"There is no folder {parent} on this machine; create it first.")
-    containers, task_id = current().client.containers, _task_id(name)
+    containers, task_id = current().client.containers, _source_task_id(name)
     if follow:
         path = _resolved(task_id, path)[0]
     own_name = top_entry(path)
@@ -85,7 +86,7 @@ def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bo
 
 
 def _copy_in(path: str, name: str, target: str, *, keep_owner: bool, follow: bool) -> None:
-    containers, task_id = current().client.containers, _task_id(name)
+    containers, task_id = current().client.containers, choose_task(current(), name).id
     path_there, found = _resolved(task_id, target)
     if found is not None and not (found.is_folder or found.is_file):
         raise InputError(f"{name}:{target} is neither a folder nor a file.")
