@@ -23,11 +23,13 @@ from swarm_cli.render.output import as_json, echo
 from swarm_cli.render.plain_data import field_data, to_data
 from swarm_cli.render.text import Column, Table, plain_lines
 
-_ACTION = re.compile(r"(?:\s*\{\{-|\{\{)\s*(.*?)\s*(?:-\}\}\s*|\}\})", re.DOTALL)  # `-` trims the text next to it
+_ACTION = re.compile(r"(?:\s*\{\{-|\{\{)(.*?)(?:-\}\}\s*|\}\})", re.DOTALL)  # `-` trims the text next to it
 _BLOCK = re.compile(r"(?:if|(range)(?:\s+(?:(\$\w+)\s*,\s*)?(\$\w+)\s*:=)?)\s+(.*)", re.DOTALL)
 _TWO_FIELDS = re.compile(r"\w+\s+\S+\s+[.$]")  # a second argument is a constant
 _STRING = re.compile(r'"([^"]*)"')
 _NOT_IN_NAMES = re.compile(r"[\s_-]")
+_INDEX = re.compile(r"[0-9]{1,9}")
+_MAX_BLOCKS = 100  # they may be nested, and are read by recursion
 _TABLE = "table "
 _REMEDY = "use --format json with jq for more"
 _ARGUMENTS = {"json": 1, "println": 1, "join": 2, "index": 2, "eq": 2, "ne": 2}
@@ -129,6 +131,9 @@ def parse(text: str) -> Template:
     pieces = _ACTION.split(text)
     if any("{{" in piece or "}}" in piece for piece in pieces[::2]):
         raise InputError(f"The template {text!r} has a '{{{{' without its '}}}}', or the other way round.")
+    pieces[1::2] = map(str.strip, pieces[1::2])
+    if sum(1 for action in pieces[1::2] if _BLOCK.fullmatch(action)) > _MAX_BLOCKS:
+        raise InputError(f"A template can have at most {_MAX_BLOCKS} of {{{{range}}}} and {{{{if}}}}; {_REMEDY}.")
     parts, closer = _parts(enumerate(pieces))
     if closer:
         raise InputError(f"{{{{{closer}}}}} belongs to no {{{{range}}}} or {{{{if}}}}.")
@@ -184,6 +189,8 @@ def _action(text: str) -> _Action:
 def _title(part: _Part) -> str:
     if isinstance(part, str):
         return part
+    if isinstance(part, _Block) and not part.is_range and "\t" in (titles := "".join(map(_title, part.body))):
+        return titles
     path = (part.action if isinstance(part, _Block) else part).path
     return re.sub(r"(?<=[a-z])(?=[A-Z])|_", " ", path[-1] if path else "").upper()
 
@@ -296,7 +303,7 @@ def _join(value: Any, action: _Action) -> str:
 
 
 def _index(value: Any, action: _Action) -> Any:
-    if isinstance(value, list) and action.argument.isdecimal():
+    if isinstance(value, list) and _INDEX.fullmatch(action.argument):
         return next(iter(value[int(action.argument) :]), None)
     if not isinstance(value, dict | None):
         raise InputError(f"{action} has no {action.argument!r}: it is not a map.")

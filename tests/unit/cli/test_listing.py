@@ -6,7 +6,9 @@ from collections.abc import Iterator
 
 import click
 import pytest
+from swarm_cli.errors import InputError
 from swarm_cli.main import cli
+from swarm_cli.render import template
 from swarm_cli.render.text import Column, Table, print_table
 
 from tests.unit.cli.conftest import Run
@@ -195,3 +197,17 @@ def test_columns_that_do_not_fit_are_named_and_wide_shows_them(monkeypatch: pyte
     assert "PORTS" in header
     assert "registry/team/image:1" in line
     assert "Not shown" not in terminal.getvalue()
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["{{if .ports}}" * 600 + "{{end}}" * 600, "{{index .ports " + "9" * 5000 + "}}", "{{" + " " * 1000],
+    ids=["deep", "huge index", "spaces"],
+)
+def test_an_absurd_template_is_refused(text: str) -> None:
+    with pytest.raises(InputError):
+        template.parse(text).apply({"ports": [80]})
+
+
+def test_the_columns_inside_a_condition_have_titles() -> None:
+    assert template.parse(r"table {{if .Name}}{{.Name}}\t{{.ID}}{{end}}").titles == ["NAME", "ID"]
