@@ -37,6 +37,7 @@ _POLL_INTERVAL_S = 0.02  # of the state, which a manager that starts has within 
 _SOCKET_PATH_LIMIT = 107  # Linux's, in bytes
 
 Options = Sequence[tuple[str, int]]
+_Settings = tuple[ServerCertificate, Trust]
 
 
 class Listener:
@@ -75,9 +76,10 @@ class Listener:
             ("grpc.max_connection_age_grace_ms", int(grace_s * 1000)),
         )
         server = self._server = self._make_server(ages)
+        first = (certificate, self._trust.current())  # read once: the Raft thread may be applying the log
         credentials = grpc.dynamic_ssl_server_credentials(
-            _tls(certificate, self._trust.current()),
-            _TlsFetcher(self._certificates, self._trust),  # type: ignore[arg-type]  # None, for no change, is allowed
+            _tls(*first),
+            _TlsFetcher(self._certificates, self._trust, first),  # type: ignore[arg-type]  # None means no change
             require_client_authentication=True,
         )
         bind(lambda: server.add_secure_port(self._address, credentials), self._address)
@@ -106,16 +108,17 @@ class Listener:
 class _TlsFetcher:
     """gRPC calls this at each handshake, on its own thread, for new TLS settings; None: they have not changed."""
 
-    def __init__(self, certificates: ServerCertificates, trust: TrustSource) -> None:
+    def __init__(self, certificates: ServerCertificates, trust: TrustSource, first: _Settings) -> None:
+        """`first` is what the server was created with."""
         self._certificates = certificates
         self._trust = trust
-        self._last: tuple[ServerCertificate | None, Trust] = (certificates.current(), trust.current())
+        self._last = first
 
     def __call__(self) -> grpc.ServerCertificateConfiguration | None:
-        certificate, trust = now = (self._certificates.current(), self._trust.current())
+        certificate, trust = (self._certificates.current(), self._trust.current())
         if certificate is None or (certificate is self._last[0] and trust is self._last[1]):
             return None
-        self._last = now
+        self._last = (certificate, trust)
         return _tls(certificate, trust)
 
 
