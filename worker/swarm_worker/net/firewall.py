@@ -116,7 +116,7 @@ class _Routing:
             )
         if engine_has_rules:
             self._mark.parent.mkdir(parents=True, exist_ok=True)
-            self._mark.touch()
+            self._mark.touch(0o600)
 
     def _remove(self) -> None:
         for table, _ in self._tables:
