@@ -16,10 +16,9 @@ from ipaddress import ip_address, ip_network
 
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import Family
-from swarm_worker.net.raw_netlink import NESTED, RawNetlink, attribute, attributes
+from swarm_worker.net.raw_netlink import NESTED, NETLINK_NETFILTER, RawNetlink, attribute, attributes
 
 # From linux/netfilter/nfnetlink_conntrack.h.
-_NETLINK_NETFILTER = 12
 _GET, _DELETE = 0x101, 0x102
 _HEADER_BYTES = 4
 _ORIGINAL, _REPLY, _STATUS, _ID, _ZONE = 1, 2, 3, 12, 18  # of a connection
@@ -83,7 +82,7 @@ def _header(family: Family) -> bytes:
 @contextlib.contextmanager
 def _table() -> Iterator[RawNetlink]:
     try:
-        with RawNetlink(_NETLINK_NETFILTER) as table:
+        with RawNetlink(NETLINK_NETFILTER) as table:
             yield table
     except OSError as error:
         raise KernelError(

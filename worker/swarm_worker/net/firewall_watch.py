@@ -10,14 +10,14 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from swarm_worker.net.legacy_iptables import forward_sizes
+from swarm_worker.net.raw_netlink import NETLINK_NETFILTER, attributes
 
-_NETLINK_NETFILTER = 12
 _SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP, _NFNLGRP_NFTABLES = 270, 1, 7
 _OURS = b"sw_"  # how the names of our tables begin
 _NEW_TABLE, _DELETE_TABLE, _DELETE_RULE = 0, 2, 8
 _DELETIONS = {2, 5, 8, 11, 14}  # NFT_MSG_DELTABLE, DELCHAIN, DELRULE, DELSET, DELSETELEM
 _RULES = {6, 8}  # NFT_MSG_NEWRULE, DELRULE
-_HEADER_BYTES, _FAMILY_HEADER_BYTES, _ATTRIBUTE_HEADER_BYTES = 16, 4, 4
+_HEADER_BYTES, _FAMILY_HEADER_BYTES = 16, 4
 _FIRST_NAME, _SECOND_NAME = 1, 2  # in all of these messages the table; in those about rules also the chain
 
 
@@ -32,7 +32,7 @@ class FirewallWatch:
     """Announcements of the kernel. `fileno` is readable when there are some."""
 
     def __init__(self) -> None:
-        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER)
+        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
         self._socket.bind((0, 0))
         self._socket.setsockopt(_SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP, _NFNLGRP_NFTABLES)
         self._legacy_sizes = forward_sizes()
@@ -57,10 +57,10 @@ class FirewallWatch:
         if any(growth < 0 for growth in self._legacy_growth()):
             return True
         tables: Counter[bytes] = Counter()  # a table that is written as a whole is deleted and made again
-        for kind, table, chain, attributes in announced:
+        for kind, table, chain, body in announced:
             if table.startswith(_OURS):
                 tables[table] += (kind == _NEW_TABLE) - (kind == _DELETE_TABLE)
-            elif kind == _DELETE_RULE and chain == b"FORWARD" and b"connmark" in attributes:
+            elif kind == _DELETE_RULE and chain == b"FORWARD" and b"connmark" in body:
                 return True
         return any(count < 0 for count in tables.values())
 
@@ -89,20 +89,11 @@ class FirewallWatch:
 def _messages(data: bytes) -> Iterator[_Message]:
     while len(data) >= _HEADER_BYTES:
         length, kind = struct.unpack_from("=IH", data)
-        attributes = data[_HEADER_BYTES + _FAMILY_HEADER_BYTES : length]
-        names = _names(attributes)
-        yield _Message(kind & 0xFF, names.get(_FIRST_NAME, b""), names.get(_SECOND_NAME, b""), attributes)
+        body = data[_HEADER_BYTES + _FAMILY_HEADER_BYTES : length]
+        values = attributes(body)
+        table, chain = (values.get(name, b"").rstrip(b"\0") for name in (_FIRST_NAME, _SECOND_NAME))
+        yield _Message(kind & 0xFF, table, chain, body)
         data = data[(length + 3) & ~3 :]
-
-
-def _names(attributes: bytes) -> dict[int, bytes]:
-    names = {}
-    while len(attributes) >= _ATTRIBUTE_HEADER_BYTES:
-        length, name = struct.unpack_from("=HH", attributes)
-        if name in (_FIRST_NAME, _SECOND_NAME):
-            names[name] = attributes[_ATTRIBUTE_HEADER_BYTES:length].rstrip(b"\0")
-        attributes = attributes[max((length + 3) & ~3, _ATTRIBUTE_HEADER_BYTES) :]
-    return names
 
 
 def _concerns_us(message: _Message) -> bool:

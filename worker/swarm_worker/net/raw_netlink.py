@@ -15,6 +15,7 @@ _REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
 _ERROR, _DONE = 2, 3  # each ends an answer, and holds an error number or 0
 _TYPE_BITS = 0x3FFF  # of an attribute; the others are flags
 _BUFFER_BYTES = 2**16  # the kernel fills at most half of that
+NETLINK_NETFILTER = 12  # the module `socket` has no name for it
 NESTED = 0x8000  # in the type of an attribute that holds attributes
 
 
