@@ -50,6 +50,17 @@ def test_a_container_starts_when_the_firewall_knows_its_addresses() -> None:
     assert story.networks("net1") == [Start("t1", "c1")]
 
 
+def test_late_networking_delays_starts_but_no_stops() -> None:
+    story = Story().brought_up(make_task())
+    story.networks("net1")
+    story.assigned(make_task("t2", networks=["net1"]), applied=False)
+    story.happens(events.NodesKnow("t2"))
+    assert story.done(Step.PREPARE, container(Phase.CREATED, task_id="t2", container_id="c2"), "t2") == []
+    late = events.NetworksApplied(story.generation, frozenset({"net1"}), is_late=True)
+    assert kinds(story.happens(late)) == ["Signal", "StartTimer"]
+    assert story.networks("net1") == [Start("t2", "c2")]
+
+
 @pytest.mark.parametrize("nodes_are_faster", [True, False])
 def test_a_container_is_created_at_once_and_started_when_the_nodes_know_it(nodes_are_faster: bool) -> None:
     story, task = Story(), make_task(networks=["net1"])

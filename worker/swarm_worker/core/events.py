@@ -76,6 +76,7 @@ class NetworksApplied:
     generation: int
     ready: frozenset[str]
     problems: Mapping[str, str] = field(default_factory=dict)
+    is_late: bool = False  # it is still at work, and has been for so long that stops wait no more
 
 
 @dataclass(frozen=True, slots=True)

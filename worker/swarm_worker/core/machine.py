@@ -119,6 +119,7 @@ class Machine:
 
     def _on_networks(self, event: events.NetworksApplied) -> list[Effect]:
         self._context.network_generation = max(event.generation, self._context.network_generation)
+        self._context.networking_is_late = event.is_late
         self._context.ready_networks, self._context.network_problems = event.ready, event.problems
         return self._plan(list(self.records))
 

@@ -46,6 +46,7 @@ class NodeContext:
     engine_up: bool = False
     confirmed: bool = False  # a leader has sent the complete set of assignments
     network_generation: int = -1  # of the assignments that the networking has applied
+    networking_is_late: bool = False  # it has not applied them yet, but stops wait no more
     ready_networks: frozenset[str] = frozenset()
     network_problems: Mapping[str, str] = field(default_factory=dict)  # network id -> why it is not ready
     files: frozenset[str] = frozenset()
@@ -114,7 +115,7 @@ def _start(record: TaskRecord, container: Container, context: NodeContext) -> No
     record.advance(TaskState.TASK_STATE_READY, "prepared")
     if record.addresses is Addresses.AWAITED or (record.task.spec.one_off and not record.has_user):
         return
-    if record.task.networks and context.network_generation < record.network_generation:
+    if record.task.networks and (context.networking_is_late or context.network_generation < record.network_generation):
         return  # the firewall does not know its addresses yet, and would drop its first packets
     if record.task.desired_state == TaskState.TASK_STATE_RUNNING and not record.awaits_listing:
         record.advance(TaskState.TASK_STATE_STARTING, "starting")
