@@ -12,7 +12,7 @@ from swarm_worker.net.commands import run
 from swarm_worker.net.nftables import Table
 from swarm_worker.net.plan import mac_of
 from swarm_worker.net.port_rules import TABLE, Sender, Senders
-from swarm_worker.net.port_watch import PortWatch
+from swarm_worker.net.port_watch import PortChange, PortWatch
 from swarm_worker.net.vacancies import Vacancy
 
 from testbed.process import wait_until
@@ -139,14 +139,14 @@ def test_a_new_port_of_another_bridge_loses_nothing() -> None:
     assert alone(partial(arriving, frames, RULES)) == set(frames)
 
 
-def test_a_port_that_is_removed_is_noticed() -> None:
+def test_a_port_that_comes_or_goes_is_noticed() -> None:
     def work() -> None:
         watch = PortWatch()
         make_bridge()
-        assert not watch.read()
+        assert watch.read() is PortChange.ADDED
         run(["ip", "link", "del", "veth0"])
-        assert watch.read()
-        assert not watch.read()
+        assert watch.read() is PortChange.REMOVED
+        assert watch.read() is not PortChange.REMOVED
         watch.close()
 
     alone(work)

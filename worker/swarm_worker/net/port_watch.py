@@ -1,12 +1,22 @@
-"""Notices at once when an interface is removed, such as a container's port of a bridge.
+"""Notices at once when an interface comes or goes, such as a container's port of a bridge.
 
-The engine gives the address of a plain container to the next one, which can send only when it is vacant again.
+Nothing else announces a plain container.  A new one needs its names published and its port bound.  The engine gives
+the address of a removed one to the next, which can send only when it is vacant again.
 """
 
 import socket
 import struct
+from enum import IntEnum
 
 _RTMGRP_LINK, _RTM_DELLINK = 1, 17
+
+
+class PortChange(IntEnum):
+    """What happened to interfaces, from the least urgent to the most."""
+
+    NONE = 0
+    ADDED = 1  # or changed: the kernel announces both alike
+    REMOVED = 2
 
 
 class PortWatch:
@@ -20,16 +30,17 @@ class PortWatch:
         """The socket's, for an event loop."""
         return self._socket.fileno()
 
-    def read(self) -> bool:
-        """Read all announcements; whether an interface was removed."""
-        is_removed = False
+    def read(self) -> PortChange:
+        """Read all announcements, and return the most urgent."""
+        change = PortChange.NONE
         while True:
             try:  # each announcement is a datagram, and begins with its length and its type
-                is_removed |= struct.unpack_from("=IH", self._socket.recv(16))[1] == _RTM_DELLINK
+                _, kind = struct.unpack_from("=IH", self._socket.recv(16))
+                change = max(change, PortChange.REMOVED if kind == _RTM_DELLINK else PortChange.ADDED)
             except BlockingIOError:
-                return is_removed
+                return change
             except OSError:  # ENOBUFS
-                is_removed = True
+                change = PortChange.REMOVED
 
     def close(self) -> None:
         """Stop watching."""

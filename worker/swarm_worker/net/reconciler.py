@@ -16,10 +16,11 @@ from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.core.events import NetworksApplied
 from swarm_worker.net.errors import Problem
 from swarm_worker.net.firewall_watch import FirewallWatch
-from swarm_worker.net.port_watch import PortWatch
+from swarm_worker.net.port_watch import PortChange, PortWatch
 
 POLL_INTERVAL_S = 5.0  # without a change: retries what failed, reads back what the kernel has
 REPAIR_DELAY_S = 0.5  # after another program's change of the firewall, which may be followed by more
+NEW_PORT_DELAY_S = 0.5  # the engine makes a port before it can say whose it is
 FIREWALL_POLL_INTERVAL_S = 0.5  # where the kernel announces no changes
 STOP_TIMEOUT_S = 5.0  # a task that has to stop waits no longer than this to be taken out of load balancing
 
@@ -35,7 +36,7 @@ class Network(Protocol):
 
     @property
     def port_watch(self) -> PortWatch | None:
-        """Notices when a container is gone; None when there is nothing to notice."""
+        """Notices when a container comes or goes; None when there is nothing to notice."""
 
     def apply(self, assignments: Iterable[Assignment]) -> Sequence[Problem]:
         """Make the node's networking equal to the complete current set."""
@@ -75,6 +76,7 @@ class _State:
     ready: frozenset[str]
     problems: tuple[tuple[str, str], ...]
     condition: NodeDescription
+    is_late: bool = False
 
 
 class NetworkReconciler:
@@ -88,6 +90,7 @@ class NetworkReconciler:
         self._turn = asyncio.Lock()  # to change the networking
         self._has_left = False
         self._repairs = False
+        self._port_timer: asyncio.TimerHandle | None = None
         self._notified: _State | None = None
         self._changed_at_s: float | None = None  # the first change that is not applied yet
         self.latencies = Latencies()  # from a change of the assignments until it was applied
@@ -153,8 +156,15 @@ class NetworkReconciler:
             self._repair_soon()
 
     def _on_ports(self, watch: PortWatch) -> None:
-        if watch.read():
+        change = watch.read()
+        if change is PortChange.REMOVED:
             self._wake.set()
+        elif change is PortChange.ADDED and self._port_timer is None:
+            self._port_timer = asyncio.get_running_loop().call_later(NEW_PORT_DELAY_S, self._on_port_timer)
+
+    def _on_port_timer(self) -> None:
+        self._port_timer = None
+        self._wake.set()
 
     def _repair_soon(self) -> None:
         self._repairs = True
@@ -185,9 +195,8 @@ class NetworkReconciler:
         _done, pending = await asyncio.wait([work], timeout=STOP_TIMEOUT_S)
         if pending:
             log.warning("networking is slow; tasks are stopped without waiting for it", generation=generation)
-            self._notify_if_changed(
-                _State(generation, self._notified.ready if self._notified else frozenset(), (), self._network.condition)
-            )
+            ready = self._notified.ready if self._notified else frozenset()
+            self._notify_if_changed(_State(generation, ready, (), self._network.condition, is_late=True))
         problems = await work
         self._assignments.programmed = received
         if changed_at_s is not None:
@@ -205,7 +214,7 @@ class NetworkReconciler:
             problems: dict[str, str] = {}
             for network_id, message in state.problems:
                 problems[network_id] = " ".join(filter(None, (problems.get(network_id), message)))
-            self._notify(NetworksApplied(state.generation, state.ready, problems))
+            self._notify(NetworksApplied(state.generation, state.ready, problems, state.is_late))
 
 
 def _log(problems: Sequence[Problem]) -> None:

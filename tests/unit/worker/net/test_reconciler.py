@@ -6,12 +6,14 @@ import asyncio
 import os
 import socket
 import struct
+import threading
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 import pytest
 from swarm_api.dispatcher_pb2 import Assignment
 from swarm_worker.core.assignments import AssignmentSet
+from swarm_worker.core.events import NetworksApplied
 from swarm_worker.net import reconciler
 from swarm_worker.net.firewall_watch import FirewallWatch
 from swarm_worker.net.port_watch import PortWatch
@@ -79,7 +81,32 @@ def test_a_change_that_is_not_announced_is_found_by_polling() -> None:
     assert asyncio.run(scenario()) == ["invalidate", "apply 0"]
 
 
-def test_the_networking_is_applied_when_a_port_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_listener_learns_that_networking_is_late_and_when_it_is_done(monkeypatch: pytest.MonkeyPatch) -> None:
+    is_told = threading.Event()
+    told: list[bool] = []
+
+    class Slow(FakeNetwork):
+        def apply(self, assignments: Iterable[Assignment]) -> Sequence[Any]:
+            is_told.wait(15)
+            return super().apply(assignments)
+
+    def listen(event: NetworksApplied) -> None:
+        told.append(event.is_late)
+        is_told.set()
+
+    async def scenario() -> None:
+        reconciler = NetworkReconciler(Slow(), AssignmentSet(), listen)
+        running = asyncio.create_task(reconciler.run())
+        reconciler.trigger()
+        await until(lambda: told == [True, False])
+        running.cancel()
+
+    monkeypatch.setattr(reconciler, "STOP_TIMEOUT_S", 0)
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("kind", [16, 17], ids=["RTM_NEWLINK", "RTM_DELLINK"])
+def test_the_networking_is_applied_when_a_port_comes_or_goes(monkeypatch: pytest.MonkeyPatch, kind: int) -> None:
     class Ports(PortWatch):
         def __init__(self) -> None:
             self._socket, self.kernel = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
@@ -87,7 +114,7 @@ def test_the_networking_is_applied_when_a_port_is_gone(monkeypatch: pytest.Monke
     async def scenario() -> None:
         network = FakeNetwork(port_watch=(watch := Ports()))
         running = asyncio.create_task(NetworkReconciler(network, AssignmentSet(), lambda _: None).run())
-        watch.kernel.send(struct.pack("=IH", 16, 17))  # RTM_DELLINK
+        watch.kernel.send(struct.pack("=IH", 16, kind))
         await until(lambda: network.log == ["apply 0"])
         running.cancel()
         watch.close()
