@@ -23,7 +23,7 @@ from swarm_cli.remote.packages import Package, find_packages, package_for, provi
 from swarm_cli.remote.plan import Plan, Step
 from swarm_cli.remote.ssh import parse_destination
 
-from tests.unit.cli.conftest import Run
+from tests.unit.cli.conftest import Program, Run
 from tests.unit.cli.test_login import reachable
 from tests.unit.served_cluster import ServedCluster
 
@@ -44,18 +44,6 @@ def machine() -> Iterator[Make]:
     yield make
     for one in made:
         one.connection.close()
-
-
-@pytest.fixture
-def program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str, str], None]:
-    """Puts a script in the place of a program."""
-    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-
-    def write(name: str, script: str) -> None:
-        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
-        (tmp_path / name).chmod(0o755)
-
-    return write
 
 
 @pytest.mark.parametrize("text", ["h", "a.b@h-1.example", "ann@corp@h", "u@fd00::1", "ssh://u@[::1]:22", "ssh://h:2"])
@@ -87,7 +75,7 @@ def test_refusals_before_any_login(line: str, sentence: str, swarm: Run) -> None
     assert done.code != 0 and sentence in done.err
 
 
-def test_a_machine_can_neither_flood_nor_control_the_terminal(program: Callable[[str, str], None], swarm: Run) -> None:
+def test_a_machine_can_neither_flood_nor_control_the_terminal(program: Program, swarm: Run) -> None:
     program(
         "ssh", r"""[ $1 = -G ] && exit; yes "$(printf '\033]0;x\377')" | tr -d '\n' | head -c 9000000 >&2; exit 255"""
     )
@@ -113,14 +101,14 @@ def test_a_package_that_was_removed_tells_no_version() -> None:
     assert Facts.parse("kernel=Linux\ncli=yes\npackage=config-files\nversion=0.1.0", "").version == ""
 
 
-def test_a_printed_command_runs_exactly_its_script(program: Callable[[str, str], None], machine: Make) -> None:
+def test_a_printed_command_runs_exactly_its_script(program: Program, machine: Make) -> None:
     program("ssh", 'exec sh -c "$3"')
     program("sudo", 'exec "$@"')
     line = machine().connection.shown("""printf %s '$(id) `id` " \\\n' "it's" """)
     assert subprocess.check_output(["sh", "-c", line], text=True) == """$(id) `id` " \\\nit's"""
 
 
-def test_no_other_user_can_hold_up_a_change(program: Callable[[str, str], None], machine: Make, tmp_path: Path) -> None:
+def test_no_other_user_can_hold_up_a_change(program: Program, machine: Make, tmp_path: Path) -> None:
     """Whoever can read a file can lock it."""
     program("ssh", f'for last; do :; done; umask 022; exec sh -c "$(printf %s "$last" | sed s,/run/,{tmp_path}/,g)"')
     machine().change(f"cat >{tmp_path}/made", "token")
@@ -337,7 +325,7 @@ def test_a_full_disk_is_named(output: str, where: str) -> None:
 
 @pytest.mark.parametrize(("typed", "error"), [(["typo", "right"], ""), (["typo"] * 3, "sudo refuses the password")])
 def test_the_password_for_sudo_may_be_mistyped_twice(
-    typed: list[str], error: str, program: Callable[[str, str], None], monkeypatch: pytest.MonkeyPatch
+    typed: list[str], error: str, program: Program, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     program("ssh", '[ $1 = -G ] && exit; for last; do :; done; exec sh -c "$last"')
     program("id", "echo 1000")
