@@ -1,5 +1,6 @@
 """What containers use, as `swarm-cli stats` shows it."""
 
+import json
 import re
 from pathlib import Path
 
@@ -102,3 +103,19 @@ def test_a_full_screen_still_names_missing_nodes_and_says_what_is_left_out(
     lines = capsys.readouterr().out.rpartition("TASK")[2].splitlines()
     assert "n2 is missing: It is down." in lines[22]
     assert "20 more" in lines[21]
+
+
+def test_a_pipe_gets_a_line_for_each_round_and_a_missing_node_is_named_once(capsys: pytest.CaptureFixture[str]) -> None:
+    answers = [
+        answer
+        for cpus in (1, 2, 3)
+        for answer in (
+            NodeUsage(node_id="1", node="n1", containers=[ContainerUsage(name="web.1", cpus=cpus)]),
+            NodeUsage(node_id="2", node="n2", problem="It is down."),
+        )
+    ]
+    found = ClusterUsage()
+    follow(Session(format="json"), answers, found, lambda: usage_table(found, "task", "name"))
+    shown = capsys.readouterr()
+    assert [json.loads(line)["tasks"][0]["cpus"] for line in shown.out.splitlines()] == [1, 2]
+    assert shown.err == "n2 is missing: It is down.\n"

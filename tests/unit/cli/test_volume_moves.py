@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import grpc
@@ -266,3 +267,35 @@ def test_the_documented_commands_run(swarm: Run) -> None:
             done = swarm(*command)
             assert done.code == 0, (command, done.err)
     assert swarm("volume", "ls", "-q").out.split() == ["db_data", "media"]
+
+
+@contextmanager
+def leading(nodes: Nodes) -> Iterator[None]:
+    """Meanwhile the leader carries out moves."""
+    on_loop(nodes.elect)
+    yield
+    assert nodes.leader
+    on_loop(nodes.leader.cancel)
+
+
+def test_the_command_returns_when_the_task_runs_there_and_the_old_copy_is_gone(swarm: Run, nodes: Nodes) -> None:
+    with leading(nodes):
+        done = swarm("volume", "move", *NAMES, "n3")
+    assert (done.code, done.out.split(), done.err.splitlines()[-1]) == (0, list(NAMES), "db_log: moved to n3")
+    assert "db: 1 of 1 running" in done.err
+    assert (set(nodes.copies), nodes.writers()) == ({("n3", name) for name in NAMES}, ["n3"])
+
+
+def test_the_command_fails_with_the_move(swarm: Run, nodes: Nodes) -> None:
+    nodes.fetch_fails = grpc.StatusCode.FAILED_PRECONDITION
+    with leading(nodes):
+        done = swarm("volume", "move", "-q", *NAMES, "n3")
+    assert (done.code, done.out, done.err) == (1, "", "Error: Nothing was moved. Node n3: No space left on device.\n")
+
+
+def test_a_move_outlasts_the_command_and_each_phase_is_said_once(swarm: Run, nodes: Nodes) -> None:
+    done = swarm("volume", "move", "--timeout", "0.25", *NAMES, "n3")
+    *phases, last = done.err.splitlines()
+    assert (done.code, last) == (4, "Error: The move continues after 0.25 s; see 'swarm-cli volume ls'.")
+    assert phases in ([], [f"{name}: checking both nodes" for name in NAMES])  # none, if the first look came late
+    nodes.ends_on("n3")
