@@ -8,6 +8,7 @@ from swarm_api.addresses import (
     api_address,
     complete_address,
     join_address,
+    on_all_interfaces,
     outgoing_address,
     raft_address,
     split_address,
@@ -80,3 +81,8 @@ def test_the_way_out_has_an_address() -> None:
 @pytest.mark.parametrize(("api", "raft"), [("10.0.0.1:2377", "10.0.0.1:2378"), ("[fd00::1]:99", "[fd00::1]:100")])
 def test_raft_listens_one_port_further(api: str, raft: str) -> None:
     assert (raft_address(api), api_address(raft)) == (raft, api)
+
+
+@pytest.mark.parametrize(("address", "listens"), [("10.0.0.1:7", "0.0.0.0:7"), ("[fd00::1]:7", "[::]:7")])
+def test_a_manager_listens_in_the_ip_version_of_its_address(address: str, listens: str) -> None:
+    assert on_all_interfaces(address) == listens

@@ -1,6 +1,8 @@
 """Who may read a daemon's metrics."""
 
 import asyncio
+import errno
+import os
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -9,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from aiohttp import ClientConnectorError, ClientSession, web
+from structlog.testing import capture_logs
 from swarm_api.metrics import server
 from swarm_api.metrics.endpoint import EndpointError, endpoint_at
 from swarm_api.naming import NODE_SERVER_NAME
@@ -17,6 +20,7 @@ from swarm_api.security.identity import ROLE_WORKER, NodeCredentials, new_key_an
 from swarm_manager.ca import pki
 
 from tests.integration.manager.processes import api_ports
+from tests.unit.worker.waiting import until
 
 TOKEN = "0123456789abcdef"
 CA = pki.create_ca("c1", utc_now())
@@ -115,10 +119,34 @@ async def test_an_address_that_is_taken_is_tried_again(tmp_path: Path, monkeypat
     monkeypatch.setattr(server, "RETRY_S", 0.01)
     port = api_ports(1)[0]
     other = await asyncio.start_server(lambda _reader, writer: writer.close(), "127.0.0.1", port)
-    async with serving(tmp_path, f"127.0.0.1:{port}", None) as client:
-        other.close()
-        await other.wait_closed()
-        assert await fetch(client, f"http://127.0.0.1:{port}/metrics") == (200, "hello")
+    with capture_logs() as logs:
+        async with serving(tmp_path, f"127.0.0.1:{port}", None) as client:
+            await until(lambda: logs)
+            other.close()
+            await other.wait_closed()
+            assert await fetch(client, f"http://127.0.0.1:{port}/metrics") == (200, "hello")
+    assert (logs[0]["port"], logs[0]["reason"]) == (port, os.strerror(errno.EADDRINUSE))
+
+
+async def test_a_token_file_that_was_emptied_admits_no_one(tmp_path: Path) -> None:
+    address = f"127.0.0.1:{api_ports(1)[0]}"
+    async with serving(tmp_path, address, token_file(tmp_path)) as client:
+        token_file(tmp_path, "")
+        for token in (TOKEN, ""):
+            status, _ = await fetch(client, f"http://{address}/metrics", headers={"Authorization": f"Bearer {token}"})
+            assert status == 503
+
+
+async def test_a_certificate_that_is_being_replaced_interrupts_no_reader(tmp_path: Path) -> None:
+    issue(tmp_path, "n1")
+    address = f"0.0.0.0:{api_ports(1)[0]}"
+    trust = ssl.create_default_context(cadata=CA.certificate_pem.decode())
+    headers = {"Authorization": f"Bearer {TOKEN}", "Connection": "close"}
+    options = {"ssl": trust, "server_hostname": NODE_SERVER_NAME, "headers": headers}
+    async with serving(tmp_path, address, token_file(tmp_path)) as client:
+        await fetch(client, f"https://{address}/metrics", **options)
+        (tmp_path / "node.crt").unlink()
+        assert await fetch(client, f"https://{address}/metrics", **options) == (200, "hello")
 
 
 def test_latencies_are_cumulative_as_prometheus_wants_them() -> None:
