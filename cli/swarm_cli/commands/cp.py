@@ -3,6 +3,7 @@
 import posixpath
 import sys
 from contextlib import suppress
+from pathlib import Path
 
 import click
 from swarm_api.client.errors import NotFoundError, PreconditionError
@@ -100,7 +101,7 @@ def _copy_in(path: str, name: str, target: str, *, keep_owner: bool, follow: boo
     if not source.exists:
         raise InputError(f"There is no {path} on this machine.")
     folder, new_name = placed(source, place)
-    top = new_name or ("." if path.endswith("/.") or path == "." else posixpath.basename(path.rstrip("/")))
+    top = new_name or top_entry(posixpath.join(Path.cwd(), path))  # an entry named ".." would lead out of the folder
     containers.put_archive(task_id, folder, packed(path, top, follow=follow, keep_owner=keep_owner))
 
 

@@ -184,6 +184,15 @@ def test_what_cp_cannot_copy_is_said_and_nothing_arrives(web: Container, swarm: 
     assert (files(web.root / "srv"), files(Path())) == ({}, {"site/css/a.css": "body"})
 
 
+@pytest.mark.parametrize("source", ["..", "../", "../css/.."])
+def test_cp_of_a_parent_folder_stays_in_the_target(
+    source: str, web: Container, swarm: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir("site/css")
+    assert swarm("cp", source, "web:/srv").code == 0
+    assert (files(web.root / "srv"), (web.root / "css").exists()) == ({"site/css/a.css": "body"}, False)
+
+
 # -- processes --------------------------------------------------------------------------------------
 
 
