@@ -15,6 +15,7 @@ import stat
 import sys
 import tarfile
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -148,7 +149,7 @@ class _Chunks(io.RawIOBase):
 
 
 def top_entry(path: str) -> str:
-    """The name at the top of the archive of a container's path; "." for a folder's content.
+    """The name at the top of the archive of a path from the root; "." for a folder's content.
 
     The node is not asked: it could name any file of the target folder.
     """
@@ -161,9 +162,7 @@ def unpack(chunks: Iterable[bytes], folder: str, own_name: str, name: str, *, ke
     """Extract a container's archive; its top entry `own_name` gets the name `name`, unless that is empty."""
     root = Path(folder).resolve()
     folders: list[tarfile.TarInfo] = []
-    with tarfile.open(fileobj=_Chunks(chunks), mode="r:") as tar:
-        tar.extraction_filter = _unchanged
-        tar.copybufsize = CHUNK_BYTES  # type: ignore[attr-defined]
+    with _opened(chunks) as tar:
         for entry in tar:
             entry.name = _inside(root, entry.name, own_name, name)
             if entry.islnk():
@@ -181,6 +180,17 @@ def unpack(chunks: Iterable[bytes], folder: str, own_name: str, name: str, *, ke
         for entry in reversed(folders):  # now that nothing more is written to them
             (root / entry.name).chmod(entry.mode)
             os.utime(root / entry.name, (entry.mtime, entry.mtime))
+
+
+@contextmanager
+def _opened(chunks: Iterable[bytes]) -> Iterator[tarfile.TarFile]:
+    try:
+        with tarfile.open(fileobj=_Chunks(chunks), mode="r:") as tar:
+            tar.extraction_filter = _unchanged
+            tar.copybufsize = CHUNK_BYTES  # type: ignore[attr-defined]
+            yield tar
+    except tarfile.TarError as error:
+        raise CliError(f"The container's archive is damaged ({error}); copy it again.") from error
 
 
 def _extract(tar: tarfile.TarFile, entry: tarfile.TarInfo, root: Path) -> None:

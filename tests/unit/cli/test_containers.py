@@ -30,6 +30,7 @@ class Container:
         self.root = root
         self.asked: list[Any] = []
         self.end: api.ProcessEnd | None = api.ProcessEnd(exit_code=3)
+        self.archive: bytes | None = None  #: sent in place of the true one
 
     async def call(
         self, node_id: str, method: str, requests: AsyncIterator[bytes], over: asyncio.Event | None = None
@@ -64,7 +65,7 @@ class Container:
             yield api.ArchiveChunk(stat=self._stat(path))
             with tarfile.open(fileobj=(made := io.BytesIO()), mode="w") as tar:
                 tar.add(self._at(path), path.rpartition("/")[2])
-            yield api.ArchiveChunk(data=made.getvalue())
+            yield api.ArchiveChunk(data=made.getvalue() if self.archive is None else self.archive)
         elif method == "ListProcesses":
             self.asked.append(api.ListProcessesRequest.FromString(raw))
             yield api.ListProcessesResponse(titles=["PID", "CMD"], processes=[{"values": ["1", "nginx\x1b[2J"]}])
@@ -191,6 +192,15 @@ def test_cp_of_a_parent_folder_stays_in_the_target(
     monkeypatch.chdir("site/css")
     assert swarm("cp", source, "web:/srv").code == 0
     assert (files(web.root / "srv"), (web.root / "css").exists()) == ({"site/css/a.css": "body"}, False)
+
+
+@pytest.mark.parametrize("size", [0, 100, 514], ids=["nothing", "in the header", "in the file"])
+def test_an_archive_that_breaks_off_is_not_called_a_bug(size: int, web: Container, swarm: Run) -> None:
+    entry = tarfile.TarInfo("motd")
+    entry.size = 5
+    web.archive = (entry.tobuf() + b"hello")[:size]
+    done = swarm("cp", "web:/etc/motd", ".")
+    assert (done.code, "The container's archive is damaged" in done.err) == (1, True), done.err
 
 
 # -- processes --------------------------------------------------------------------------------------
