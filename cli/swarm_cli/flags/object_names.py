@@ -7,8 +7,6 @@ import click
 from click.shell_completion import CompletionItem
 from swarm_api.naming import node_name
 
-from swarm_cli.session import Session
-
 if TYPE_CHECKING:
     from swarm_api.client.client import Client
 
@@ -32,13 +30,13 @@ class ObjectName(_ParamType):
         from swarm_api.client.client import Client
         from swarm_api.client.errors import ClientError
 
-        session = ctx.find_object(Session) or Session()
+        given = ctx.find_root().params  # there is no session: completion parses the options, and runs no command
         try:
             with Client.connect(
-                session.managers,
-                context=session.context,
-                state_dir=session.state_dir,
-                run_dir=session.run_dir,
+                given["managers"] or (),
+                context=given["context"],
+                state_dir=given["state_dir"],
+                run_dir=given["run_dir"],
                 budget_s=_COMPLETION_BUDGET_S,
             ) as client:
                 return [CompletionItem(name) for name in sorted(self._names(client)) if name.startswith(incomplete)]
