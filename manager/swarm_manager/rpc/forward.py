@@ -20,8 +20,7 @@ Theory of operation
 """
 
 import asyncio
-import contextlib
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from typing import Any
 
 import grpc
@@ -112,7 +111,7 @@ class Forwarder:
             metadata=self._proofs.make(rule.path, caller.proof, caller.address),
         )
         try:
-            with _heard_from_leader():
+            with _HeardFromLeader():
                 async for message in call:
                     yield message
         except NotLeaderError:
@@ -145,6 +144,7 @@ class Forwarder:
         finally:
             if answer.cancel():
                 call.cancel()
+            del answer  # its error refers to this frame: the cycle would keep the request
 
     def _final_error(self, error: UnavailableError, *, in_doubt: bool) -> UnavailableError | JournalFullError:
         reason = error if self._leadership.leads() else self._leadership.no_leader()
@@ -162,22 +162,27 @@ def _doubtful(reason: ManagerError) -> OutcomeUnknownError:
 
 
 async def _outcome(call: Any) -> bytes:
-    with _heard_from_leader():
+    with _HeardFromLeader():
         return bytes(await call)
 
 
-@contextlib.contextmanager
-def _heard_from_leader() -> Iterator[None]:
-    """Turn what ends a call to the leader into our own errors."""
-    try:
-        yield
-    except grpc.aio.AioRpcError as error:
-        if error.code() == grpc.StatusCode.UNAVAILABLE:
-            kind = UnavailableError if may_be_done(error) else NotLeaderError
-            raise kind(error.details() or "the leader does not answer") from error
-        trailing: Any = error.trailing_metadata() or ()
-        raise StatusError(error.code(), error.details() or error.code().name, trailing) from error
-    except asyncio.CancelledError:
-        # Not always ours: grpc.aio raises it also when a leader that stops cancels the call.
-        reraise_if_cancelled()
-        raise UnavailableError("the leader stopped while it was asked") from None
+class _HeardFromLeader:
+    """A context that turns what ends a call to the leader into our own errors.
+
+    No `contextmanager`, which would keep the request: see `_RecordedCall` in door.py.
+    """
+
+    def __enter__(self) -> None:
+        return
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if isinstance(error, grpc.aio.AioRpcError):
+            if error.code() == grpc.StatusCode.UNAVAILABLE:
+                kind = UnavailableError if may_be_done(error) else NotLeaderError
+                raise kind(error.details() or "the leader does not answer") from error
+            trailing: Any = error.trailing_metadata() or ()
+            raise StatusError(error.code(), error.details() or error.code().name, trailing) from error
+        if isinstance(error, asyncio.CancelledError):
+            # Not always ours: grpc.aio raises it also when a leader that stops cancels the call.
+            reraise_if_cancelled()
+            raise UnavailableError("the leader stopped while it was asked") from None

@@ -1,6 +1,7 @@
 """Forwarding calls to the leader."""
 
 import asyncio
+import gc
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -290,3 +291,36 @@ async def test_a_stream_is_relayed_only_once_and_not_without_a_leader(
     with pytest.raises(UnavailableError):
         await states(forwarder, Caller("user", "alice", forwarded=True))
     assert other.seen == []
+
+
+@pytest.mark.parametrize("streams", [False, True], ids=["unary", "stream"])
+@pytest.mark.parametrize("code", [grpc.StatusCode.ALREADY_EXISTS, grpc.StatusCode.UNAVAILABLE], ids=str)
+async def test_a_request_that_the_leader_refuses_is_not_kept(
+    forwarder: Forwarder, leadership: Leadership, other: Other, code: grpc.StatusCode, streams: bool
+) -> None:
+    """A reference cycle would keep it until the next full garbage collection, and managers seldom have one."""
+    freed = asyncio.Event()
+
+    class Request(bytes):
+        """Also stands for a message, whose end cannot be observed."""
+
+        def SerializeToString(self) -> bytes:  # noqa: N802 - protobuf's
+            return REQUEST.SerializeToString()
+
+        def __del__(self) -> None:
+            freed.set()
+
+    async def ask(request: Any) -> object:
+        if streams:
+            return [raw async for raw in forwarder.relay(ALICE, BACKUP, request, None)]
+        return await forwarder.run(ALICE, RULE, request, local, None)
+
+    leadership.set(address=other.address)
+    other.answer = (code, "No.")
+    gc.disable()
+    try:
+        with pytest.raises((StatusError, UnavailableError)):
+            await ask(Request())
+        await asyncio.wait_for(freed.wait(), 5)
+    finally:
+        gc.enable()
