@@ -12,7 +12,6 @@ A missing label expands to the empty string.  The slot of a global service's tas
 validates templates with the code that the worker expands them with (`sample`).
 """
 
-import contextlib
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -130,30 +129,25 @@ def expand_container(spec: ContainerSpec, values: Values) -> ContainerSpec:
         room -= len(found) - len(text)
         return found
 
-    with _naming("hostname"):
+    field = "hostname"
+    try:
         expanded.hostname = filled(spec.hostname)
         if len(expanded.hostname) > MAX_HOST_NAME:
             length = len(expanded.hostname)
             raise TemplateError(
                 f"{expanded.hostname!r} has {length} characters; a host name has at most {MAX_HOST_NAME}"
             )
-    with _naming("env"):
+        field = "env"
         expanded.env[:] = map(filled, spec.env)
-    with _naming("mounts"):
+        field = "mounts"
         for mount in expanded.mounts:
             mount.source, mount.target = filled(mount.source), filled(mount.target)
             for texts in (mount.volume_labels, mount.volume_driver_opts):
                 for key in texts:
                     texts[key] = filled(texts[key])
-    return expanded
-
-
-@contextlib.contextmanager
-def _naming(name: str) -> Iterator[None]:
-    try:
-        yield
     except TemplateError as error:
-        raise TemplateError(f"task.container.{name}: {error}") from error
+        raise TemplateError(f"task.container.{field}: {error}") from error
+    return expanded
 
 
 def sample(spec: ContainerSpec, labels: Mapping[str, str]) -> ContainerSpec:

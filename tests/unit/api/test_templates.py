@@ -1,5 +1,7 @@
 """Templates in a container's spec: what each stands for, and what is refused."""
 
+import gc
+
 import pytest
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
@@ -124,3 +126,15 @@ def test_templates_without_end_keep_no_manager_busy(part: str) -> None:
     """The leader looks for templates in what people may send; going back and forth, it would take minutes."""
     with pytest.raises(TemplateError, match="not closed"):
         expand(part * 20_000, values())
+
+
+def test_a_refused_spec_is_not_kept() -> None:
+    """A reference cycle would keep it until the next full garbage collection, and managers seldom have one."""
+    gc.collect()
+    gc.disable()
+    try:
+        with pytest.raises(TemplateError):
+            expand_container(ContainerSpec(env=["A={{.Nothing}}"]), values())
+        assert gc.collect() == 0
+    finally:
+        gc.enable()
