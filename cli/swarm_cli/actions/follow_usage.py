@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from swarm_api.containers_pb2 import NodeUsage
 
 from swarm_cli.render.output import as_json, echo, one_line
-from swarm_cli.render.text import Table, cut_table, not_shown
+from swarm_cli.render.text import Table, cut_table, fitting, not_shown
 from swarm_cli.render.usage import ClusterUsage, usage_data
 from swarm_cli.session import Session
 
@@ -54,8 +54,9 @@ def _redraw(answers: Iterable[NodeUsage], usage: ClusterUsage, table: Callable[[
     def screen() -> Group:
         """As many rows as fit above the notes."""
         notes = [Text(one_line(problem), style="red") for problem in usage.problems[:_MAX_PROBLEMS]]
-        shown = table()
-        if hidden := not_shown(shown, console.width):
+        whole = table()
+        shown = fitting(whole, console.width)
+        if hidden := not_shown(whole, shown):
             notes.append(Text(hidden, style="dim"))
         room = console.height - len(notes) - 2  # less the titles, and the line on which Ctrl-C ends
         if len(shown.rows) > room:

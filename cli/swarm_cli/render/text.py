@@ -62,8 +62,9 @@ def print_table(table: Table, *, wide: bool = False) -> None:
         console = Console(highlight=False)
         if wide:
             console = Console(highlight=False, width=max(console.width, _full_width(table)))
-        console.print(rich_table(fitting(table, console.width), console.width))
-        if note := not_shown(table, console.width):
+        shown = fitting(table, console.width)
+        console.print(rich_table(shown, console.width))
+        if note := not_shown(table, shown):
             echo(note, color="bright_black")
         return
     for line in plain_lines(table):
@@ -75,13 +76,12 @@ def _full_width(table: Table) -> int:
     return max(map(len, plain_lines(table)), default=0)
 
 
-def not_shown(table: Table, width: int, remedy: str = "--wide") -> str:
-    """A sentence that names the columns that have contents and do not fit into `width` characters; empty if all do."""
-    shown = fitting(table, width).columns
+def not_shown(table: Table, shown: Table, remedy: str = "--wide") -> str:
+    """A sentence that names the table's columns that have contents and that `shown` lacks; empty if there are none."""
     hidden = [
         column.title
         for index, column in enumerate(table.columns)
-        if column not in shown and any(cell_text(row[index]) for row in table.rows)
+        if column not in shown.columns and any(cell_text(row[index]) for row in table.rows)
     ]
     return f"Not shown: {', '.join(hidden)}; {remedy} shows all columns." if hidden else ""
 
@@ -127,10 +127,8 @@ def _with_columns(table: Table, kept: Sequence[int]) -> Table:
 
 
 def cut_table(table: Table, width: int) -> "RichTable":
-    """The columns that fit into `width` characters, each row on one line: long cells are cut."""
-    shown = fitting(table, width)
-    shown.columns = [replace(column, may_wrap=False) for column in shown.columns]
-    return rich_table(shown, width)
+    """Like `rich_table`, with each row on one line: long cells are cut."""
+    return rich_table(replace(table, columns=[replace(column, may_wrap=False) for column in table.columns]), width)
 
 
 def _need(table: Table, index: int) -> int:

@@ -9,7 +9,7 @@ from textual import events
 from textual.binding import Binding, BindingType
 from textual.widget import Widget
 
-from swarm_cli.render.text import Table, cut_table, not_shown
+from swarm_cli.render.text import Table, cut_table, fitting, not_shown
 from swarm_cli.screen.lists import id_of
 
 
@@ -80,7 +80,8 @@ class Rows(Widget, can_focus=True):
         self._top = max(min(self._top, self._index, len(self._rows) - self._height), self._index - self._height + 1, 0)
         visible = self._rows[self._top : self._top + self._height]
         table, width = self._table(visible), self.size.width
-        shown = cut_table(table, width)
-        shown.rows[self._index - self._top].style = "reverse"
-        note = not_shown(table, width, "a wider terminal")
-        return Group(shown, Text(note, style="dim", no_wrap=True, overflow="ellipsis"))
+        shown = fitting(table, width)
+        grid = cut_table(shown, width)
+        grid.rows[self._index - self._top].style = "reverse"
+        note = not_shown(table, shown, "a wider terminal")
+        return Group(grid, Text(note, style="dim", no_wrap=True, overflow="ellipsis"))
