@@ -124,6 +124,20 @@ def test_what_is_not_back_is_not_said_to_run() -> None:
     assert progress(cluster.snapshot, service).running == len(cluster.snapshot.tasks_on_node("w1"))
 
 
+def test_a_job_that_is_not_back_is_not_said_to_run() -> None:
+    cluster = running()
+    spec = service_spec("job")
+    spec.replicated_job.total_completions = 2
+    cluster.create(spec)
+    cluster.run()
+    job = cluster.wanted("job")[0].service_id
+    assert progress(cluster.snapshot, job).running == 2
+    restored(cluster)
+    said = progress(cluster.snapshot, job)
+    assert (said.wanted, said.running) == (2, 0)
+    assert "not back since the cluster was restored" in said.waiting_for
+
+
 def test_no_new_task_is_given_to_a_node_that_has_not_come_back() -> None:
     cluster = running()
     restored(cluster)

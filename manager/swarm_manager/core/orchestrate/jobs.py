@@ -20,7 +20,6 @@ from swarm_api.specs_pb2 import CronSchedule, ServiceSpec
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_REMOVE,
-    TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
     TASK_STATE_STARTING,
 )
@@ -80,7 +79,7 @@ def job_progress(view: View, service: Service, iteration: int | None = None) -> 
             slots.setdefault(slot_key(task), Slot(slot_key(task))).tasks[task.id] = task
     completed = sum(1 for slot in slots.values() if _is_done(slot, number))
     failed = sum(1 for slot in slots.values() if not _is_done(slot, number) and _has_failed(slot, service))
-    running = sum(1 for slot in slots.values() if any(_is_running(view, task) for task in slot.tasks.values()))
+    running = sum(1 for slot in slots.values() if any(view.is_known_to_run(task) for task in slot.tasks.values()))
     return JobProgress(_completions_wanted(view, service, slots.values()), running, completed, failed)
 
 
@@ -91,14 +90,6 @@ def _is_done(slot: Slot, iteration: int) -> bool:
         and task.desired_state < TASK_STATE_REMOVE
         and task.job_iteration.index == iteration
         for task in slot.tasks.values()
-    )
-
-
-def _is_running(view: View, task: Task) -> bool:
-    return (
-        task.status.state == TASK_STATE_RUNNING
-        and task.desired_state == TASK_STATE_RUNNING
-        and not view.node_is_gone(task.node_id)
     )
 
 

@@ -6,7 +6,6 @@ from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.states import message_of, problem_of, state_name
 from swarm_api.types_pb2 import (
-    NODE_STATE_DISCONNECTED,
     NODE_STATE_DOWN,
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
@@ -41,7 +40,7 @@ def progress(view: View, service_id: str) -> ServiceProgress:
             failed=job.failed,
             waiting_for=service.planning_error or _waiting_for(view, current),
         )
-    running = [_is_running(view, t) for t in wanted]
+    running = [view.is_known_to_run(t) for t in wanted]
     slots = len({t.node_id for t in wanted}) if service.spec.HasField("global") else replicas_of(service)
     return ServiceProgress(
         wanted=0 if service.pending_delete else slots,
@@ -59,7 +58,7 @@ def _misplaced(view: View, service: Service, wanted: list[Task]) -> int:
     if not placement.constraints and not placement.platforms:
         return 0
     rules = NodeRules(service)
-    nodes = (view.nodes[task.node_id] for task in wanted if _is_running(view, task))
+    nodes = (view.nodes[task.node_id] for task in wanted if view.is_known_to_run(task))
     return sum(not rules.admit(node) for node in nodes)
 
 
@@ -84,16 +83,8 @@ def _is_given_up(view: View, service: Service, task: Task) -> bool:
     return not restart_decision(slot, task, restart_policy(service), outdated_test(view, service)).replace
 
 
-def _is_running(view: View, task: Task) -> bool:
-    """Whether the task runs as far as is known. Not known are tasks of nodes that are down or not connected yet."""
-    if task.status.state != TASK_STATE_RUNNING or task.desired_state != TASK_STATE_RUNNING:
-        return False
-    node = view.nodes.get(task.node_id)
-    return node is not None and node.status.state not in (NODE_STATE_DOWN, NODE_STATE_DISCONNECTED)
-
-
 def _waiting_for(view: View, wanted: list[Task]) -> str:
-    waiting = (t for t in wanted if not _is_running(view, t) and t.status.state != TASK_STATE_COMPLETE)
+    waiting = (t for t in wanted if not view.is_known_to_run(t) and t.status.state != TASK_STATE_COMPLETE)
     task = min(waiting, key=lambda t: (t.slot, t.node_id, t.id), default=None)
     if task is None:
         return ""
