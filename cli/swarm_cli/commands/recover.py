@@ -1,24 +1,23 @@
 """`recover`: the remaining manager of a cluster that lost its quorum becomes its only one."""
 
-import sys
-
 import click
 from swarm_api.node_pb2 import RecoverRequest, RecoverResponse
 
 from swarm_cli.commands.unlocking import read_unlock_key, unlock_key_option
-from swarm_cli.errors import CliError, InputError
+from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option
-from swarm_cli.local.consent import yes_option
+from swarm_cli.local.consent import ask, yes_option
 from swarm_cli.local.daemon import Daemon, local_node_id
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.session import current
 
 _RECOVER_S = 180.0
-_QUESTION = """\
-This makes this node the cluster's only manager, with the state that it has. Acknowledged writes that never reached it
-are lost, and the other managers come back as workers. If you can bring those managers back, do that instead.
-Continue?"""
+_CONSEQUENCE = (
+    "This makes this node the cluster's only manager, with the state that it has. Acknowledged writes that never "
+    "reached it are lost, and the other managers come back as workers. If you can bring those managers back, do that "
+    "instead."
+)
 
 
 @click.command()
@@ -45,10 +44,7 @@ def recover(
     daemon = Daemon.of(session, config_file)
     if not local_node_id(session):
         raise CliError("This machine is not part of a cluster: run this on the manager that is left.")
-    if not yes:
-        if not sys.stdin.isatty():
-            raise InputError("There is no terminal to ask for confirmation: give --yes.")
-        click.confirm(_QUESTION, abort=True, err=True)
+    ask(_CONSEQUENCE, yes=yes)
     daemon.ensure_running()
     unlock_key = read_unlock_key() if asks_for_key else ""
     request = RecoverRequest(even_with_quorum=even_with_quorum, unlock_key=unlock_key)

@@ -290,7 +290,8 @@ def test_recover_says_what_became_of_the_others(node: FakeDaemon, swarm: Run) ->
 def test_recover_asks_first(node: FakeDaemon, swarm: Run, typed: list[str]) -> None:
     swarm("init", "--advertise-addr", "10.0.0.1")
     typed += ["n"]
-    assert swarm("recover", "--force-new-cluster").code == 130
+    done = swarm("recover", "--force-new-cluster")
+    assert (done.code, "Nothing was changed" in done.err) == (1, True)
     assert len(node.requests) == 1
     typed += ["y"]
     assert swarm("recover", "--force-new-cluster").code == 0
@@ -303,7 +304,7 @@ def test_recover_must_be_meant(node: FakeDaemon, swarm: Run) -> None:
     assert (done.code, "not part of a cluster" in done.err) == (1, True)
     swarm("init", "--advertise-addr", "10.0.0.1")
     done = swarm("recover", "--force-new-cluster")
-    assert (done.code, "--yes" in done.err) == (2, True)
+    assert (done.code, "are lost" in done.err, "confirm it with --yes" in done.err) == (1, True, True)
     assert len(node.requests) == 1
 
 
