@@ -5,7 +5,7 @@ request is handled, so that no other code has to deal with them.
 """
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from typing import Any
 
@@ -48,6 +48,22 @@ def malformed(message: Message, path: str = "") -> Iterator[str]:
                 for number in _each(field, value)
                 if not math.isfinite(number)
             )
+
+
+def fields_with_nul(message: Message) -> Iterator[str]:
+    """The path of each field that has a NUL character in a string, at any depth. A path ends at a list or a map."""
+    for field, value in message.ListFields():
+        if field.message_type is not None and not field.is_repeated:
+            yield from (f"{field.name}.{path}" for path in fields_with_nul(value))
+        elif _has_nul(value if field.is_repeated else (value,)):
+            yield field.name
+
+
+def _has_nul(values: Iterable[object]) -> bool:
+    return any(
+        any(fields_with_nul(one)) if isinstance(one, Message) else isinstance(one, str) and "\0" in one
+        for one in ((*values, *values.values()) if isinstance(values, Mapping) else values)
+    )
 
 
 @cache

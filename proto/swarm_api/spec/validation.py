@@ -30,6 +30,7 @@ from swarm_api.images.image_names import is_registry
 from swarm_api.naming import MAX_NAME_LENGTH, STACK_LABEL, name_error
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.spec.host_paths import forbidden_source
+from swarm_api.spec.message_checks import fields_with_nul
 from swarm_api.spec.permissions import permission_problems
 from swarm_api.spec.templates import data_template_problems
 from swarm_api.spec.validation_common import (
@@ -96,6 +97,7 @@ def problems(spec: Message) -> list[str]:
 
 def _service(spec: ServiceSpec) -> Iterator[str]:
     yield from _named(spec.annotations, "service")
+    yield from _nuls(spec)
     if spec.WhichOneof("mode") is None:
         yield "mode is missing: set replicated, global, replicated_job or global_job."
     if spec.replicated.replicas > MAX_REPLICAS:
@@ -203,6 +205,7 @@ def _dependencies(spec: ServiceSpec) -> Iterator[str]:
 
 def _network(spec: NetworkSpec) -> Iterator[str]:
     yield from _named(spec.annotations, "network")
+    yield from _nuls(spec)
     yield from network_problems(spec)
     yield from _size(spec, "network", MAX_OBJECT_SIZE_BYTES)
 
@@ -358,6 +361,7 @@ def _stack(request: DeployStackRequest) -> Iterator[str]:
 
 def _volume(spec: VolumeSpec) -> Iterator[str]:
     yield from _named(spec.annotations, "volume")
+    yield from _nuls(spec)
     if len(spec.annotations.name) == 1:
         yield "Docker takes no volume name of one character; use a longer one."
     yield from _size(spec, "volume", MAX_OBJECT_SIZE_BYTES)
@@ -383,6 +387,12 @@ def _labels(annotations: Annotations) -> Iterator[str]:
     for key in annotations.labels:
         if not key.isprintable():
             yield f"labels has the name {key[:MAX_NAME_LENGTH]!r}; names of labels have no control characters."
+
+
+def _nuls(spec: Message) -> Iterator[str]:
+    """For specs whose strings reach the engine, and through it the kernel."""
+    for field in fields_with_nul(spec):
+        yield f"{field} has a NUL character, which no program can be given; remove it."
 
 
 def _size(spec: Message, what: str, limit_bytes: int) -> Iterator[str]:

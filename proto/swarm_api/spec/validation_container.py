@@ -78,9 +78,6 @@ def _environment(spec: ContainerSpec) -> Iterator[str]:
 
 
 def _process(spec: ContainerSpec) -> Iterator[str]:
-    for field in ("env", "command", "args"):
-        if any("\0" in text for text in getattr(spec, field)):
-            yield f"task.container.{field} has a NUL character, which no program can be given; remove it."
     if spec.stop_signal and not is_signal(spec.stop_signal):
         yield f"task.container.stop_signal {spec.stop_signal!r} is not a signal: use a name (SIGTERM) or a number."
     yield from duration_problems("task.container", stop_grace_period=spec.stop_grace_period)

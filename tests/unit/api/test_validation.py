@@ -1,9 +1,12 @@
 """Every refusal of a spec: what is refused, and in which words."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
 import pytest
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.message import Message
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.validation import problems
@@ -15,6 +18,7 @@ from swarm_api.specs_pb2 import (
     Placement,
     SecretSpec,
     ServiceSpec,
+    VolumeSpec,
 )
 from swarm_api.syntax.field_names import NAMES, in_flags, in_keys
 from swarm_api.types_pb2 import Mount, PortConfig, UpdateConfig
@@ -178,6 +182,41 @@ def test_bad_services(change: str, words: str) -> None:
     for problem in found:  # people read flags, or the keys of their file
         assert not _API_FIELD.search(in_flags(problem)), in_flags(problem)
         assert not _API_FIELD.search(in_keys(problem, lambda key: f"<{key}>")[0])
+
+
+def text_fields(kind: Descriptor, path: tuple[FieldDescriptor, ...] = ()) -> Iterator[tuple[FieldDescriptor, ...]]:
+    """The path to each string of a type, also to the keys and the values of maps."""
+    for field in kind.fields:
+        if field.type == FieldDescriptor.TYPE_STRING:
+            yield (*path, field)
+        elif field.message_type is not None:
+            yield from text_fields(field.message_type, (*path, field))
+
+
+def put(message: Any, path: Sequence[FieldDescriptor], text: str) -> None:
+    field, *rest = path
+    value = getattr(message, field.name)
+    if field.message_type is None and field.is_repeated:
+        value.append(text)
+    elif field.message_type is None:
+        setattr(message, field.name, text)
+    elif not field.message_type.GetOptions().map_entry:
+        put(value.add() if field.is_repeated else value, rest, text)
+    elif rest[0].name == "key":
+        value[text] = field.message_type.fields_by_name["value"].default_value
+    else:
+        value["key"] = text
+
+
+@pytest.mark.parametrize("kind", [ServiceSpec, NetworkSpec, VolumeSpec])
+def test_no_text_takes_a_nul_to_the_engine(kind: type[Message]) -> None:
+    paths = list(text_fields(kind.DESCRIPTOR))
+    assert paths
+    for path in paths:
+        put(spec := kind(), path, "a\0")
+        named = [problem.split()[0] for problem in problems(spec) if "has a NUL" in problem]
+        name = ".".join(field.name for field in path)
+        assert len(named) == 1 and name.startswith(named[0]), name
 
 
 def test_the_fields_with_names_for_users_exist() -> None:

@@ -87,7 +87,17 @@ def test_an_error_does_not_repeat_a_long_value(tmp_path: Path, key: str) -> None
     assert len(str(caught.value)) < 2000
 
 
-@pytest.mark.parametrize("keys", ['environment: {A: "a\\0"}', 'command: ["a\\0"]', 'entrypoint: ["a\\0"]'])
+@pytest.mark.parametrize(
+    "keys",
+    [
+        'environment: {A: "a\\0"}',
+        'command: ["a\\0"]',
+        'entrypoint: ["a\\0"]',
+        'user: "a\\0"',
+        'labels: {a: "\\0"}',
+        'volumes: ["/a\\0"]',
+    ],
+)
 def test_no_process_can_have_a_nul(tmp_path: Path, keys: str) -> None:
     with pytest.raises(ComposeError, match=f"services.web.{keys.partition(':')[0]} has a NUL"):
         images(tmp_path, f"services: {{web: {{image: x, {keys}}}}}")
