@@ -3,21 +3,18 @@
 The kernel announces every change of nftables, iptables' included.  Those of iptables-legacy have to be polled.
 """
 
-import socket
-import struct
 from collections import Counter
-from collections.abc import Iterator
 from typing import NamedTuple
 
 from swarm_worker.net.legacy_iptables import forward_sizes
-from swarm_worker.net.raw_netlink import NETLINK_NETFILTER, attributes
+from swarm_worker.net.raw_netlink import NETLINK_NETFILTER, announced, attributes, subscribe
 
-_SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP, _NFNLGRP_NFTABLES = 270, 1, 7
+_NFNLGRP_NFTABLES = 7
 _OURS = b"sw_"  # how the names of our tables begin
 _NEW_TABLE, _DELETE_TABLE, _DELETE_RULE = 0, 2, 8
 _DELETIONS = {2, 5, 8, 11, 14}  # NFT_MSG_DELTABLE, DELCHAIN, DELRULE, DELSET, DELSETELEM
 _RULES = {6, 8}  # NFT_MSG_NEWRULE, DELRULE
-_HEADER_BYTES, _FAMILY_HEADER_BYTES = 16, 4
+_FAMILY_HEADER_BYTES = 4
 _FIRST_NAME, _SECOND_NAME = 1, 2  # in all of these messages the table; in those about rules also the chain
 
 
@@ -32,9 +29,7 @@ class FirewallWatch:
     """Announcements of the kernel. `fileno` is readable when there are some."""
 
     def __init__(self) -> None:
-        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
-        self._socket.bind((0, 0))
-        self._socket.setsockopt(_SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP, _NFNLGRP_NFTABLES)
+        self._socket = subscribe(NETLINK_NETFILTER, _NFNLGRP_NFTABLES)
         self._legacy_sizes = forward_sizes()
 
     @property
@@ -48,16 +43,16 @@ class FirewallWatch:
 
     def read(self) -> bool:
         """Read all announcements; whether one concerns us: something was taken from our tables, or FORWARD changed."""
-        announced, is_complete = self._announced()
-        return any(self._legacy_growth()) or not is_complete or any(map(_concerns_us, announced))
+        messages, is_complete = self._announced()
+        return any(self._legacy_growth()) or not is_complete or any(map(_concerns_us, messages))
 
     def read_flushes(self) -> bool:
         """Read all announcements, ours among them; whether a table of ours is gone, or our first rule in FORWARD."""
-        announced, _ = self._announced()  # a large change of ours overflows the socket, too
+        messages, _ = self._announced()  # a large change of ours overflows the socket, too
         if any(growth < 0 for growth in self._legacy_growth()):
             return True
         tables: Counter[bytes] = Counter()  # a table that is written as a whole is deleted and made again
-        for kind, table, chain, body in announced:
+        for kind, table, chain, body in messages:
             if table.startswith(_OURS):
                 tables[table] += (kind == _NEW_TABLE) - (kind == _DELETE_TABLE)
             elif kind == _DELETE_RULE and chain == b"FORWARD" and b"connmark" in body:
@@ -75,25 +70,14 @@ class FirewallWatch:
 
     def _announced(self) -> tuple[list[_Message], bool]:
         """All since the last call, and whether none was lost."""
-        found: list[_Message] = []
-        is_complete = True
-        while True:
-            try:
-                found += _messages(self._socket.recv(2**16))
-            except BlockingIOError:
-                return found, is_complete
-            except OSError:  # ENOBUFS
-                is_complete = False
+        messages, is_complete = announced(self._socket)
+        return [_parsed(kind, body[_FAMILY_HEADER_BYTES:]) for kind, body in messages], is_complete
 
 
-def _messages(data: bytes) -> Iterator[_Message]:
-    while len(data) >= _HEADER_BYTES:
-        length, kind = struct.unpack_from("=IH", data)
-        body = data[_HEADER_BYTES + _FAMILY_HEADER_BYTES : length]
-        values = attributes(body)
-        table, chain = (values.get(name, b"").rstrip(b"\0") for name in (_FIRST_NAME, _SECOND_NAME))
-        yield _Message(kind & 0xFF, table, chain, body)
-        data = data[(length + 3) & ~3 :]
+def _parsed(kind: int, body: bytes) -> _Message:
+    values = attributes(body)
+    table, chain = (values.get(name, b"").rstrip(b"\0") for name in (_FIRST_NAME, _SECOND_NAME))
+    return _Message(kind & 0xFF, table, chain, body)
 
 
 def _concerns_us(message: _Message) -> bool:

@@ -5,42 +5,36 @@ the address of a removed one to the next, which can send only when it is vacant 
 """
 
 import socket
-import struct
-from enum import IntEnum
+from enum import Enum, auto
 
-_RTMGRP_LINK, _RTM_DELLINK = 1, 17
+from swarm_worker.net.raw_netlink import announced, subscribe
+
+_RTNLGRP_LINK, _RTM_DELLINK = 1, 17
 
 
-class PortChange(IntEnum):
-    """What happened to interfaces, from the least urgent to the most."""
+class PortChange(Enum):
+    """What happened to interfaces."""
 
-    NONE = 0
-    ADDED = 1  # or changed: the kernel announces both alike
-    REMOVED = 2
+    ADDED = auto()  # or changed: the kernel announces both alike
+    REMOVED = auto()
 
 
 class PortWatch:
     """Announcements of the kernel. `fileno` is readable when there are some."""
 
     def __init__(self) -> None:
-        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
-        self._socket.bind((0, _RTMGRP_LINK))
+        self._socket = subscribe(socket.NETLINK_ROUTE, _RTNLGRP_LINK)
 
     def fileno(self) -> int:
         """The socket's, for an event loop."""
         return self._socket.fileno()
 
-    def read(self) -> PortChange:
-        """Read all announcements, and return the most urgent."""
-        change = PortChange.NONE
-        while True:
-            try:  # each announcement is a datagram, and begins with its length and its type
-                _, kind = struct.unpack_from("=IH", self._socket.recv(16))
-                change = max(change, PortChange.REMOVED if kind == _RTM_DELLINK else PortChange.ADDED)
-            except BlockingIOError:
-                return change
-            except OSError:  # ENOBUFS
-                change = PortChange.REMOVED
+    def read(self) -> PortChange | None:
+        """Read all announcements. A removal counts more than an addition."""
+        messages, is_complete = announced(self._socket)
+        if not is_complete or any(kind == _RTM_DELLINK for kind, _ in messages):
+            return PortChange.REMOVED
+        return PortChange.ADDED if messages else None
 
     def close(self) -> None:
         """Stop watching."""

@@ -15,6 +15,7 @@ _REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
 _ERROR, _DONE = 2, 3  # each ends an answer, and holds an error number or 0
 _TYPE_BITS = 0x3FFF  # of an attribute; the others are flags
 _BUFFER_BYTES = 2**16  # the kernel fills at most half of that
+_SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP = 270, 1
 NETLINK_NETFILTER = 12  # the module `socket` has no name for it
 NESTED = 0x8000  # in the type of an attribute that holds attributes
 
@@ -42,15 +43,42 @@ class RawNetlink:
     def _ask(self, kind: int, flags: int, body: bytes) -> Iterator[bytes]:
         self._socket.send(_MESSAGE.pack(_MESSAGE.size + len(body), kind, _REQUEST | flags, 0, 0) + body)
         while True:
-            data, start = self._socket.recv(_BUFFER_BYTES), 0
-            while start < len(data):
-                length, kind, _, _, _ = _MESSAGE.unpack_from(data, start)
-                if kind in (_ERROR, _DONE):
-                    if code := -struct.unpack_from("=i", data, start + _MESSAGE.size)[0]:
+            for answer_kind, answer in _receive(self._socket):
+                if answer_kind in (_ERROR, _DONE):
+                    if code := -struct.unpack_from("=i", answer)[0]:
                         raise OSError(code, os.strerror(code))
                     return
-                yield data[start + _MESSAGE.size : start + length]
-                start += length + -length % 4
+                yield answer
+
+
+def subscribe(protocol: int, group: int) -> socket.socket:
+    """A socket for `announced`, which gets what the kernel announces to a multicast group."""
+    subscription = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol)
+    subscription.bind((0, 0))
+    subscription.setsockopt(_SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP, group)
+    return subscription
+
+
+def announced(subscription: socket.socket) -> tuple[list[tuple[int, bytes]], bool]:
+    """The type and the body of each message since the last call, and whether none was lost. Never blocks or raises."""
+    found: list[tuple[int, bytes]] = []
+    is_complete = True
+    while True:
+        try:
+            found += _receive(subscription)
+        except BlockingIOError:
+            return found, is_complete
+        except OSError:  # ENOBUFS
+            is_complete = False
+
+
+def _receive(source: socket.socket) -> Iterator[tuple[int, bytes]]:
+    """The type and the body of each message in the next datagram."""
+    data, start = source.recv(_BUFFER_BYTES), 0
+    while start < len(data):
+        length, kind, _, _, _ = _MESSAGE.unpack_from(data, start)
+        yield kind, data[start + _MESSAGE.size : start + length]
+        start += length + -length % 4
 
 
 def attributes(data: bytes, start: int = 0) -> dict[int, bytes]:

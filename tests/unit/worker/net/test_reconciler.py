@@ -114,7 +114,7 @@ def test_the_networking_is_applied_when_a_port_comes_or_goes(monkeypatch: pytest
     async def scenario() -> None:
         network = FakeNetwork(port_watch=(watch := Ports()))
         running = asyncio.create_task(NetworkReconciler(network, AssignmentSet(), lambda _: None).run())
-        watch.kernel.send(struct.pack("=IH", 16, kind))
+        watch.kernel.send(struct.pack("=IH10x", 16, kind))
         await until(lambda: network.log == ["apply 0"])
         running.cancel()
         watch.close()
