@@ -42,13 +42,14 @@ def enable(command: Sequence[str]) -> None:
 
 def is_ours() -> bool:
     """Whether `enable` has left something for `disable` to remove."""
-    return _DROP_IN.exists() or _OWN_FILE.exists()
+    return _DROP_IN.exists() or _has_own_file()
 
 
 def disable() -> None:
     """Stop the daemon, and undo `enable`. Raises DaemonError."""
     _systemctl("disable", "--quiet", "--now", SYSTEMD_UNIT)
-    _OWN_FILE.unlink(missing_ok=True)
+    if _has_own_file():
+        _OWN_FILE.unlink()
     _DROP_IN.unlink(missing_ok=True)
     if _DROP_IN.parent.exists() and not any(_DROP_IN.parent.iterdir()):
         _DROP_IN.parent.rmdir()
@@ -64,6 +65,11 @@ def last_line() -> str:
     """The last line that the daemon wrote to the journal."""
     _run("journalctl", "--sync")
     return _run("journalctl", "--identifier=swarm-worker", "--lines=1", "--output=cat", "--quiet").stdout.strip()
+
+
+def _has_own_file() -> bool:
+    """Whether `enable` wrote the unit. Next to a packaged one, a file that differs is the operator's edit of it."""
+    return _OWN_FILE.exists() and (not PACKAGED_FILE.exists() or _OWN_FILE.read_text() == unit_text())
 
 
 def _quoted(word: str) -> str:

@@ -83,6 +83,15 @@ def test_stopping_removes_only_what_starting_wrote(units: Path, tmp_path: Path) 
     assert sorted(units.rglob("*")) == [own.parent, own]
 
 
+def test_an_edited_copy_of_the_packaged_unit_stays(units: Path, tmp_path: Path) -> None:
+    unit.PACKAGED_FILE.touch()
+    (edited := units / "raftswarm.service").write_text(unit.unit_text() + "Nice=5\n")
+    held = daemon.Daemon(NodePaths(tmp_path / "state", tmp_path / "run"))
+    unit.enable(held.command())
+    held.stop()
+    assert list(units.iterdir()) == [edited]
+
+
 def test_what_systemd_refuses_is_said(units: Path, program: Program, swarm: Run) -> None:
     program("systemctl", "echo 'Unit file is masked.' >&2; exit 1")
     assert swarm(*INIT).err == "Error: 'systemctl enable --quiet raftswarm.service' failed: Unit file is masked.\n"
