@@ -159,12 +159,10 @@ class NetworkReconciler:
         change = watch.read()
         if change is PortChange.REMOVED:
             self._wake.set()
-        elif change is PortChange.ADDED and self._port_timer is None:
-            self._port_timer = asyncio.get_running_loop().call_later(NEW_PORT_DELAY_S, self._on_port_timer)
-
-    def _on_port_timer(self) -> None:
-        self._port_timer = None
-        self._wake.set()
+        elif change is PortChange.ADDED:
+            if self._port_timer is not None:  # the last step of a start counts
+                self._port_timer.cancel()
+            self._port_timer = asyncio.get_running_loop().call_later(NEW_PORT_DELAY_S, self._wake.set)
 
     def _repair_soon(self) -> None:
         self._repairs = True
