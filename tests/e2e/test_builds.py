@@ -128,6 +128,7 @@ def test_a_build_that_fails_or_hangs_says_so(swarm: Swarm, tmp_path: Path) -> No
     swarm.wait(lambda: "sleep 987" not in swarm.hosts[1].run(["ps", "-eo", "args"]).stdout, "the step's end", 60)
 
 
+@pytest.mark.soak
 def test_a_task_that_moves_pulls_its_digest_with_the_latest_login(swarm: Swarm, tmp_path: Path) -> None:
     registry = Registry(swarm.hosts[0], 5001, tmp_path)
     registry.start("first-password", tls=True)
