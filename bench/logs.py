@@ -70,13 +70,15 @@ def _read(arena: Arena, ours: Raftswarm, peer: DockerSwarm, rounds: int, report:
     whole: dict[str, int] = defaultdict(int)
     for number in range(rounds):
         for name, command in sorted(commands.items(), reverse=bool(number % 2)):
+            if None in times[name]:  # it has no median any more, and each hang takes minutes
+                continue
             taken_s, out = _print(first, command)
             times[name].append(taken_s)
             whole[name] += _is_whole(out)
             print(f"  {name}: {f'{taken_s:.2f} s' if taken_s else 'did not end'}", file=sys.stderr, flush=True)
     what = f"read {TASKS} x {LINES:,} lines"
     report.figures.append(Figure(what, "s", times[ours.name], times[peer.name], peer.name, (Limit("ratio", 0.5),)))
-    seen = ", ".join(f"{name} {count} of {rounds} times" for name, count in whole.items())
+    seen = ", ".join(f"{name} {count} of {len(times[name])} times" for name, count in whole.items())
     report.checks.append(Check("every line is there, in its task's order", whole[ours.name] == rounds, seen))
     ours.remove("lines")
     first.run(["docker", "service", "rm", "lines"])
