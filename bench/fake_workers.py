@@ -13,6 +13,7 @@ import asyncio
 import gc
 import json
 import logging
+import os
 import random
 import sys
 import time
@@ -250,4 +251,5 @@ async def _obey(crew: _Crew, reader: asyncio.StreamReader) -> None:
 
 
 if __name__ == "__main__":
+    os.nice(10)  # real workers have processors of their own: their threads must not crowd out the managers' here
     asyncio.run(_work())
