@@ -248,7 +248,7 @@ class Manager:
         trusted_ca: Callable[[], str] = str,
     ) -> grpc.aio.Server:
         server = grpc.aio.server(options=(*_SERVER_OPTIONS, *options))
-        server.add_generic_rpc_handlers((Gate(self._door, checking_versions(authenticate, self._store), trusted_ca),))
+        Gate(self._door, checking_versions(authenticate, self._store), trusted_ca).add_to(server)
         return server
 
     # ---------------------------------------------------------------------------------------- running

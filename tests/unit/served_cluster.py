@@ -287,9 +287,7 @@ class Server:
         trusted_ca: Callable[[], str] = str,
     ) -> None:
         self._server = on_loop(lambda: grpc.aio.server(options=[("grpc.so_reuseport", 0)]))
-        self._server.add_generic_rpc_handlers(
-            (Gate(cluster.door, checking_versions(authenticate, cluster), trusted_ca),)
-        )
+        Gate(cluster.door, checking_versions(authenticate, cluster), trusted_ca).add_to(self._server)
         if credentials is None:
             self._server.add_insecure_port(address)
         else:

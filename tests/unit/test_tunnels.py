@@ -101,7 +101,7 @@ async def linked(caller_id: str = "w1") -> AsyncIterator[Link]:
         async for message in link.tunnels.serve(caller().id, upward):
             yield message
 
-    server.add_generic_rpc_handlers((Gate(door_to({TUNNEL: tunnel}), authenticate),))
+    Gate(door_to({TUNNEL: tunnel}), authenticate).add_to(server)
     await server.start()
     following = asyncio.create_task(link.tunnels.follow(link.store))
     try:

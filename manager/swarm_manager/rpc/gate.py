@@ -16,6 +16,7 @@ from dataclasses import replace
 from typing import Any
 
 import grpc
+from swarm_api import dispatcher_pb2
 from swarm_api.security.identity import GUEST, JOINER_ROLES
 from swarm_api.security.trust_digest import TRUSTED_CA
 
@@ -26,6 +27,7 @@ from swarm_manager.rpc.door import Door, Request
 from swarm_manager.rpc.permissions import Rule
 from swarm_manager.rpc.status import StatusError
 
+_NODES = dispatcher_pb2.DESCRIPTOR.services_by_name["Dispatcher"].full_name
 _CANCELLATION_LAG_S = 0.005
 _MAX_STRANGERS, _STRANGER_TIMEOUT_S = 4, 5.0  # whose requests are read at a time, for each role; and for how long
 
@@ -44,6 +46,18 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
         self._budget = Budget()
         self._strangers = {role: asyncio.Semaphore(_MAX_STRANGERS) for role in (GUEST, *JOINER_ROLES)}
         self._handlers = {path: self._handler(rule) for path, rule in door.rules.items()}
+
+    def add_to(self, server: grpc.aio.Server) -> None:
+        """Serve on this server, which has not started yet.
+
+        gRPC has a queue of new calls for each registered method, and one for all others.  A busy manager takes only a
+        few dozen calls a second from each.  So the nodes' RPCs are registered: in one queue with hundreds of joins,
+        sessions and reports, a node's heartbeats would wait until it is down, and so would users' calls.
+        """
+        server.add_generic_rpc_handlers((self,))
+        prefix = f"/{_NODES}/"
+        handlers = {path.removeprefix(prefix): one for path, one in self._handlers.items() if path.startswith(prefix)}
+        server.add_registered_method_handlers(_NODES, handlers)  # type: ignore[attr-defined]  # the stubs lack it
 
     def service(self, handler_call_details: Any) -> Any:
         """The handler of a call (gRPC's interface); None: there is no such RPC."""

@@ -8,6 +8,7 @@ import contextlib
 import gc
 from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import grpc
@@ -151,7 +152,7 @@ async def start(servicer: Servicer) -> AsyncIterator[Start]:
         forwarder = Forwarder(leadership, channels, proofs)  # type: ignore[arg-type]  # a fake of PeerChannels
         server = grpc.aio.server()
         door = Door(handlers, RULES, forwarder, RequestStats(), unchanged)
-        server.add_generic_rpc_handlers((Gate(door, authenticate),))
+        Gate(door, authenticate).add_to(server)
         port = server.add_insecure_port("127.0.0.1:0")
         await server.start()
         servers.append(server)
@@ -354,3 +355,29 @@ async def test_an_unknown_rpc_is_said_to_be_unknown(client: grpc.aio.Channel) ->
     with pytest.raises(grpc.aio.AioRpcError) as refused:
         await client.unary_unary("/test.Echo/Other")(b"")
     assert refused.value.code() is grpc.StatusCode.UNIMPLEMENTED
+
+
+@pytest.mark.parametrize("path", ["/swarm.v1.Dispatcher/Heartbeat", ASK.path])
+async def test_a_call_does_not_wait_behind_the_reports_of_nodes(servicer: Servicer, path: str) -> None:
+    report, accepted = "/swarm.v1.Dispatcher/UpdateTaskStatus", []
+
+    async def noting(peer: Peer) -> Caller:
+        accepted.append(peer.method)
+        return await authenticate(peer)
+
+    rules = {one: replace(ASK, path=one) for one in (report, path)}
+    forwarder = Forwarder(Leadership(here=True), Channels(), CallerProofs(furnished(cluster())))  # type: ignore[arg-type]  # fakes
+    server = grpc.aio.server()
+    Gate(Door(dict.fromkeys(rules, servicer.ask), rules, forwarder, RequestStats(), unchanged), noting).add_to(server)
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:  # it blocks the loop, so the calls queue up
+        refuse = partial(channel.unary_unary("/test.Echo/Unknown"), b"", metadata=[("too-large", LARGE)])
+        with pytest.raises(grpc.RpcError):  # by gRPC itself, when it has read all that came before
+            refuse()
+        calls = [channel.unary_unary(one).future(b"") for one in (*[report] * 50, path)]
+        with pytest.raises(grpc.RpcError):
+            refuse()
+        await asyncio.to_thread(lambda: [call.result(30) for call in calls])
+    await server.stop(None)
+    assert accepted.index(path) < 25
