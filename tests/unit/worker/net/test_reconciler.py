@@ -82,23 +82,23 @@ def test_a_change_that_is_not_announced_is_found_by_polling() -> None:
 
 
 def test_the_listener_learns_that_networking_is_late_and_when_it_is_done(monkeypatch: pytest.MonkeyPatch) -> None:
-    is_told = threading.Event()
-    told: list[bool] = []
+    has_event = threading.Event()
+    lateness: list[bool] = []
 
     class Slow(FakeNetwork):
         def apply(self, assignments: Iterable[Assignment]) -> Sequence[Any]:
-            is_told.wait(15)
+            has_event.wait(15)
             return super().apply(assignments)
 
     def listen(event: NetworksApplied) -> None:
-        told.append(event.is_late)
-        is_told.set()
+        lateness.append(event.is_late)
+        has_event.set()
 
     async def scenario() -> None:
         reconciler = NetworkReconciler(Slow(), AssignmentSet(), listen)
         running = asyncio.create_task(reconciler.run())
         reconciler.trigger()
-        await until(lambda: told == [True, False])
+        await until(lambda: lateness == [True, False])
         running.cancel()
 
     monkeypatch.setattr(reconciler, "STOP_TIMEOUT_S", 0)
