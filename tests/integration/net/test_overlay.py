@@ -182,7 +182,7 @@ def test_changes_by_other_programs_are_repaired(cluster: Cluster) -> None:
         f"ip link del {device}",
         f"ip addr del {net.address(100)}/32 dev sw-red0000000",
         "nft delete table ip sw_vip; nft delete table ip sw_ing",
-        "nft flush chain ip sw_vip prerouting",
+        "nft flush chain ip sw_vip prerouting; nft flush chain ip sw_vip prerouting_again",
         "sysctl -qw net.bridge.bridge-nf-call-iptables=0",
     ):
         n1.sh(damage)

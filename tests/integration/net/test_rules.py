@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import ctypes
 import json
+import socket
+import struct
 import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 import pytest
@@ -235,5 +238,28 @@ def test_changes_of_iptables_legacy_are_noticed(iptables: str) -> None:
             run([iptables, "-w", "-A", "FORWARD", "-j", "ACCEPT"])
             assert watch.read()
         watch.close()
+
+    alone(work)
+
+
+def test_no_connection_is_refused_while_the_endpoints_change() -> None:
+    """With one chain for each hook, about one change in a hundred refused one of these connections."""
+
+    def ports(count: int) -> ingress.Ports:
+        targets = Targets(tuple(f"10.128.1.{number + 1} . 80" for number in range(count)))
+        return ingress.Ports({("tcp", 8080): targets}, frozenset(), frozenset(), frozenset({"10.128.1.0/24"}))
+
+    def work() -> None:
+        run(["ip", "-batch", "-"], "link set lo up\naddress add 10.128.1.1/24 dev lo\naddress add 10.9.0.1 dev lo\n")
+        table = Table(ingress.TABLE)
+        table.apply(ports(1))
+        with socket.create_server(("0.0.0.0", 80)) as server, ThreadPoolExecutor(1) as thread:
+            changes = thread.submit(lambda: [table.apply(ports(2 + number % 2)) for number in range(300)])
+            while not changes.done():
+                with socket.create_connection(("10.9.0.1", 8080), 30) as client:
+                    client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # frees its port
+                    accepted, _ = server.accept()
+                accepted.close()
+            changes.result()
 
     alone(work)

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from swarm_worker.net.families import IPV4, IPV6, Family
 from swarm_worker.net.host import PROC_NET, PortKey, listening_ports
-from swarm_worker.net.nftables import Rules, Targets, changed_items, element_command, elements
+from swarm_worker.net.nftables import Rules, Targets, changed_items, element_command, elements, nat_chains
 from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_ing"
@@ -51,21 +51,18 @@ class Ports(Rules):
                 *(["    ip6 daddr { ::1, fe80::/10 } return"] if self.family is IPV6 else []),
                 f"    {ip} daddr != @overlays meta l4proto . th dport vmap @ports",
                 "  }",
-                "  chain prerouting {",
-                "    type nat hook prerouting priority -105;",
                 # The kernel refuses a neighbour's packet to 127.0.0.1 only later, if it still has that destination.
-                f"    {ip} daddr != {self.family.loopback} fib daddr type local jump select",
-                "  }",
-                "  chain output {",
-                "    type nat hook output priority -105;",
-                "    fib daddr type local jump select",
-                "  }",
-                "  chain postrouting {",
-                "    type nat hook postrouting priority 90;",
-                f"    ct mark {MARK} ct status dnat masquerade",
-                f"    ct mark {_LOCAL_MARK} ct status dnat {ip} saddr {self.family.loopback} masquerade",
-                f"    ct mark {_LOCAL_MARK} ct status dnat {ip} saddr @overlays masquerade",
-                "  }",
+                *nat_chains(
+                    "prerouting", -105, f"{ip} daddr != {self.family.loopback} fib daddr type local jump select"
+                ),
+                *nat_chains("output", -105, "fib daddr type local jump select"),
+                *nat_chains(
+                    "postrouting",
+                    90,
+                    f"ct mark {MARK} ct status dnat masquerade",
+                    f"ct mark {_LOCAL_MARK} ct status dnat {ip} saddr {self.family.loopback} masquerade",
+                    f"ct mark {_LOCAL_MARK} ct status dnat {ip} saddr @overlays masquerade",
+                ),
                 "}",
                 "",
             ]

@@ -1,12 +1,12 @@
 """One nftables table, kept equal to its rules.
 
 A change is one transaction that touches only the chains and elements that differ: packets see the old or the new
-state, nothing in between, and the round robin of the other services keeps its position.  Changes by an operator or
+state (but see `nat_chains`), and the round robin of the other services keeps its position.  Changes by an operator or
 another program are found by comparing listings; the complete table is then written again.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from hashlib import blake2b
@@ -87,6 +87,19 @@ def elements(items: Mapping[str, str] | frozenset[str]) -> str:
     if isinstance(items, Mapping):
         return f" elements = {{ {', '.join(f'{key} : {items[key]}' for key in sorted(items))} }};"
     return f" elements = {{ {', '.join(sorted(items))} }};"
+
+
+def nat_chains(hook: str, priority: int, *rules: str) -> Iterator[str]:
+    """The lines of two base chains with the same rules, at this priority and the next.
+
+    A packet that passes while a transaction is committed may follow the old rules, and find their maps empty already.
+    Its connection would be refused.  The second chain sees only packets that are not translated yet, and the new rules.
+    """
+    for name, own_priority in ((hook, priority), (f"{hook}_again", priority + 1)):
+        yield f"  chain {name} {{"
+        yield f"    type nat hook {hook} priority {own_priority};"
+        yield from (f"    {rule}" for rule in rules)
+        yield "  }"
 
 
 def element_command(table: str, verb: str, name: str, element: str) -> str:

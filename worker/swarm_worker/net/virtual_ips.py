@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from swarm_worker.net.families import IPV4, IPV6, Family
-from swarm_worker.net.nftables import Rules, Targets, changed_items, element_command, elements, stale_keys
+from swarm_worker.net.nftables import Rules, Targets, changed_items, element_command, elements, nat_chains, stale_keys
 from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_vip"
@@ -46,14 +46,8 @@ class VirtualIps(Rules):
                     for (_, vip), targets in sorted(self.services.items())
                 ),
                 f"  map services {{ type ifname . {address_type} : verdict;{elements(services)} }}",
-                "  chain prerouting {",
-                "    type nat hook prerouting priority -110;",
-                f"    iifname . {ip} daddr vmap @services",
-                "  }",
-                "  chain postrouting {",
-                "    type nat hook postrouting priority 90;",
-                f"    ct status dnat snat {ip} to {ip} saddr . {ip} daddr map @hairpins",
-                "  }",
+                *nat_chains("prerouting", -110, f"iifname . {ip} daddr vmap @services"),
+                *nat_chains("postrouting", 90, f"ct status dnat snat {ip} to {ip} saddr . {ip} daddr map @hairpins"),
                 "  chain input {",
                 "    type filter hook input priority -10;",
                 *(

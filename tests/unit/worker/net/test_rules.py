@@ -28,8 +28,16 @@ table ip sw_vip {
     type nat hook prerouting priority -110;
     iifname . ip daddr vmap @services
   }
+  chain prerouting_again {
+    type nat hook prerouting priority -109;
+    iifname . ip daddr vmap @services
+  }
   chain postrouting {
     type nat hook postrouting priority 90;
+    ct status dnat snat ip to ip saddr . ip daddr map @hairpins
+  }
+  chain postrouting_again {
+    type nat hook postrouting priority 91;
     ct status dnat snat ip to ip saddr . ip daddr map @hairpins
   }
   chain input {
@@ -54,12 +62,26 @@ table ip sw_ing {
     type nat hook prerouting priority -105;
     ip daddr != 127.0.0.0/8 fib daddr type local jump select
   }
+  chain prerouting_again {
+    type nat hook prerouting priority -104;
+    ip daddr != 127.0.0.0/8 fib daddr type local jump select
+  }
   chain output {
     type nat hook output priority -105;
     fib daddr type local jump select
   }
+  chain output_again {
+    type nat hook output priority -104;
+    fib daddr type local jump select
+  }
   chain postrouting {
     type nat hook postrouting priority 90;
+    ct mark 0x7377 ct status dnat masquerade
+    ct mark 0x17377 ct status dnat ip saddr 127.0.0.0/8 masquerade
+    ct mark 0x17377 ct status dnat ip saddr @overlays masquerade
+  }
+  chain postrouting_again {
+    type nat hook postrouting priority 91;
     ct mark 0x7377 ct status dnat masquerade
     ct mark 0x17377 ct status dnat ip saddr 127.0.0.0/8 masquerade
     ct mark 0x17377 ct status dnat ip saddr @overlays masquerade
