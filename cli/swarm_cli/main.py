@@ -5,9 +5,10 @@ It imports little, so that `swarm-cli --help` is fast.
 
 import errno
 import gc
+import io
 import os
 import sys
-from typing import Any, NoReturn, cast
+from typing import Any, NoReturn, TextIO, cast
 
 from swarm_api.streams.heap import reuse_large_buffers
 from swarm_api.text.similar_names import did_you_mean
@@ -212,6 +213,7 @@ def main() -> NoReturn:
     """Run swarm-cli and exit."""
     gc.set_threshold(_OBJECTS_OF_IMPORTS)
     reuse_large_buffers()
+    sys.stdout, sys.stderr = _buffered(sys.stdout), _buffered(sys.stderr)
     with deferred(*_RARELY_USED):
         code = run(sys.argv[1:])
     # A closed pipe (`| head`) is not an error.
@@ -222,6 +224,16 @@ def main() -> NoReturn:
         if not (code or isinstance(error, BrokenPipeError)):
             code = _unexpected(error)
     os._exit(code)  # taking Python and gRPC apart would take a fifth of a short command's time
+
+
+def _buffered(stream: TextIO) -> TextIO:
+    """The stream with a buffer, which PYTHONUNBUFFERED takes away.
+
+    Without one, a write to a pipe that a signal interrupts (Ctrl-Z, a resized window) drops the rest of its bytes.
+    """
+    if not isinstance(raw := getattr(stream, "buffer", None), io.FileIO):
+        return stream
+    return io.TextIOWrapper(io.BufferedWriter(raw), stream.encoding, stream.errors, line_buffering=True)
 
 
 def run(arguments: list[str]) -> int:

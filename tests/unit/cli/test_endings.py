@@ -247,3 +247,19 @@ def test_ctrl_c_while_waiting_says_that_the_work_goes_on(cluster: ServedCluster,
 @pytest.mark.parametrize("command", main.ELSEWHERE.values())
 def test_commands_of_other_tools_lead_to_ours(command: str, swarm: Run) -> None:
     assert swarm(*command.split(), "--help").code == 0
+
+
+@pytest.mark.parametrize("stream", ["stdout", "stderr"])
+def test_a_signal_costs_no_output_when_python_is_unbuffered(stream: str) -> None:
+    size = 4 * 2**20  # far more than a pipe holds, so the signal comes in the middle of the write
+    script = (
+        "import signal, sys; from swarm_cli import main; signal.signal(signal.SIGWINCH, lambda *_: None);"
+        f"main.run = lambda _: 0 * sys.{stream}.buffer.write(bytes({size})); main.main()"
+    )
+    with subprocess.Popen(
+        [sys.executable, "-u", "-c", script], stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    ) as cli:
+        assert cli.stdout is not None
+        first = cli.stdout.read(1)
+        cli.send_signal(signal.SIGWINCH)
+        assert len(first + cli.stdout.read()) == size
