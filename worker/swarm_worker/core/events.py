@@ -71,7 +71,7 @@ class TasksAssigned:
 
 @dataclass(frozen=True, slots=True)
 class NetworksApplied:
-    """The node's networking has applied the assignments of `generation`; `problems` says why networks are not ready."""
+    """The networking has applied `generation` of the assignments, or `is_late`; `problems` says what is not ready."""
 
     generation: int
     ready: frozenset[str]
