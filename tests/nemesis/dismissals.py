@@ -44,20 +44,20 @@ class Dismissal:
         self._refused = 0
 
     def work(self, stop: threading.Event) -> None:
-        """Until told to stop."""
-        while not stop.is_set():
+        """Until told to stop, but not before one user was refused: under faults, a slow machine may finish no round."""
+        while not (stop.is_set() and self._refused):
             try:
-                self._dismiss(stop)
+                self._dismiss()
             except _Lost:
                 time.sleep(PAUSE_S)
         self._recorder.refused("a dismissed user", self._refused)
 
-    def _dismiss(self, stop: threading.Event) -> None:
+    def _dismiss(self) -> None:
         user, credentials = self._hired()
         own = Managers(self._settings.managers, credentials, self._rng)
-        self._try_to_work(own, self._rng.uniform(0.2, 1.0), stop, may=True)
+        self._try_to_work(own, self._rng.uniform(0.2, 1.0), may=True)
         self._take_rights(user, credentials)
-        self._try_to_work(own, AFTERWARDS_S, stop, may=False)
+        self._try_to_work(own, AFTERWARDS_S, may=False)
         own.close()
 
     def _hired(self) -> tuple[Any, Credentials]:
@@ -96,10 +96,11 @@ class Dismissal:
                     raise _Lost from error
             time.sleep(PAUSE_S)
 
-    def _try_to_work(self, own: Managers, seconds: float, stop: threading.Event, *, may: bool) -> None:
+    def _try_to_work(self, own: Managers, seconds: float, *, may: bool) -> None:
         """Write and read in the user's name; not one call may be served when it may not."""
         end = time.monotonic() + seconds
-        while time.monotonic() < end and not stop.wait(PAUSE_S):
+        while time.monotonic() < end:
+            time.sleep(PAUSE_S)
             manager, stub = own.any()
             config = ConfigSpec(annotations=Annotations(name=f"clerk-{new_id()}"), data=b"x")
             calls: list[tuple[Any, Any]] = [
