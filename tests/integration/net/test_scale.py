@@ -47,7 +47,8 @@ def test_four_networks_with_a_hundred_services_and_800_endpoints(cluster: Cluste
     for endpoint in [e for e in world.endpoints.values() if e.net == NETS[0]]:
         world.remove(endpoint)
     report("199 vanish at once, among 20,000 connections", n1.apply(world))
-    tracked = [n1.sh(f"conntrack -L 2>&1 | grep -c ' dst={net.subnet}.1.. '") for net in NETS[:2]]
+    # Without stderr: its summary lands in the middle of a line of the buffered list.
+    tracked = [n1.sh(f"conntrack -L 2>/dev/null | grep -c ' dst={net.subnet}.1.. '") for net in NETS[:2]]
     assert [count.split()[0] for count in tracked] == ["0", "5000"], "of the addresses 100 to 199"
     n1.sh("conntrack -F")
     entries = n1.sh("bridge fdb show | grep -c 'dst '; nft list map ip sw_vip services | grep -c vip_")
