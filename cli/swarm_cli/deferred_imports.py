@@ -14,6 +14,8 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
+#: gRPC imports them, and blocking calls use none.
+UNUSED_BY_GRPC = ("asyncio", "grpc.aio", "pkgutil")
 _withdrawing = threading.Lock()
 
 

@@ -6,6 +6,8 @@ from importlib import import_module
 
 import click
 
+from swarm_cli.deferred_imports import UNUSED_BY_GRPC, deferred
+
 
 @dataclass(frozen=True, slots=True)
 class Entry:
@@ -35,7 +37,8 @@ class LazyGroup(click.Group):
         if entry is None:
             return None
         module, _, attribute = entry.target.partition(":")
-        command = getattr(import_module(module), attribute)
+        with deferred(*UNUSED_BY_GRPC):
+            command = getattr(import_module(module), attribute)
         assert isinstance(command, click.Command)
         return command
 

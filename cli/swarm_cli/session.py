@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from swarm_cli.deferred_imports import deferred
+from swarm_cli.deferred_imports import UNUSED_BY_GRPC, deferred
 from swarm_cli.render.output import echo
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ class Session:
     def client(self) -> "Client":
         """The client for the cluster of the options, the environment or this node."""
         if self._client is None:
-            with deferred("asyncio", "grpc.aio", "pkgutil"):  # gRPC imports them, and blocking calls use none
+            with deferred(*UNUSED_BY_GRPC):
                 from swarm_api.client.channel import CALL_BUDGET_S
 
             # On a busy machine, starting Python takes a second.

@@ -75,3 +75,15 @@ def test_commands_into_containers_import_nothing_that_is_slow_and_unused(
     assert "Unexpected" not in done.stderr
     assert not imported & {"asyncio", "grpc.aio", "ssl", "tomllib", "google.protobuf.internal.python_message"}
     assert not imported & {f"swarm_api.client.{part}" for part in ("convergence", "images", "log_merge", "volumes")}
+
+
+def test_loading_a_command_does_not_import_asyncio() -> None:
+    """It takes a quarter of the time of `node ls`."""
+    code = (
+        "import sys\nfrom swarm_cli.main import ENTRIES, cli\n"
+        "for name in ENTRIES: cli.get_command(None, name)\n"
+        "print(*sys.modules)"
+    )
+    imported = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
+    assert "grpc" in imported
+    assert not [name for name in imported if name.startswith(("asyncio", "grpc.aio"))]
