@@ -27,7 +27,7 @@ class VirtualIps(Rules):
 
     addresses: frozenset[str]
     services: Mapping[tuple[str, str], Targets]  # (bridge, virtual IP) -> serving endpoints
-    hairpins: Mapping[str, str]  # serving endpoint on this node -> this node's gateway address
+    hairpins: Mapping[str, str]  # endpoint on this node -> this node's gateway address
     family: Family = IPV4
 
     def full(self) -> str:
@@ -95,7 +95,8 @@ def virtual_ips(plan: NetworkPlan) -> VirtualIps:
             targets = network.serving(service.service_id)
             if service.virtual_ip and targets:
                 services[network.bridge, service.virtual_ip] = Targets(targets, service.affinity)
-        local = (e.address for e in network.endpoints if e.node_id == plan.node_id and e.serving)
+        # Also those that drain: a packet may get its endpoint before a change of the table, and its source after it.
+        local = (endpoint.address for endpoint in network.endpoints if endpoint.node_id == plan.node_id)
         hairpins.update(dict.fromkeys(local, network.gateway))
     return VirtualIps(frozenset(addresses), services, hairpins, plan.family)
 

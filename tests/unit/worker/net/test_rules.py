@@ -116,6 +116,11 @@ def test_a_change_touches_one_service_only() -> None:
     ]
 
 
+def test_a_client_that_reaches_itself_keeps_its_source_translation_while_it_drains() -> None:
+    draining = endpoint("red", "web", 1, "10.128.1.11", serving=False)
+    assert virtual_ips.virtual_ips(plan(*RED, draining, WEB2)).hairpins == {"10.128.1.11": "10.128.1.1"}
+
+
 def test_the_table_of_published_ports() -> None:
     made = plan(
         network("ing", 2, ingress=True),
