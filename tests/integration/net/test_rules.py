@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import ctypes
 import json
+import os
 import socket
 import struct
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
 from typing import Any, TypeVar
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from swarm_worker.net import guard, ingress, virtual_ips
+from swarm_worker.net import conntrack, guard, ingress, virtual_ips
 from swarm_worker.net.commands import run
 from swarm_worker.net.errors import CommandError
+from swarm_worker.net.families import IPV4
 from swarm_worker.net.firewall_watch import FirewallWatch
 from swarm_worker.net.nftables import Rules, Table, Targets
 
@@ -242,6 +246,11 @@ def test_changes_of_iptables_legacy_are_noticed(iptables: str) -> None:
     alone(work)
 
 
+def own_addresses() -> None:
+    """An overlay's subnet and a node's address, all of which this namespace answers itself."""
+    run(["ip", "-batch", "-"], "link set lo up\naddress add 10.128.1.1/24 dev lo\naddress add 10.9.0.1 dev lo\n")
+
+
 def test_no_connection_is_refused_while_the_endpoints_change() -> None:
     """With one chain for each hook, about one change in a hundred refused one of these connections."""
 
@@ -250,7 +259,7 @@ def test_no_connection_is_refused_while_the_endpoints_change() -> None:
         return ingress.Ports({("tcp", 8080): targets}, frozenset(), frozenset(), frozenset({"10.128.1.0/24"}))
 
     def work() -> None:
-        run(["ip", "-batch", "-"], "link set lo up\naddress add 10.128.1.1/24 dev lo\naddress add 10.9.0.1 dev lo\n")
+        own_addresses()
         table = Table(ingress.TABLE)
         table.apply(ports(1))
         with socket.create_server(("0.0.0.0", 80)) as server, ThreadPoolExecutor(1) as thread:
@@ -261,5 +270,34 @@ def test_no_connection_is_refused_while_the_endpoints_change() -> None:
                     accepted, _ = server.accept()
                 accepted.close()
             changes.result()
+
+    alone(work)
+
+
+def test_cutting_connections_spares_a_new_one_between_the_same_ports() -> None:
+    """The kernel gives the new connection the id of the one that it replaces, if both are made on one processor."""
+
+    def publish(address: str) -> ingress.Ports:
+        return ingress.Ports({("tcp", 8080): Targets((f"{address} . 80",))}, frozenset(), frozenset(), frozenset())
+
+    def work() -> None:
+        os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
+        own_addresses()
+        table = Table(ingress.TABLE)
+        with ExitStack() as stack:
+            server = stack.enter_context(socket.create_server(("0.0.0.0", 80)))
+            connect = partial(socket.create_connection, ("10.9.0.1", 8080), 30, ("10.9.0.1", 5000))
+
+            def reconnect_after_listing(_: object) -> bool:
+                stack.enter_context(connect())
+                return True
+
+            table.apply(publish("10.128.1.2"))
+            with connect() as old:
+                server.accept()[0].close()
+                assert not old.recv(1)
+            table.apply(publish("10.128.1.3"))
+            conntrack._delete(IPV4, [socket.inet_aton("10.128.1.2")], reconnect_after_listing)
+            assert "src=10.128.1.3 " in run(["conntrack", "-L"])
 
     alone(work)

@@ -21,7 +21,7 @@ from swarm_worker.net.raw_netlink import NESTED, NETLINK_NETFILTER, RawNetlink, 
 # From linux/netfilter/nfnetlink_conntrack.h.
 _GET, _DELETE = 0x101, 0x102
 _HEADER_BYTES = 4
-_ORIGINAL, _REPLY, _STATUS, _ID, _ZONE = 1, 2, 3, 12, 18  # of a connection
+_ORIGINAL, _REPLY, _STATUS, _ZONE = 1, 2, 3, 18  # of a connection
 _ADDRESSES, _PORTS = 1, 2  # of each of its directions
 _IPV4_SOURCE, _IPV6_SOURCE = 1, 3
 _PROTOCOL, _DESTINATION_PORT = 1, 3
@@ -64,9 +64,13 @@ def _delete(family: Family, hints: Iterable[bytes], is_stale: Callable[[_Connect
 
 
 def _key(connection: _Connection) -> bytes:
-    """What names the connection, and no later one between the same ports."""
-    more = (attribute(kind, connection[kind]) for kind in (_ID, _ZONE) if kind in connection)
-    return attribute(NESTED | _ORIGINAL, connection[_ORIGINAL]) + b"".join(more)
+    """What names the connection by its replies, which come from its endpoint.
+
+    Since the table was read, its client may have connected from the same port again, to another endpoint.  That
+    connection has the same original direction, and often the same id: the kernel derives it from reused memory.
+    """
+    zone = attribute(_ZONE, connection[_ZONE]) if _ZONE in connection else b""
+    return attribute(NESTED | _REPLY, connection[_REPLY]) + zone
 
 
 def _endpoint(connection: _Connection) -> bytes:
