@@ -1,5 +1,6 @@
 """Machines, engines, links and masters fail; the cluster continues and nothing runs twice."""
 
+import json
 import signal
 import time
 from collections.abc import Iterator
@@ -13,6 +14,7 @@ from testbed.host import Host
 from testbed.swarm import Document, Swarm
 
 IMAGE = "busybox:local"
+HUNGRY = "sleep 1; x=a; while :; do x=$x$x; done"
 
 
 @pytest.fixture(scope="module")
@@ -21,6 +23,7 @@ def web(swarm: Swarm) -> Swarm:
     swarm.cli(
         "service", "create", "--name", "web", "--replicas", "10", "--stop-grace-period", "1s", IMAGE, "sleep", "100000"
     )
+    settle(swarm)
     return swarm
 
 
@@ -48,17 +51,23 @@ def settle(swarm: Swarm, timeout_s: float = 60) -> None:
     swarm.wait(lambda: healthy(swarm) and nothing_runs_twice(swarm), "ten tasks, each running once", timeout_s)
 
 
+def history(swarm: Swarm, *filters: str) -> list[Document]:
+    flags = [word for text in filters for word in ("--filter", text)]
+    lines = swarm.cli("events", "--since", "1h", "--until", "0s", "--format", "json", *flags).stdout.splitlines()
+    return [json.loads(line) for line in lines]
+
+
 @pytest.fixture(autouse=True)
 def whole(web: Swarm) -> Iterator[None]:
-    """Every test begins and ends with a whole cluster in which each task runs once."""
-    settle(web)
+    """Every test leaves a whole cluster in which each task runs once."""
     yield
     settle(web)
 
 
 def test_the_leading_manager_dies(web: Swarm) -> None:
     leader = web.leader()
-    before = {t["id"] for t in wanted(web)}
+    before, events = {t["id"] for t in wanted(web)}, history(web)
+    leads = len(history(web, "event=lead"))
     leader.kill("swarm-manager")
     survivor = next(h for h in web.managers if h is not leader and h.name != leader.name)
     web.cli("service", "create", "--detach", "--name", "after-leader", "--replicas", "0", IMAGE, host=survivor)
@@ -67,13 +76,38 @@ def test_the_leading_manager_dies(web: Swarm) -> None:
     web.wait(
         lambda: len([m for m in web.ask("info")["managers"] if m["reachability"] == "reachable"]) == 3, "its return", 30
     )
+    web.wait(lambda: len(history(web, "event=lead")) > leads, "the event of a new leader", 60)
+    after = history(web)
+    assert after[: len(events)] == events
+    assert [event["position"] for event in after] == list(range(1, len(after) + 1))
+
+
+def test_out_of_memory_is_reported_with_what_follows_from_it(swarm: Swarm) -> None:
+    command = ("--name", "hungry", "--limit-memory", "16m", "--restart-delay", "1s", "--detach", IMAGE)
+    swarm.cli("service", "create", *command, "sh", "-c", HUNGRY)
+    swarm.wait(lambda: bool(history(swarm, "service=hungry", "event=oom")), "an event of its end", 60)
+    ended = history(swarm, "service=hungry", "event=oom")[0]
+    assert (ended["exit_code"], ended["severity"]) == (137, "error")
+    assert ended["message"] == f"task hungry.1 on {ended['node']} failed: out of memory (exit code 137)"
+
+    def replacements() -> list[Document]:
+        return [one for one in history(swarm, "event=replace") if one["replaces"] == ended["id"]]
+
+    swarm.wait(lambda: bool(replacements()), "its replacement", 30)
+    (next_one,) = replacements()
+    assert next_one["reason"] == "failed: out of memory (exit code 137)"
+    (task,) = (one for one in swarm.ask("service", "ps", "hungry")["tasks"] if one["id"] == ended["id"])
+    assert task["status"]["err"] == ended["reason"], "service ps tells the same"
+    swarm.cli("service", "rm", "hungry")
 
 
 def test_a_machine_loses_power_and_comes_back(web: Swarm, testbed: Testbed) -> None:
-    lost = web.hosts[-1]
+    lost, nodes = web.hosts[-1], {node["id"] for node in web.nodes()}
     lost.power_off()
     web.wait(lambda: healthy(web) and not _on(web, lost), "ten tasks elsewhere", 40)
     testbed.power_on(lost)
+    web.wait_ready()
+    assert {node["id"] for node in web.nodes()} == nodes
 
 
 def test_the_leaders_machine_loses_power(web: Swarm, testbed: Testbed) -> None:
@@ -197,11 +231,14 @@ def test_without_a_quorum_nothing_is_promised_and_containers_run_on(web: Swarm, 
 
 def test_all_machines_lose_power_at_once(web: Swarm, testbed: Testbed) -> None:
     web.cli("service", "update", "--label-add", "kept=yes", "--detach", "web")
+    nodes = {node["id"] for node in web.nodes()}
     for host in web.hosts:
         host.power_off()
     for host in web.hosts:
         testbed.power_on(host)
     settle(web, 90)
+    assert {node["id"] for node in web.nodes()} == nodes
+    assert sum(bool((node.get("manager_status") or {}).get("leader")) for node in web.nodes()) == 1
     (service,) = web.ask("service", "ls", "--filter", "name=web")["services"]
     assert service["spec"]["annotations"]["labels"]["kept"] == "yes"
 

@@ -28,9 +28,7 @@ MAY_BE_EMPTY = re.compile(r"replacements|container_fs_")
 
 @pytest.fixture(scope="module")
 def hosts(testbed: Testbed) -> list[Host]:
-    found = testbed.renew(2, ("busybox:local",))
-    load(found[:1], (PROMETHEUS_IMAGE,))
-    return found
+    return testbed.renew(2, ("busybox:local",))
 
 
 @pytest.fixture(scope="module")
@@ -69,6 +67,7 @@ class Prometheus:
 
 @pytest.mark.soak
 def test_the_example_shows_the_cluster_it_runs_on(swarm: Swarm, hosts: list[Host]) -> None:
+    load(hosts[:1], (PROMETHEUS_IMAGE,))
     address = hosts[0].address
     variables = ("env", f"MANAGER={address}", f"PROMETHEUS={PROMETHEUS_IMAGE}")
     hosts[0].run([*variables, "swarm-cli", "stack", "deploy", "-c", EXAMPLE / "docker-compose.yml", "monitoring"])
