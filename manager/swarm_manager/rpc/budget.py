@@ -6,10 +6,13 @@ for the answer to one report before it sends the next.
 
 Each machine that joins becomes a node, which stays in the state.  A join token admits any number of them, and a thief
 of one is not held up by waiting.  So beyond a number that no cluster needs, machines of one address are refused.
+
+Guests may be anyone, and so may machines that join with a stolen token.  A request's size is known only when it has
+been read: so few of theirs are read at a time, and only for a moment.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from ipaddress import IPv6Address, ip_address, ip_network
 from urllib.parse import unquote
 
@@ -26,6 +29,7 @@ JOINS = 1000.0  # of one address at once: a whole cluster behind one router
 JOINS_PER_S = 1 / 60
 LOGINS = 30.0  # attempts from one address at once: an office behind one router
 LOGINS_PER_S = 1 / 10
+_MAX_STRANGERS, _STRANGER_TIMEOUT_S = 4, 5.0  # whose requests are read at a time, for each role; and for how long
 _MANY = 10_000  # workers, addresses, or users
 #: The largest request, in bytes; of people only gRPC's own limit, which fits a stack with its configs.
 LARGEST: Mapping[str, int] = {
@@ -77,6 +81,7 @@ class Budget:
         """`clock` returns seconds; by default the event loop's."""
         self._calls, self._joins, self._logins = Buckets(clock), Buckets(clock), Buckets(clock)
         self._tunnels = Buckets(clock)
+        self._strangers = {role: asyncio.Semaphore(_MAX_STRANGERS) for role in (GUEST, *JOINER_ROLES)}
 
     def take(self, who: Caller, size_bytes: int = 0) -> float:
         """Count a call with a request of this size; how many seconds it must wait."""
@@ -102,6 +107,18 @@ class Budget:
                 )
         elif who.role == GUEST and not self._logins.try_take(place_of(who.address), LOGINS, LOGINS_PER_S):
             raise RefusedError("Too many attempts to log in came from this address; try again in a minute.")
+
+    async def read(self, who: Caller, read: Callable[[], Awaitable[bytes]]) -> bytes:
+        """The request of a call, when it is its turn; TimeoutError when a stranger's takes too long."""
+        if who.role in self._strangers:
+            async with asyncio.timeout(_STRANGER_TIMEOUT_S), self._strangers[who.role]:
+                return await read()
+        if (wait_s := self.take(who)) > 0:
+            await asyncio.sleep(wait_s)
+        request = await read()
+        if len(request) > BYTES_PER_CALL:
+            self.take(who, len(request))  # the next call waits for it
+        return request
 
     async def paced(self, who: Caller, requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         """The requests of a stream, each of which counts as a call."""

@@ -4,23 +4,27 @@ Theory of operation
     An adapter (`gate.py` is gRPC's) finds out who calls and hands over the caller, the method, the request as bytes and
     the deadline.  The door decides everything else, in this order:
 
-    1. admission: the caller's role against the RPC's rule (`permissions.py`); an RPC without a rule admits no one.  A
+    1. limits: how often a caller may call (`budget.py`).  An adapter lets the door read the request (`receive`), which
+       it does only for a caller that it would admit
+    2. admission: the caller's role against the RPC's rule (`permissions.py`); an RPC without a rule admits no one.  A
        stream is admitted again when the state changes who may have it (`open_streams.py`), a call that waited for this
        manager to lead by the leader that it has become, and one that this manager answers from its own copy of the
        state when that is surely up to date
-    2. well-formedness: only now the request is parsed
-    3. routing: a call that belongs to the leader goes there (`forward.py`), all others to this manager's servicers
-    4. status: an error becomes a code and a sentence (`status.py`); a bug is logged, and its details do not leak
-    5. observers: each call is recorded once, with its outcome and its duration (`observers.py`)
+    3. well-formedness: only now the request is parsed
+    4. routing: a call that belongs to the leader goes there (`forward.py`), all others to this manager's servicers
+    5. status: an error becomes a code and a sentence (`status.py`); a bug is logged, and its details do not leak
+    6. observers: each call is recorded once, with its outcome and its duration (`observers.py`)
 
     An RPC has one request or a stream of them, and one answer or a stream of them.  Streams are pulled: no message is
     taken from the caller before the servicer asks for it, and none from the servicer before the caller has taken the
     last one.  So nothing is queued here, however slow either side is.
 """
 
+import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing
+from dataclasses import replace
 from typing import Any
 
 import grpc
@@ -29,9 +33,9 @@ from google.protobuf.message import DecodeError, Message
 from swarm_api.ids import new_id
 from swarm_api.spec.message_checks import malformed
 
-from swarm_manager.errors import BadRequestError, DeniedError
+from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
 from swarm_manager.rpc.auth import Caller, Recheck, set_caller
-from swarm_manager.rpc.budget import LARGEST
+from swarm_manager.rpc.budget import LARGEST, Budget
 from swarm_manager.rpc.forward import Forwarder, Handler
 from swarm_manager.rpc.observers import HandledCall, Observer
 from swarm_manager.rpc.open_streams import OpenStreams
@@ -61,11 +65,32 @@ class Door:
         self._again = again
         self._forwarder = forwarder
         self._observer = observer
+        self._budget = Budget()
 
-    def admits(self, caller: Caller, method: str) -> bool:
-        """Whether the request of this call is worth reading; `handle` and `stream` say why it is not."""
+    async def receive(self, caller: Caller, method: str, read: Callable[[], Awaitable[bytes]]) -> tuple[Caller, bytes]:
+        """The caller and the request for `handle` or `stream`, of an RPC with one request, when it is the call's turn.
+
+        The request of a caller that will be refused is not read.  StatusError when a stranger's does not come in time.
+        """
         rule = self.rules.get(method)
-        return caller.refused is None and rule is not None and caller.role in rule.roles
+        if caller.refused is not None or rule is None or caller.role not in rule.roles:
+            return caller, b""
+        try:
+            self._budget.count_stranger(caller)
+        except RefusedError as error:
+            return replace(caller, refused=error), b""
+        try:
+            return caller, await self._budget.read(caller, read)
+        except TimeoutError:
+            raise StatusError(grpc.StatusCode.DEADLINE_EXCEEDED, "The request did not arrive in time.") from None
+
+    async def receive_stream(self, caller: Caller, method: str, requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        """The requests for `handle` or `stream`, of an RPC with a stream of them, at the pace that the caller may."""
+        if not self.rules[method].unmetered:
+            return self._budget.paced(caller, requests)
+        if (wait_s := self._budget.take_tunnel(caller)) > 0:
+            await asyncio.sleep(wait_s)
+        return requests
 
     async def handle(self, caller: Caller, method: str, request: Request, deadline: float | None = None) -> bytes:
         """The answer of an RPC that has one; StatusError when it is refused or fails."""

@@ -5,31 +5,25 @@ Theory of operation
     make the call would fill the manager's memory with it.  So all RPCs are registered as if they had a stream of
     requests, which is the same on the wire, and the request is read when the door would admit its caller.  Of any
     other request, no more arrives than gRPC's window for a stream.
-
-    Guests may be anyone, and so may machines that join with a stolen token.  gRPC has one limit for the size of all
-    requests, which is too large for theirs: so few of them are read at a time, and only for a moment.
 """
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import grpc
 from swarm_api import dispatcher_pb2
-from swarm_api.security.identity import GUEST, JOINER_ROLES
 from swarm_api.security.trust_digest import TRUSTED_CA
 
-from swarm_manager.errors import DeniedError, JournalFullError, RefusedError, UnavailableError
+from swarm_manager.errors import DeniedError, JournalFullError, UnavailableError
 from swarm_manager.rpc.auth import USER, Authenticate, Caller, Peer
-from swarm_manager.rpc.budget import BYTES_PER_CALL, Budget
 from swarm_manager.rpc.door import Door, Request
 from swarm_manager.rpc.permissions import Rule
 from swarm_manager.rpc.status import StatusError
 
 _NODES = dispatcher_pb2.DESCRIPTOR.services_by_name["Dispatcher"].full_name
 _CANCELLATION_LAG_S = 0.005
-_MAX_STRANGERS, _STRANGER_TIMEOUT_S = 4, 5.0  # whose requests are read at a time, for each role; and for how long
 
 
 class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptable at run time
@@ -43,8 +37,6 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
         self._door = door
         self._authenticate = authenticate
         self._trusted_ca = trusted_ca
-        self._budget = Budget()
-        self._strangers = {role: asyncio.Semaphore(_MAX_STRANGERS) for role in (GUEST, *JOINER_ROLES)}
         self._handlers = {path: self._handler(rule) for path, rule in door.rules.items()}
 
     def add_to(self, server: grpc.aio.Server) -> None:
@@ -98,31 +90,9 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
         remaining_s = context.time_remaining()
         deadline = None if remaining_s is None else asyncio.get_running_loop().time() + remaining_s
         if rule.request_streams:
-            messages = _complete(requests)
-            if not rule.unmetered:
-                messages = self._budget.paced(caller, messages)
-            elif (wait_s := self._budget.take_tunnel(caller)) > 0:
-                await asyncio.sleep(wait_s)
-            return caller, rule.path, messages, deadline
-        if not self._door.admits(caller, rule.path):
-            return caller, rule.path, b"", deadline  # the door says why
-        try:
-            self._budget.count_stranger(caller)
-        except RefusedError as error:
-            return replace(caller, refused=error), rule.path, b"", deadline
-        if (wait_s := self._budget.take(caller)) > 0:
-            await asyncio.sleep(wait_s)
-        request = await (self._of_stranger(caller, requests) if caller.role in self._strangers else _only(requests))
-        if len(request) > BYTES_PER_CALL:
-            self._budget.take(caller, len(request))  # the next call waits for it
+            return caller, rule.path, await self._door.receive_stream(caller, rule.path, _complete(requests)), deadline
+        caller, request = await self._door.receive(caller, rule.path, partial(_only, requests))
         return caller, rule.path, request, deadline
-
-    async def _of_stranger(self, caller: Caller, requests: AsyncIterator[bytes]) -> bytes:
-        try:
-            async with asyncio.timeout(_STRANGER_TIMEOUT_S), self._strangers[caller.role]:
-                return await _only(requests)
-        except TimeoutError:
-            raise StatusError(grpc.StatusCode.DEADLINE_EXCEEDED, "The request did not arrive in time.") from None
 
 
 def _end(context: Any, status: StatusError) -> None:

@@ -16,7 +16,7 @@ import pytest
 from swarm_api.dispatcher_pb2 import HeartbeatRequest
 from swarm_api.security.identity import GUEST, JOINER_WORKER
 from swarm_manager.errors import JournalFullError, NotLeaderError
-from swarm_manager.rpc import budget, gate
+from swarm_manager.rpc import budget
 from swarm_manager.rpc.auth import USER, Caller, Peer, caller
 from swarm_manager.rpc.caller_proof import PROOF, CallerProofs
 from swarm_manager.rpc.door import Door
@@ -219,7 +219,7 @@ async def test_no_request_is_kept(client: grpc.aio.Channel, servicer: Servicer) 
 async def test_guests_who_send_nothing_hold_up_no_one_for_long(
     client: grpc.aio.Channel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(gate, "_STRANGER_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(budget, "_STRANGER_TIMEOUT_S", 0.2)
     silent = [client.stream_unary(LOG_IN.path)() for _ in range(10)]
     assert {await call.code() for call in silent} == {grpc.StatusCode.DEADLINE_EXCEEDED}
     assert await client.unary_unary(LOG_IN.path)(message("hello")) == message("hello")
