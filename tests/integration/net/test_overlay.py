@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from swarm_worker.net.plan import mac_of
 
 from testbed.process import wait_until
 from tests.integration.net.world import Cluster, Endpoint, Net
@@ -205,3 +206,13 @@ def test_leave_restores_the_kernel_settings_also_after_a_restart_of_the_worker(c
     cluster.apply()
     n1.leave()
     assert n1.sh(f"sysctl -n {setting} net.ipv4.ip_forward").split() == ["0", "1"], "forwarding is the engine's"
+
+
+def test_plain_containers_are_found_when_their_range_gets_another_gateway(cluster: Cluster) -> None:
+    n1 = cluster.nodes[0]
+    net = cluster.world.net(RED)
+    cluster.world.nodes[3] = "192.0.2.3"
+    for node in (2, 3):
+        cluster.world.attachable_ranges = {node: net.address(240) + "/28"}
+        assert n1.apply(cluster.world)["problems"] == []
+        assert mac_of(net.gateway(node)) in n1.sh(f"ip neighbour show {net.address(241)}")

@@ -7,11 +7,12 @@ in a process of its own (agent.py) and containers started as the worker's Docker
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -76,6 +77,7 @@ class World:
     endpoints: dict[tuple[str, str], Endpoint] = field(default_factory=dict)  # by task and network
     ports: list[PortAssignment] = field(default_factory=list)
     overlay_keys: dict[int, bytes] = field(default_factory=dict)  # by node, as the nodes said
+    attachable_ranges: dict[int, str] = field(default_factory=dict)  # by node, as the other nodes see them
 
     def net(self, net: Net) -> Net:
         self.nets.append(net)
@@ -146,6 +148,7 @@ class World:
             node_id=f"node{node}",
             address=net.gateway(node),
             node_address=address,
+            attachable_range=self.attachable_ranges.get(node, ""),
             overlay_key=self.overlay_keys.get(node, b""),
         )
 
@@ -204,8 +207,8 @@ class Node:
             self._agent.communicate(timeout=20)
             self._agent = None
 
-    def apply(self, world: World) -> dict[str, Any]:
-        message = SessionMessage(set=world.assignments(self.number)).SerializeToString()
+    def apply(self, world: World, *, confirmed: bool = True) -> dict[str, Any]:
+        message = SessionMessage(set=world.assignments(self.number), full=confirmed).SerializeToString()
         result: dict[str, Any] = self._call(do="apply", message=base64.b64encode(message).decode())
         return result
 
@@ -237,6 +240,16 @@ class Node:
         """What a shell command on the host prints, with errors."""
         done = self.host.run(["sh", "-c", command], check=False)
         return (done.stdout + done.stderr).strip()
+
+    @contextlib.contextmanager
+    def failing(self, program: str) -> Iterator[None]:
+        """A program of the host fails meanwhile."""
+        path = self.sh(f"command -v {program}")
+        self.host.run(["mount", "--bind", "/bin/false", path])
+        try:
+            yield
+        finally:
+            self.host.run(["umount", path])
 
     # -- its containers
 

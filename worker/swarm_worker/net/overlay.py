@@ -283,8 +283,11 @@ class Overlays:
         with self._forgetting_on_error(spec, "clean up"):
             device = socket.if_nametoindex(spec.device)
             have = self._entries_now(spec, device)
+            neighbours = {*spec.peers, *spec.routed, *spec.ipv6.values()}
             for entry in have - entries_of(spec):
-                self._delete(device, entry)
+                # The kernel finds a neighbour by its address alone, and would delete the one that has replaced it.
+                if not (entry.kind is Kind.NEIGHBOUR and entry.target in neighbours):
+                    self._delete(device, entry)
                 have.discard(entry)
             bridge = socket.if_nametoindex(spec.bridge)
             present = self._virtual_ips(bridge)
@@ -405,7 +408,7 @@ class Overlays:
             self._ip.fdb("replace", ifindex=device, lladdr=entry.mac, flags=ON_BRIDGE, state=STATIC)
 
     def _delete(self, device: int, entry: Entry) -> None:
-        """Delete an entry. One that `_add` has replaced is not found, which is fine."""
+        """Delete an entry. An FDB entry that `_add` has replaced is not found, which is fine."""
         with ignoring_not_found():
             if entry.kind is Kind.NEIGHBOUR:
                 self._ip.neigh("del", ifindex=device, dst=entry.target, lladdr=entry.mac)
