@@ -27,7 +27,7 @@ def do(network: NodeNetwork, call: dict[str, Any]) -> Any:
     if call["do"] == "apply":
         message = SessionMessage.FromString(base64.b64decode(call["message"]))
         started, used = time.monotonic(), time.process_time()
-        problems = network.apply(message.set)
+        problems = network.apply(message.set, confirmed=message.full)
         took = {"seconds": time.monotonic() - started, "cpu_s": time.process_time() - used}
         return {"problems": [str(problem) for problem in problems], **took}
     if call["do"] == "key":

@@ -106,11 +106,18 @@ def test_datagrams_follow_the_current_endpoints(cluster: Cluster) -> None:
         node.run_alongside(node.idle(task), ["python3", "-c", ANSWER_UDP, task.task_id])
     targets = ("127.0.0.1", n1.host.address, n2.host.address)
     assert [ask_udp(n1, address, 9053, tries=2) for address in targets] == ["nobody"] * 3
+    n1.sh(f"conntrack -I -p udp -s 10.128.2.31 -d 192.0.2.1 --sport 1 --dport 9053 -t 60 --src-nat {n1.host.address}")
+    n2.stop()  # it learns of the endpoint with its first assignments, as after a reboot
     cluster.world.serving(tasks[1], serving=True)
     cluster.apply()
+    assert "dport=9053" in n1.sh("conntrack -L -d 192.0.2.1"), "a container's flow to that port of another machine"
     assert [ask_udp(n1, address, 9053) for address in targets] == ["u2"] * 3
     cluster.world.serving(tasks[0], serving=True)
     cluster.world.remove(tasks[1])
+    with n1.failing("nft"):
+        assert n1.apply(cluster.world)["problems"]
+        assert ask_udp(n1, n1.host.address, 9053, tries=1) == "nobody"  # the old rules lead it to u2 again
+    n1.invalidate()
     cluster.apply()
     assert [ask_udp(n1, address, 9053) for address in targets] == ["u1"] * 3
 

@@ -91,6 +91,8 @@ def test_a_starting_worker_drops_connections_to_removed_endpoints(cluster: Clust
     n1.stop()
     assert f"src={web[1].address}" in n1.sh("conntrack -L -d 10.128.1.100")
     cluster.world.remove(web[1])
+    n1.apply(cluster.world, confirmed=False)  # what it has saved may lack an endpoint that serves
+    assert f"src={web[1].address}" in n1.sh("conntrack -L -d 10.128.1.100")
     cluster.apply()
     assert f"src={web[1].address}" not in n1.sh("conntrack -L -d 10.128.1.100")
 

@@ -125,7 +125,7 @@ class FakeNetwork:
     port_watch: PortWatch | None = None
     condition: NodeDescription = field(default_factory=NodeDescription)
 
-    def apply(self, assignments: Iterable[Assignment]) -> Sequence[Any]:
+    def apply(self, assignments: Iterable[Assignment], *, confirmed: bool) -> Sequence[Any]:
         items = list(assignments)
         self.networks = {item.network.network_id for item in items if item.HasField("network")}
         self.log.append(f"apply {len(items)}")

@@ -25,7 +25,7 @@ _ORIGINAL, _REPLY, _STATUS, _ZONE = 1, 2, 3, 18  # of a connection
 _ADDRESSES, _PORTS = 1, 2  # of each of its directions
 _IPV4_SOURCE, _IPV6_SOURCE = 1, 3
 _PROTOCOL, _DESTINATION_PORT = 1, 3
-_DESTINATION_NAT = 1 << 5  # in its status
+_SOURCE_NAT, _DESTINATION_NAT = 1 << 4, 1 << 5  # in its status
 
 _Connection = dict[int, bytes]
 
@@ -36,10 +36,23 @@ def forget(family: Family, addresses: Collection[str]) -> None:
         _delete(family, packed, lambda connection: _endpoint(connection) in packed)
 
 
-def forget_udp_port(family: Family, port: int) -> None:
-    """Delete the entries of a published port, for clients that kept sending while it had no endpoint."""
-    wanted = {_PROTOCOL: bytes([socket.IPPROTO_UDP]), _DESTINATION_PORT: port.to_bytes(2)}.items()
-    _delete(family, [port.to_bytes(2)], lambda one: wanted <= attributes(attributes(one[_ORIGINAL])[_PORTS]).items())
+def forget_udp_ports(family: Family, ports: Collection[int], endpoints: Collection[str]) -> None:
+    """Delete the entries of published ports, for clients that kept sending while these had no endpoint.
+
+    Flows that reach one of `endpoints` stay, and so do those of containers to the same port of other machines.
+    """
+    if not ports:
+        return
+    wanted, served = {port.to_bytes(2) for port in ports}, {ip_address(address).packed for address in endpoints}
+
+    def is_stale(connection: _Connection) -> bool:
+        sent = attributes(attributes(connection[_ORIGINAL])[_PORTS])
+        if sent[_PROTOCOL][0] != socket.IPPROTO_UDP or sent[_DESTINATION_PORT] not in wanted:
+            return False
+        is_outbound = int.from_bytes(connection[_STATUS]) & (_SOURCE_NAT | _DESTINATION_NAT) == _SOURCE_NAT
+        return not is_outbound and _endpoint(connection) not in served
+
+    _delete(family, wanted, is_stale)
 
 
 def orphans(family: Family, subnets: Iterable[str], known: frozenset[str]) -> set[str]:

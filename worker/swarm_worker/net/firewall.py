@@ -61,15 +61,18 @@ class Firewall:
             if full:
                 self._guards[family].verify()
 
-    def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> None:
-        """Write all other rules; with `full`, also those that another program changed."""
+    def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> bool:
+        """Write all other rules; with `full`, also those that another program changed.
+
+        Returns whether new connections now go where the plan says.
+        """
         if self._underlay is IPV4 and has_ipv6():
             steps.run(self._guards[IPV6].apply, guard.Ipv6Guard(self._cluster_ports))
             if full:
                 steps.run(self._guards[IPV6].verify)
-        for family, routing in self._routing.items():
-            routing.apply(plan.of_family(family), steps, full=full)
+        routed = [routing.apply(plan.of_family(family), steps, full=full) for family, routing in self._routing.items()]
         steps.run(partial(self._port_guard.update, plan, full=full) if plan.networks else self._port_guard.remove)
+        return all(routed)
 
     def leave(self) -> None:
         """Remove the guard, when the node has no VXLAN device any more. Raises CommandError."""
@@ -92,19 +95,20 @@ class _Routing:
         self._networks: frozenset[str] | None = None  # None: those of an earlier worker, perhaps
         self.engine_rules_lost = False
 
-    def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> None:
+    def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> bool:
+        """Whether all tables were written."""
         networks = frozenset(plan.networks)
         if not networks:
-            if networks != self._networks:
-                steps.run(self._remove)
-            return
+            return networks == self._networks or steps.run(self._remove)
+        written = True
         for table, rules_of in self._tables:
-            steps.run(table.apply, rules_of(plan))
+            written &= steps.run(table.apply, rules_of(plan))
             if full:
                 steps.run(table.verify)
         if full or networks != self._networks:  # the engine sorts its chains again when it creates a network
             steps.run(self._pass_other_firewalls)
             self._networks = networks
+        return written
 
     def _pass_other_firewalls(self) -> None:
         engine_has_rules = forwarding.pass_other_firewalls(self._family)

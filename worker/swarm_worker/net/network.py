@@ -20,7 +20,6 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
-from ipaddress import ip_network
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -33,13 +32,12 @@ from swarm_api.objects_pb2 import NetworkFaults, NodeDescription, PlainContainer
 from swarm_api.spec.networks import PARENT_OPTION
 from swarm_api.tunnel_addresses import tunnel_address
 
-from swarm_worker.net import conntrack, ingress, sysctl
+from swarm_worker.net import ingress, sysctl
 from swarm_worker.net.dns.names import zones_of
 from swarm_worker.net.dns.process import ResolverProcess
-from swarm_worker.net.dns.zones import is_in
 from swarm_worker.net.engine_networks import Attachment, EngineNetwork, EngineNetworks, NetworkDriver
 from swarm_worker.net.errors import KeyFileError, NetworkError, Problem
-from swarm_worker.net.families import FAMILIES, Family, family_of
+from swarm_worker.net.families import FAMILIES, family_of
 from swarm_worker.net.faults import LastingFaults
 from swarm_worker.net.firewall import Firewall
 from swarm_worker.net.firewall_watch import FirewallWatch
@@ -49,6 +47,7 @@ from swarm_worker.net.ipv6_transit import Ipv6Transit
 from swarm_worker.net.overlay_keys import OverlayKeys
 from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, is_plain_name, mac_of, make_plan
 from swarm_worker.net.port_watch import PortWatch
+from swarm_worker.net.stale_connections import StaleConnections
 from swarm_worker.net.steps import Steps
 from swarm_worker.net.tunnels import tunnels_of
 from swarm_worker.net.wireguard_support import missing_support
@@ -97,6 +96,8 @@ class NodeNetwork:
         self._settings = sysctl.MachineSettings(run_dir / "sysctls.json")
         self._ipv6_transit = Ipv6Transit(NodePaths(state_dir).no_router_mark)
         self._resolver = ResolverProcess(run_dir, state_dir / "log" / "resolver.log", resolv_conf)
+        self._stale_connections = [StaleConnections(family) for family in FAMILIES]
+        self._confirmed = False
         self._lock = threading.Lock()
         self._plan: NetworkPlan | None = None
         self._ready: frozenset[str] = frozenset()
@@ -110,12 +111,12 @@ class NodeNetwork:
         self._reconcile_at = float("-inf")
         self._retry_delay_s = MIN_RETRY_DELAY_S
 
-    def apply(self, assignments: Iterable[Assignment]) -> list[Problem]:
+    def apply(self, assignments: Iterable[Assignment], *, confirmed: bool) -> list[Problem]:
         """Make the node's networking equal to the complete set of assignments; return what failed.
 
         Never raises for failures of the system.  Call it after every change, and every few seconds without one: then it
         only compares, retries what failed, and sometimes reads everything back.  An empty set removes all networks
-        except those that containers are still attached to.
+        except those that containers are still attached to.  `confirmed`: the set is a leader's, not a saved one.
         """
         with self._lock:
             plan = make_plan(assignments, self._node_id, self._cluster_ports, self._underlay, self._plan)
@@ -123,7 +124,8 @@ class NodeNetwork:
             if self._wireguard is not None:  # what fails here is tried again, and reported, with everything else
                 full |= self._wireguard.is_lost or not Steps().run(self._wireguard.reopen_stuck, self._clock())
             self._is_invalid = False
-            if full or plan != self._plan or self._leaving or not self._firewall.is_current(plan):
+            is_news, self._confirmed = plan != self._plan or confirmed != self._confirmed, confirmed
+            if full or is_news or self._leaving or not self._firewall.is_current(plan):
                 self._problems = self._carry_out(plan, full=full)
             self._faults = self._lasting_faults.update(
                 self._clock(), plan.network_ids, self._ready, engine_rules_lost=self._firewall.engine_rules_lost
@@ -213,13 +215,13 @@ class NodeNetwork:
                 steps.run(self._ensure_macvlan, macvlan, network_id=macvlan.network_id)
             made = {network.network_id for network in plan.macvlans} | {spec.network_id for spec, _ in connected}
             self._ready = frozenset(filter(self._engine_networks.is_current, made))
-            self._firewall.apply(plan, steps, full=full)
+            routed = self._firewall.apply(plan, steps, full=full)
             for family in FAMILIES:
                 if made.intersection(plan.of_family(family).networks):
                     steps.run(self._settings.ensure, family)
             steps.run(self._publish_names, plan)
-            for family in FAMILIES:
-                steps.run(_drop_stale_connections, self._plan, plan, family)
+            for stale in self._stale_connections:
+                steps.run(partial(stale.drop, plan, confirmed=self._confirmed, routed=routed))
             if overlays:
                 for spec, underlay in connected:
                     steps.run(overlays.prune, spec, underlay, network_id=spec.network_id)
@@ -363,25 +365,6 @@ class NodeNetwork:
             steps.run(overlays.remove, device)
         for network_id in before - plan.network_ids:
             overlays.forget(network_id)
-
-
-def _drop_stale_connections(old: NetworkPlan | None, new: NetworkPlan, family: Family) -> None:
-    """Drop tracked connections to endpoints that are gone, and to UDP ports that had no endpoint until now."""
-    plan = new.of_family(family)
-    known = frozenset(e.address for network in plan.networks.values() for e in network.endpoints)
-    if old is None:
-        parts = (part for n in new.networks.values() for part in (n.attachable_range, n.ipv6(n.attachable_range)))
-        plain = [ip_network(part) for part in parts if part]
-        orphans = conntrack.orphans(family, (network.subnet for network in plan.networks.values()), known)
-        conntrack.forget(family, [orphan for orphan in orphans if not is_in(orphan, plain)])
-        return
-    before = old.of_family(family)
-    had = {e.address for key, network in before.networks.items() for e in network.endpoints if key in plan.networks}
-    conntrack.forget(family, sorted(had - known))
-    served_before = {(port.protocol, port.published_port) for port in before.ports if port.targets}
-    for port in plan.ports:
-        if port.protocol == "udp" and port.targets and ("udp", port.published_port) not in served_before:
-            conntrack.forget_udp_port(family, port.published_port)
 
 
 def _plain_containers(containers: Iterable[Attachment]) -> Iterator[PlainContainer]:

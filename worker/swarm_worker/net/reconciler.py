@@ -38,8 +38,8 @@ class Network(Protocol):
     def port_watch(self) -> PortWatch | None:
         """Notices when a container comes or goes; None when there is nothing to notice."""
 
-    def apply(self, assignments: Iterable[Assignment]) -> Sequence[Problem]:
-        """Make the node's networking equal to the complete current set."""
+    def apply(self, assignments: Iterable[Assignment], *, confirmed: bool) -> Sequence[Problem]:
+        """Make the node's networking equal to the complete current set; `confirmed`: a leader has sent it."""
 
     def invalidate(self) -> None:
         """Read everything back at the next apply()."""
@@ -189,7 +189,9 @@ class NetworkReconciler:
         generation, items = self._assignments.generation, list(self._assignments.items.values())
         received = self._assignments.received
         changed_at_s, self._changed_at_s = self._changed_at_s, None
-        work = asyncio.ensure_future(asyncio.to_thread(self._network.apply, items))
+        work = asyncio.ensure_future(
+            asyncio.to_thread(self._network.apply, items, confirmed=self._assignments.confirmed)
+        )
         _done, pending = await asyncio.wait([work], timeout=STOP_TIMEOUT_S)
         if pending:
             log.warning("networking is slow; tasks are stopped without waiting for it", generation=generation)

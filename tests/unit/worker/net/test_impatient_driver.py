@@ -37,7 +37,7 @@ def test_changes_pass_a_call_that_hangs_and_all_is_checked_when_it_has_ended() -
         def hurry(self, retry: Callable[[], object] | None) -> None:
             driver.hurry(retry)
 
-        def apply(self, assignments: Iterable[Assignment]) -> list[Problem]:
+        def apply(self, assignments: Iterable[Assignment], *, confirmed: bool) -> list[Problem]:
             self.log.append(f"found {Steps().get(driver.network_ids)}")
             return []
 

@@ -86,9 +86,9 @@ def test_the_listener_learns_that_networking_is_late_and_when_it_is_done(monkeyp
     lateness: list[bool] = []
 
     class Slow(FakeNetwork):
-        def apply(self, assignments: Iterable[Assignment]) -> Sequence[Any]:
+        def apply(self, assignments: Iterable[Assignment], *, confirmed: bool) -> Sequence[Any]:
             has_event.wait(15)
-            return super().apply(assignments)
+            return super().apply(assignments, confirmed=confirmed)
 
     def listen(event: NetworksApplied) -> None:
         lateness.append(event.is_late)
@@ -128,10 +128,10 @@ def test_what_another_program_changes_during_a_repair_is_repaired_too() -> None:
     watch = FakeWatch()
 
     class Disturbed(FakeNetwork):
-        def apply(self, assignments: Iterable[Assignment]) -> Sequence[Any]:
+        def apply(self, assignments: Iterable[Assignment], *, confirmed: bool) -> Sequence[Any]:
             if len(self.log) == 1:
                 os.write(watch.writer, b"!")
-            return super().apply(assignments)
+            return super().apply(assignments, confirmed=confirmed)
 
     async def scenario() -> None:
         network = Disturbed()
@@ -149,10 +149,10 @@ def test_a_flush_in_the_middle_of_an_ordinary_change_is_repaired() -> None:
     watch = FakeWatch()
 
     class Disturbed(FakeNetwork):
-        def apply(self, assignments: Iterable[Assignment]) -> Sequence[Any]:
+        def apply(self, assignments: Iterable[Assignment], *, confirmed: bool) -> Sequence[Any]:
             if not self.log:
                 os.write(watch.writer, b"!x")
-            return super().apply(assignments)
+            return super().apply(assignments, confirmed=confirmed)
 
     async def scenario() -> None:
         network = Disturbed(firewall_watch=watch)
