@@ -25,6 +25,7 @@ from swarm_cli.errors import CliError, InputError
 from swarm_cli.render.output import echo
 
 _BLOCK = tarfile.BLOCKSIZE
+_END = bytes(2 * _BLOCK)  # of an archive
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +84,7 @@ def packed(path: str, name: str, *, follow: bool, keep_owner: bool) -> Iterator[
             yield info.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")
             if info.isreg():
                 yield from _content(file, info.size)
-    yield bytes(2 * _BLOCK)
+    yield _END
 
 
 def _entries(path: str, name: str, *, follow: bool) -> Iterator[tuple[str, str]]:
@@ -146,6 +147,19 @@ class _Chunks(io.RawIOBase):
         while self.read(min(position - self._position, CHUNK_BYTES)):
             continue
         return self._position
+
+
+def complete(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """The chunks of a container's archive; CliError after the last one, unless that ends the archive.
+
+    An engine that cannot read a file just stops, and tar takes an archive that stops between two files for complete.
+    """
+    end = b""
+    for chunk in chunks:
+        end = (end + chunk[-len(_END) :])[-len(_END) :]
+        yield chunk
+    if end != _END:
+        raise CliError("The container's archive is damaged (its end is missing); copy it again.")
 
 
 def top_entry(path: str) -> str:

@@ -194,12 +194,15 @@ def test_cp_of_a_parent_folder_stays_in_the_target(
     assert (files(web.root / "srv"), (web.root / "css").exists()) == ({"site/css/a.css": "body"}, False)
 
 
-@pytest.mark.parametrize("size", [0, 100, 514], ids=["nothing", "in the header", "in the file"])
-def test_an_archive_that_breaks_off_is_not_called_a_bug(size: int, web: Container, swarm: Run) -> None:
+@pytest.mark.parametrize("target", [".", "-"])
+@pytest.mark.parametrize(
+    "size", [0, 100, 514, 1024, 1100], ids=["nothing", "in a header", "in a file", "between files", "in a later header"]
+)
+def test_an_archive_that_breaks_off_is_called_damaged(size: int, target: str, web: Container, swarm: Run) -> None:
     entry = tarfile.TarInfo("motd")
     entry.size = 5
-    web.archive = (entry.tobuf() + b"hello")[:size]
-    done = swarm("cp", "web:/etc/motd", ".")
+    web.archive = (2 * (entry.tobuf() + b"hello".ljust(tarfile.BLOCKSIZE, b"\0")))[:size]
+    done = swarm("cp", "web:/etc/motd", target)
     assert (done.code, "The container's archive is damaged" in done.err) == (1, True), done.err
 
 
