@@ -39,7 +39,7 @@ def log_options(command: _Command) -> _Command:
         click.option("--no-prefix", is_flag=True, help="Do not prefix lines with the task name."),
         click.option("--raw", is_flag=True, help="Do not escape control characters on a terminal."),
         click.option("--details", is_flag=True, help="Show extra attributes from the logging driver."),
-        filter_option(("stream", "node", "slot"), has_short=False),
+        filter_option(("stream", "node", "slot"), has_short=False, example="stream=stderr"),
         format_option,
     )
     for option in reversed(options):

@@ -84,6 +84,8 @@ def ps(names: tuple[str, ...], **options: Any) -> None:
 @log_options
 def logs(names: tuple[str, ...], **options: Any) -> None:
     """Print the Raftswarm logs of nodes."""
+    if options["details"] or options["filters"].keys() & {"stream", "slot"}:
+        raise click.UsageError("--details and the filters stream and slot are for the logs of tasks; leave them out")
     show_logs(current(), LogSelection(nodes=names), **options)
 
 

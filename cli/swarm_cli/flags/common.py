@@ -85,8 +85,9 @@ def list_options(*known: str, has_short: bool = True) -> Callable[[_Command], _C
     return decorate
 
 
-def filter_option(known: Sequence[str], *, has_short: bool = True) -> Callable[[_Command], _Command]:
+def filter_option(known: Sequence[str], *, has_short: bool = True, example: str = "") -> Callable[[_Command], _Command]:
     """`--filter KEY=VALUE`, which may be repeated; the command receives {key: [values]}."""
+    such_as = f", such as {example}" if example else ""
 
     def parse(ctx: click.Context, param: click.Parameter, values: tuple[str, ...]) -> dict[str, list[str]]:
         del ctx, param
@@ -94,7 +95,8 @@ def filter_option(known: Sequence[str], *, has_short: bool = True) -> Callable[[
         for text in values:
             key, equals, value = text.partition("=")
             if key not in known or not equals:
-                raise click.BadParameter(f"{text!r} is not a filter; write KEY=VALUE with one of: {', '.join(known)}")
+                keys = ", ".join(known)
+                raise click.BadParameter(f"{text!r} is not a filter; write KEY=VALUE with one of: {keys}{such_as}")
             filters.setdefault(key, []).append(value)
         return filters
 
@@ -104,7 +106,7 @@ def filter_option(known: Sequence[str], *, has_short: bool = True) -> Callable[[
         multiple=True,
         callback=parse,
         metavar="KEY=VALUE",
-        help=f"Filter by {', '.join(known)}.",
+        help=f"Filter by {', '.join(known)}{such_as}.",
     )
 
 
