@@ -41,6 +41,18 @@ def test_history_tells_why_a_task_was_replaced(cluster: ServedCluster, swarm: Ru
     assert "exit code 1" in swarm("service", "ps", "web").out, "the same words as in the events"
 
 
+def test_a_mistyped_name_gets_a_suggestion(cluster: ServedCluster, swarm: Run) -> None:
+    web(cluster)
+    done = swarm(*history(cluster), "--filter", "service=wbe,web,removed", "--filter", "node=1n,n1")
+    assert (done.code, done.err.splitlines()) == (
+        0,
+        [
+            "Warning: There is no service 'wbe' now; did you mean 'web'?",
+            "Warning: There is no node '1n' now; did you mean 'n1'?",
+        ],
+    )
+
+
 def test_without_since_only_what_comes_is_shown(cluster: ServedCluster, swarm: Run) -> None:
     cluster.when_watched.append(lambda: web(cluster))
     done = swarm("events", "--limit", "2")
