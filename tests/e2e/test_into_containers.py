@@ -62,6 +62,10 @@ def test_many_connections_reach_a_port_that_is_not_published(web: Swarm) -> None
         assert port is not None
         fetch = f"for i in $(seq 20); do curl -s http://127.0.0.1:{port[1]}/ & done; wait"
         assert host.run(["sh", "-c", fetch]).stdout == "hello\n" * 20
+    with Command(host, "swarm-cli", "port-forward", "web", "18081:8081") as forwarding:
+        forwarding.wait_for_output()
+        assert host.run(["curl", "-s", "http://127.0.0.1:18081/"], check=False).returncode
+        web.wait(lambda: "nothing listens there" in forwarding.errors, "the reason", ENDS_WITHIN_S)
 
 
 def services(swarm: Swarm) -> str:

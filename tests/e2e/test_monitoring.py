@@ -104,3 +104,16 @@ def test_the_documented_commands_make_a_token_and_read_with_it(swarm: Swarm, hos
         assert "raftswarm_raft_leads" not in hosts[1].run(read).stdout, "n2 still has the old token"
     finally:
         hosts[0].run(["sh", "-c", PREPARE, TOKEN], stdin=SETTINGS)
+
+
+def test_latencies_are_measured(swarm: Swarm, hosts: list[Host]) -> None:
+    swarm.cli("service", "create", "--name", "timed", "--mode", "global", "--init", "busybox:local", "sleep", "1000")
+    manager = READ_METRICS.replace("10.0.0.1", hosts[0].address)
+    for read, histograms in (
+        (manager, ("task_scheduling_duration", "raft_commit_duration", "event_loop_lag")),
+        (manager.replace("9378", "9377"), ("worker_network_programming_duration", "event_loop_lag")),
+    ):
+        metrics = hosts[0].run(["sh", "-c", read]).stdout
+        for histogram in histograms:
+            assert re.search(rf"^raftswarm_{histogram}_seconds_count [1-9]", metrics, re.MULTILINE), histogram
+    swarm.cli("service", "rm", "timed")
