@@ -13,7 +13,7 @@ from swarm_api.addresses import split_address
 from swarm_api.files.atomic_file import write_private
 from swarm_api.naming import ROLE_MANAGER
 
-_NAME = "node.json"
+NODE_FILE_NAME = "node.json"
 
 
 class NodeFileError(ValueError):
@@ -52,7 +52,7 @@ class NodeFile:
 
         Raises OSError when it may not be read, and NodeFileError when it is damaged.
         """
-        path = folder / _NAME
+        path = folder / NODE_FILE_NAME
         try:
             data = json.loads(path.read_text())
             return NodeFile(
@@ -72,17 +72,17 @@ class NodeFile:
     def save(self, folder: Path) -> None:
         """Write `node.json`, durably: without it a node that lost power would not be one any more."""
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_private(folder / _NAME, json.dumps(asdict(self), indent=1).encode() + b"\n")
+        write_private(folder / NODE_FILE_NAME, json.dumps(asdict(self), indent=1).encode() + b"\n")
 
     @staticmethod
     def exists(folder: Path) -> bool:
         """Whether this machine is a node, however damaged its file may be."""
-        return (folder / _NAME).exists()
+        return (folder / NODE_FILE_NAME).exists()
 
     @staticmethod
     def remove(folder: Path) -> None:
         """Make the machine stop being a node."""
-        (folder / _NAME).unlink(missing_ok=True)
+        (folder / NODE_FILE_NAME).unlink(missing_ok=True)
 
 
 def _text(value: object, *, may_be_empty: bool = False) -> str:

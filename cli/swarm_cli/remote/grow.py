@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from swarm_api.client.access import parse_addresses
 from swarm_api.client.client import Client
 from swarm_api.client.readiness import what_is_missing
+from swarm_api.node_file import NODE_FILE_NAME
 from swarm_api.releases import Release
 from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import NodeRole
@@ -20,7 +21,7 @@ from swarm_cli.remote.plan import Plan, Say, Step
 
 _USUAL_MANAGERS = 3
 _TOKEN_VALID_S = 600
-_IS_NODE = f"[ -e {CREATOR_FILE.with_name('node.json')} ]"
+_IS_NODE = f"[ -e {CREATOR_FILE.with_name(NODE_FILE_NAME)} ]"
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from typing import Self
 import click
 from swarm_api.addresses import is_ip
 from swarm_api.defaults import SYSTEMD_UNIT
+from swarm_api.node_file import NODE_FILE_NAME
 from swarm_api.node_paths import NodePaths
 
 from swarm_cli.errors import LoginError, MachineError, MachinesError
@@ -45,7 +46,7 @@ echo "daemon_stopped=$([ -d /run/systemd/system ] && unit is-enabled && ! unit i
 echo "manager_runs=$(grep -qs ' {NodePaths().manager_socket}$' /proc/net/unix && echo yes)"
 echo "locked=$(ls {NodePaths().locked_mark})"
 echo "creator=$(cat {CREATOR_FILE})"
-echo "node=$(tr -d '\\n' <{NodePaths().node_dir}/node.json)"
+echo "node=$(tr -d '\\n' <{NodePaths().node_dir / NODE_FILE_NAME})"
 """
 #: Runs a script to its end even if the connection breaks: it neither reads from it nor writes to it meanwhile.  The
 #: lock has the next survey wait for that end; only root may open it, because any reader could hold it.
