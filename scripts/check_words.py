@@ -19,7 +19,8 @@ EXEMPT = (
     "docs/decisions/*",  # records of their time
     "*_pb2*",
 )
-NAMES = r"""["'`./\\]"""  # next to one of these, a word is a name: the user "nobody"
+#: A word in quotes, in a path or with a dot between it and another is a name: the user "nobody".
+NAME_BEFORE, NAME_AFTER = r"""(?<!["'`./\\])|(?<=\"\"\")""", r"""(?!['`/\\]|"(?!"")|\.\w)"""
 LINK_TARGET = re.compile(r"\]\([^)]*\)")
 
 
@@ -33,7 +34,7 @@ def read_table(glossary: str) -> dict[str, str]:
 def find(lines: str, table: Mapping[str, str]) -> Iterator[tuple[int, str]]:
     """The number of each line that has such a phrase, with the phrase.  `a_name` in code has words, too."""
     phrases = "|".join(map(re.escape, table))
-    pattern = re.compile(rf"(?<!{NAMES})\b({phrases})\b(?!{NAMES})", re.IGNORECASE)
+    pattern = re.compile(rf"(?:{NAME_BEFORE})(?<!there )\b({phrases})\b{NAME_AFTER}", re.IGNORECASE)
     for number, line in enumerate(lines.splitlines(), start=1):
         for match in pattern.finditer(LINK_TARGET.sub("]", line).replace("_", " ")):
             yield number, match.group(1).lower()

@@ -42,7 +42,7 @@ def kill(stage: Stage) -> None:
 
 
 def unseen_kill(stage: Stage) -> None:
-    """kill -9 of an endpoint whose engine hangs, and so tells nobody."""
+    """kill -9 of an endpoint whose engine hangs, and so tells no one."""
     host = stage.victim()
     container = stage.containers.serving(WEB, host.name)[0]
     with stage.outage(Change.ENGINE_HANGS, [host.name]), host.engine.frozen():

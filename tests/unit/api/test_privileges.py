@@ -47,7 +47,7 @@ def test_what_baseline_refuses(container: dict[str, object], named: str) -> None
 
 
 def test_the_node_s_network_is_a_privilege() -> None:
-    """Whoever has it reaches what listens on 127.0.0.1 of the node."""
+    """Anyone who has it reaches what listens on 127.0.0.1 of the node."""
     host = TaskSpec(networks=[NetworkAttachmentConfig(target="host")])
     assert privileges(host, BASELINE) == ["network_mode host"]
     assert privileges(host, PRIVILEGED) == []

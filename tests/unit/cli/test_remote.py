@@ -109,7 +109,7 @@ def test_a_printed_command_runs_exactly_its_script(program: Program, machine: Ma
 
 
 def test_no_other_user_can_hold_up_a_change(program: Program, machine: Make, tmp_path: Path) -> None:
-    """Whoever can read a file can lock it."""
+    """Anyone who can read a file can lock it."""
     program("ssh", f'for last; do :; done; umask 022; exec sh -c "$(printf %s "$last" | sed s,/run/,{tmp_path}/,g)"')
     machine().change(f"cat >{tmp_path}/made", "token")
     modes = [(tmp_path / name).stat().st_mode & 0o777 for name in ("raftswarm-setup.lock", "made")]

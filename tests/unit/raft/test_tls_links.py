@@ -23,7 +23,7 @@ POLLS = 5000
 
 
 class Recorder:
-    """A LinkHandler that notes what it is told."""
+    """A LinkHandler that notes what it receives."""
 
     def __init__(self) -> None:
         self.up: list[str] = []

@@ -98,7 +98,7 @@ async def test_a_node_moves_and_says_so(lost: Machine, cluster: Cluster, tmp_pat
 
 
 async def test_the_same_order_again_is_no_mistake(lost: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever gave it did not learn what became of it, or the node has moved by itself meanwhile."""
+    """Its sender did not learn what became of it, or the node has moved by itself meanwhile."""
     monkeypatch.setattr(lifecycle, "CONNECT_S", 0.05)
     assert not (await lost.control.Rejoin(RejoinRequest(advertise_address="127.0.0.1:7777"), timeout=20)).connected
 
