@@ -7,7 +7,8 @@ from swarm_api.objects_pb2 import Node, Task, TaskStatus, Volume, VolumeMove
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY, TaskState
 
-LEFT = "It left the cluster."  # the message of such a node's status
+#: The message of such a node's status.  It is stored and compared: another wording would break the clusters that exist.
+LEFT = "It left the cluster."
 
 #: Tasks in these states have no running container and never will have one again.
 #: The managers' state machine uses this set: with another one, it would make another state from the same log.
@@ -24,7 +25,7 @@ TERMINAL: frozenset[int] = frozenset(
 #: Desired states of tasks that should run.
 WANTED: frozenset[int] = frozenset({TaskState.TASK_STATE_READY, TaskState.TASK_STATE_RUNNING})
 
-#: The worker's message for a task that failed because of its health check.
+#: The worker's message for a task that failed because of its health check.  Stored and compared, like LEFT.
 UNHEALTHY = "unhealthy"
 
 _WAITING_FOR = {

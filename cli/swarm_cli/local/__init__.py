@@ -1,4 +1,4 @@
 """This machine: the node's daemon, files that the user names, and passphrases.
 
-Imports render, the session and the errors; commands import it.
+Imports render, the session and the errors.
 """

@@ -1,6 +1,6 @@
 """Compose files: `load` reads them as a Project, `convert` turns it into the request that deploys it.
 
-Imports specs and syntax of swarm_api, and nothing of the command line: web page and Python client share it.
+Imports spec, syntax, files and text of swarm_api, and nothing of the command line: all clients share it.
 """
 
 #: More are not looked for: aliases can repeat a mistake without end.
