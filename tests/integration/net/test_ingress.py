@@ -120,6 +120,11 @@ def test_datagrams_follow_the_current_endpoints(cluster: Cluster) -> None:
     n1.invalidate()
     cluster.apply()
     assert [ask_udp(n1, address, 9053) for address in targets] == ["u1"] * 3
+    n2.sh("nft delete table ip sw_ing; conntrack -F")
+    assert ask_udp(n1, n2.host.address, 9053, tries=1) == "nobody"
+    n2.invalidate()
+    cluster.apply()
+    assert ask_udp(n1, n2.host.address, 9053) == "u1"
 
 
 def test_a_port_conflict_with_a_program_of_the_node_is_reported(cluster: Cluster, web: list[Endpoint]) -> None:

@@ -39,7 +39,7 @@ def forget(family: Family, addresses: Collection[str]) -> None:
 def forget_udp_ports(family: Family, ports: Collection[int], endpoints: Collection[str]) -> None:
     """Delete the entries of published ports, for clients that kept sending while these had no endpoint.
 
-    Flows that reach one of `endpoints` stay, and so do those of containers to the same port of other machines.
+    Translated flows stay: they have an endpoint, or leave a container.  So do those to the address of an endpoint.
     """
     if not ports:
         return
@@ -49,8 +49,8 @@ def forget_udp_ports(family: Family, ports: Collection[int], endpoints: Collecti
         sent = attributes(attributes(connection[_ORIGINAL])[_PORTS])
         if sent[_PROTOCOL][0] != socket.IPPROTO_UDP or sent[_DESTINATION_PORT] not in wanted:
             return False
-        is_outbound = int.from_bytes(connection[_STATUS]) & (_SOURCE_NAT | _DESTINATION_NAT) == _SOURCE_NAT
-        return not is_outbound and _endpoint(connection) not in served
+        is_translated = int.from_bytes(connection[_STATUS]) & (_SOURCE_NAT | _DESTINATION_NAT)
+        return not is_translated and _endpoint(connection) not in served
 
     _delete(family, wanted, is_stale)
 

@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 from itertools import islice
+from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -108,7 +109,7 @@ class NodeNetwork:
         self._faults = NetworkFaults()
         self._path_mtu = path_mtu(())
         self._is_invalid = True
-        self._reconcile_at = float("-inf")
+        self._reconcile_at = -inf
         self._retry_delay_s = MIN_RETRY_DELAY_S
 
     def apply(self, assignments: Iterable[Assignment], *, confirmed: bool) -> list[Problem]:
@@ -120,10 +121,13 @@ class NodeNetwork:
         """
         with self._lock:
             plan = make_plan(assignments, self._node_id, self._cluster_ports, self._underlay, self._plan)
-            full = self._is_invalid or self._clock() >= self._reconcile_at
+            was_invalid, self._is_invalid = self._is_invalid, False
+            if was_invalid:
+                for stale in self._stale_connections:
+                    stale.invalidate()
+            full = was_invalid or self._clock() >= self._reconcile_at
             if self._wireguard is not None:  # what fails here is tried again, and reported, with everything else
                 full |= self._wireguard.is_lost or not Steps().run(self._wireguard.reopen_stuck, self._clock())
-            self._is_invalid = False
             is_news, self._confirmed = plan != self._plan or confirmed != self._confirmed, confirmed
             if full or is_news or self._leaving or not self._firewall.is_current(plan):
                 self._problems = self._carry_out(plan, full=full)
@@ -256,7 +260,7 @@ class NodeNetwork:
         """Set when everything is read back next: soon after a failure, later each time that it persists."""
         now = self._clock()
         if steps.problems:
-            self._reconcile_at = now + self._retry_delay_s
+            self._reconcile_at = min(now + self._retry_delay_s, inf if full else self._reconcile_at)
             self._retry_delay_s = min(self._retry_delay_s * 2, RECONCILE_INTERVAL_S)
         elif full:
             self._reconcile_at = now + RECONCILE_INTERVAL_S

@@ -17,6 +17,10 @@ class StaleConnections:
         self._udp_ports: frozenset[int] = frozenset()  # published ones whose clients have an endpoint
         self._has_orphans = True  # connections to endpoints that only an earlier process knew
 
+    def invalidate(self) -> None:
+        """The rules may have been gone for a while, so that clients of all UDP ports found no endpoint."""
+        self._udp_ports = frozenset()
+
     def drop(self, whole: NetworkPlan, *, confirmed: bool, routed: bool) -> None:
         """Drop connections to endpoints that are gone, and to UDP ports that had no endpoint until now.
 
