@@ -11,7 +11,7 @@ from swarm_api.containers_pb2 import PathStat
 
 from swarm_cli.actions.process import choose_task, get_task
 from swarm_cli.errors import CliError, InputError
-from swarm_cli.local.archives import Place, complete, local_place, packed, placed, read_stdin, top_entry, unpack
+from swarm_cli.local.archives import Place, local_place, packed, pass_on, placed, read_stdin, top_entry, unpack
 from swarm_cli.session import current
 
 _MAX_LINKS = 20
@@ -77,10 +77,8 @@ def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bo
     if own_name == "." and Place(path).parts[1] != ".":
         path = "/."  # the engine's archive of "/" has absolute names
     found, chunks = containers.get_archive(task_id, path)
-    chunks = complete(chunks)
     if target == "-":
-        for chunk in chunks:
-            sys.stdout.buffer.write(chunk)
+        pass_on(chunks, sys.stdout.buffer.write)
         return
     source = Place(path, is_folder=found.is_folder)
     folder, new_name = placed(source, local_place(target))

@@ -14,7 +14,8 @@ import posixpath
 import stat
 import sys
 import tarfile
-from collections.abc import Iterable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,7 +26,6 @@ from swarm_cli.errors import CliError, InputError
 from swarm_cli.render.output import echo
 
 _BLOCK = tarfile.BLOCKSIZE
-_END = bytes(2 * _BLOCK)  # of an archive
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ def packed(path: str, name: str, *, follow: bool, keep_owner: bool) -> Iterator[
             yield info.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")
             if info.isreg():
                 yield from _content(file, info.size)
-    yield _END
+    yield bytes(2 * _BLOCK)
 
 
 def _entries(path: str, name: str, *, follow: bool) -> Iterator[tuple[str, str]]:
@@ -131,7 +131,8 @@ class _Chunks(io.RawIOBase):
         while size:
             if not self._rest:
                 if (chunk := next(self._chunks, None)) is None:
-                    break
+                    # An engine that cannot read a file just stops; between two files, tarfile would call that the end.
+                    raise tarfile.StreamError("its end is missing")
                 self._rest = memoryview(chunk)
             part = self._rest[:size] if size > 0 else self._rest
             parts.append(part)
@@ -149,17 +150,18 @@ class _Chunks(io.RawIOBase):
         return self._position
 
 
-def complete(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """The chunks of a container's archive; CliError after the last one, unless that ends the archive.
+def pass_on(chunks: Iterable[bytes], write: Callable[[bytes], object]) -> None:
+    """Write a container's archive as it is; CliError when it turns out to be damaged."""
 
-    An engine that cannot read a file just stops, and tar takes an archive that stops between two files for complete.
-    """
-    end = b""
-    for chunk in chunks:
-        end = (end + chunk[-len(_END) :])[-len(_END) :]
-        yield chunk
-    if end != _END:
-        raise CliError("The container's archive is damaged (its end is missing); copy it again.")
+    def written() -> Iterator[bytes]:
+        for chunk in chunks:
+            write(chunk)
+            yield chunk
+
+    passing = written()
+    with _opened(passing) as tar:
+        tar.getmembers()
+    deque(passing, maxlen=0)  # the rest of its end
 
 
 def top_entry(path: str) -> str:

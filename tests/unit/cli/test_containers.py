@@ -196,12 +196,12 @@ def test_cp_of_a_parent_folder_stays_in_the_target(
 
 @pytest.mark.parametrize("target", [".", "-"])
 @pytest.mark.parametrize(
-    "size", [0, 100, 514, 1024, 1100], ids=["nothing", "in a header", "in a file", "between files", "in a later header"]
+    "size", [0, 100, 514, 1536, 1600], ids=["nothing", "in a header", "in a file", "between files", "in a later header"]
 )
 def test_an_archive_that_breaks_off_is_called_damaged(size: int, target: str, web: Container, swarm: Run) -> None:
     entry = tarfile.TarInfo("motd")
-    entry.size = 5
-    web.archive = (2 * (entry.tobuf() + b"hello".ljust(tarfile.BLOCKSIZE, b"\0")))[:size]
+    entry.size = 1024  # of zeros, like the end of an archive
+    web.archive = (2 * (entry.tobuf() + bytes(entry.size)))[:size]
     done = swarm("cp", "web:/etc/motd", target)
     assert (done.code, "The container's archive is damaged" in done.err) == (1, True), done.err
 
