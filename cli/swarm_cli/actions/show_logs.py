@@ -22,7 +22,14 @@ _MAX_TAIL = 2**31 - 1  # every engine can count that far
 
 
 def log_options(command: _Command) -> _Command:
-    """The options of all commands that print logs."""
+    """The options of the commands that print the logs of tasks."""
+    details = click.option("--details", is_flag=True, help="Show extra attributes from the logging driver.")
+    filters = filter_option(("stream", "node", "slot"), has_short=False, example="stream=stderr")
+    return node_log_options(details(filters(command)))
+
+
+def node_log_options(command: _Command) -> _Command:
+    """Those of them that apply to the logs of nodes, too."""
     options = (
         click.option("--follow", "-f", is_flag=True, help="Follow log output."),
         click.option(
@@ -38,8 +45,6 @@ def log_options(command: _Command) -> _Command:
         click.option("--timestamps", "-t", is_flag=True, help="Show timestamps."),
         click.option("--no-prefix", is_flag=True, help="Do not prefix lines with the task name."),
         click.option("--raw", is_flag=True, help="Do not escape control characters on a terminal."),
-        click.option("--details", is_flag=True, help="Show extra attributes from the logging driver."),
-        filter_option(("stream", "node", "slot"), has_short=False, example="stream=stderr"),
         format_option,
     )
     for option in reversed(options):

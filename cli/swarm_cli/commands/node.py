@@ -13,7 +13,7 @@ from swarm_api.types_pb2 import NodeAvailability, NodeRole
 from swarm_cli.actions.quorum_warning import cost_of_demotion, warning_of_promotion
 from swarm_cli.actions.rebalance import rebalance as even_out
 from swarm_cli.actions.rebalance import wait_drained
-from swarm_cli.actions.show_logs import log_options, show_logs
+from swarm_cli.actions.show_logs import node_log_options, show_logs
 from swarm_cli.actions.show_tasks import show_tasks, task_options
 from swarm_cli.actions.wait import Wait
 from swarm_cli.flags.common import (
@@ -81,12 +81,10 @@ def ps(names: tuple[str, ...], **options: Any) -> None:
 
 @node.command("logs")
 @click.argument("names", nargs=-1, required=True, type=NODE, metavar="NODE...")
-@log_options
+@node_log_options
 def logs(names: tuple[str, ...], **options: Any) -> None:
     """Print the Raftswarm logs of nodes."""
-    if options["details"] or options["filters"].keys() & {"stream", "slot"}:
-        raise click.UsageError("--details and the filters stream and slot are for the logs of tasks; leave them out")
-    show_logs(current(), LogSelection(nodes=names), **options)
+    show_logs(current(), LogSelection(nodes=names), details=False, filters={}, **options)
 
 
 @node.command("update")

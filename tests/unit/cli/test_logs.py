@@ -145,8 +145,8 @@ def test_wrong_requests_are_refused(swarm: Run) -> None:
     assert swarm("service", "logs", "web", "--filter", "slot=x").code == 2
     assert "did you mean" in swarm("service", "logs", "web", "--folow").err
     assert "such as stream=stderr" in swarm("service", "logs", "web", "--filter", "stderr").err
-    for option in ("--details", "--filter=stream=stderr", "--filter=slot=1"):
-        assert "are for the logs of tasks" in swarm("node", "logs", "n1", option).err
+    for option in ("--details", "--filter=stream=stderr"):
+        assert "There is no option" in swarm("node", "logs", "n1", option).err
 
 
 @pytest.mark.parametrize("command", ["service logs web", "events"])
