@@ -1,6 +1,5 @@
 """`swarm-cli events`: what happened in the cluster, and what happens now."""
 
-from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
 
@@ -9,11 +8,11 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.client.errors import DeniedError
 from swarm_api.events_pb2 import EventFilter
 from swarm_api.kinds import KIND_OF_NOUN
-from swarm_api.naming import node_name
 from swarm_api.text.event_text import ACTIONS
 from swarm_api.text.similar_names import did_you_mean
 
 from swarm_cli.flags.common import check_filter, check_period, filter_option, reading_options
+from swarm_cli.flags.object_names import NODE, SERVICE, STACK
 from swarm_cli.flags.param_type import MOMENT, Number
 from swarm_cli.render.document import format_item
 from swarm_cli.render.events import event_data, event_line, rfc3339
@@ -70,18 +69,12 @@ def _event_filter(filters: dict[str, list[str]]) -> EventFilter:
 
 def _warn_of_typos(wanted: EventFilter) -> None:
     """A name that nothing has is not an error: its object may have been removed, or may still be created."""
-    client = current().client
-    known: dict[str, tuple[Sequence[str], Callable[[], list[str]]]] = {
-        "service": (wanted.services, lambda: [one.spec.annotations.name for one in client.services.list()]),
-        "node": (wanted.nodes, lambda: [node_name(one) for one in client.nodes.list()]),
-        "stack": (wanted.stacks, lambda: [one.stack.annotations.name for one in client.stacks.list()]),
-    }
-    for noun, (written, listed) in known.items():
+    for kind, written in ((SERVICE, wanted.services), (NODE, wanted.nodes), (STACK, wanted.stacks)):
         with suppress(DeniedError):  # a role may read events and nothing else
-            names = listed() if written else []
+            names = list(kind.names(current().client)) if written else []
             for name in written:
                 if name not in names and (hint := did_you_mean(name, names)):
-                    warn(f"There is no {noun} {name!r} now{hint}")
+                    warn(f"There is no {kind.name} {name!r} now{hint}")
 
 
 def _report_gap(oldest: Timestamp) -> None:

@@ -22,7 +22,7 @@ class ObjectName(_ParamType):
 
     def __init__(self, kind: str, names: Callable[["Client"], Iterable[str]]) -> None:
         self.name = kind
-        self._names = names
+        self.names = names
 
     def shell_complete(self, ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         """The names with this prefix; none when no manager answers in time."""
@@ -39,7 +39,7 @@ class ObjectName(_ParamType):
                 run_dir=given["run_dir"],
                 budget_s=_COMPLETION_BUDGET_S,
             ) as client:
-                return [CompletionItem(name) for name in sorted(self._names(client)) if name.startswith(incomplete)]
+                return [CompletionItem(name) for name in sorted(self.names(client)) if name.startswith(incomplete)]
         except ClientError:
             return []
 
