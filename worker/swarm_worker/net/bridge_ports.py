@@ -4,7 +4,9 @@ import socket
 from collections.abc import Iterable
 from typing import Any
 
-from swarm_worker.net.netlink import ON_BRIDGE, STATIC, IPRoute, ignoring_not_found, kernel_errors
+from swarm_worker.net import neighbours
+from swarm_worker.net.neighbours import Entry, Kind
+from swarm_worker.net.netlink import IPRoute, ignoring_not_found, kernel_errors
 
 
 def places_of(ports: Iterable[str]) -> dict[str, tuple[str, int]]:
@@ -25,12 +27,11 @@ def places_of(ports: Iterable[str]) -> dict[str, tuple[str, int]]:
 
 def pin(entries: Iterable[tuple[str, str]]) -> None:
     """Have each (port, MAC address) in the FDB of the port's bridge until the port is gone. Raises KernelError."""
-    with kernel_errors("tell a bridge where its containers are"), IPRoute() as ip:
+    with kernel_errors("tell a bridge where its containers are"):
         indexes = {name: index for index, name in socket.if_nameindex()}
         for port, mac in entries:
             if port in indexes:
-                with ignoring_not_found():
-                    ip.fdb("replace", ifindex=indexes[port], lladdr=mac, flags=ON_BRIDGE, state=STATIC)
+                neighbours.add(indexes[port], [Entry(Kind.PORT, mac)], may_be_gone=True)
 
 
 def namespaces_of(pids: Iterable[int]) -> dict[int, int]:

@@ -9,6 +9,7 @@ next change for seconds on a busy node.  Everything raises KernelError.
 """
 
 import contextlib
+import errno
 import re
 import socket
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -71,9 +72,8 @@ def _delete(family: Family, hints: Iterable[bytes], is_stale: Callable[[_Connect
     has_hint = re.compile(b"|".join(map(re.escape, hints))).search
     with _table() as table:
         connections = (attributes(one, _HEADER_BYTES) for one in filter(has_hint, table.dump(_GET, _header(family))))
-        for key in [_key(connection) for connection in connections if is_stale(connection)]:
-            with contextlib.suppress(FileNotFoundError):  # it has expired since
-                table.change(_DELETE, _header(family) + key)
+        stale = [_header(family) + _key(connection) for connection in connections if is_stale(connection)]
+        table.change(_DELETE, stale, ignore=[errno.ENOENT])  # some have expired since
 
 
 def _key(connection: _Connection) -> bytes:

@@ -15,8 +15,6 @@ from swarm_worker.net.errors import KernelError
 
 __all__ = ["IPRoute", "NetlinkError", "exists", "ignoring_not_found", "kernel_errors"]
 
-ON_DEVICE, ON_BRIDGE = 2, 4  # NTF_SELF, NTF_MASTER
-STATIC, PERMANENT = 0x40, 0x80  # NUD_NOARP, NUD_PERMANENT
 _NOT_FOUND = (errno.ENOENT, errno.ENODEV, errno.EADDRNOTAVAIL, errno.ESRCH)
 
 

@@ -22,37 +22,24 @@ may have removed any of it.  Changes wait meanwhile, so one dump of each type se
 
 import contextlib
 import socket
-import struct
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from enum import Enum, auto
-from functools import lru_cache
-from typing import Any, NamedTuple
+from functools import cached_property, lru_cache
+from typing import Any
 
 from swarm_api import naming
 from swarm_api.defaults import MIN_IPV6_MTU
 
+from swarm_worker.net import neighbours
 from swarm_worker.net.commands import run
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import IPV4, IPV6, Family, family_of
-from swarm_worker.net.netlink import (
-    ON_BRIDGE,
-    ON_DEVICE,
-    PERMANENT,
-    STATIC,
-    IPRoute,
-    exists,
-    ignoring_not_found,
-    kernel_errors,
-)
+from swarm_worker.net.neighbours import Entry, Kind
+from swarm_worker.net.netlink import IPRoute, exists, ignoring_not_found, kernel_errors
 from swarm_worker.net.plan import NetworkPlan, NetworkView, mac_of
-from swarm_worker.net.raw_netlink import RawNetlink, attributes
 from swarm_worker.net.sysctl import DEVICES, merge_tunnelled_segments
 
 _VXLAN_OVERHEAD_BYTES, _WIREGUARD_OVERHEAD_BYTES = 30, 40  # each without its IP header
-_GET_NEIGHBOURS = 30  # RTM_GETNEIGH
-_NEIGHBOUR = struct.Struct("=BxxxiHxx")  # of struct ndmsg: family, interface, state
-_TARGET, _MAC, _BRIDGE = 1, 2, 9  # NDA_DST, NDA_LLADDR, NDA_MASTER
 #: An IPv6 virtual IP works at once (IFA_F_NODAD), and is deprecated: the node never uses it as a source address.
 _IPV6_VIRTUAL_IP = {"prefixlen": 128, "flags": 2, "preferred_lft": 0}
 _HOST_PREFIX_LENGTHS = {socket.AF_INET: 32, socket.AF_INET6: 128}
@@ -99,6 +86,16 @@ class OverlaySpec:
             ipv6={address: network.ipv6(address) for address in (*peers, *routed)} if network.ipv6_subnet else {},
         )
 
+    @cached_property
+    def entries(self) -> set[Entry]:
+        """The entries that lead to what is on other nodes."""
+        entries = {Entry(Kind.NEIGHBOUR, mac_of(gateway), address) for address, gateway in self.routed.items()}
+        for address, node in self.peers.items():
+            entries |= _entries_of_peer(address, node)
+        for address, ipv6_address in self.ipv6.items():
+            entries.add(Entry(Kind.NEIGHBOUR, mac_of(self.routed.get(address, address)), ipv6_address))
+        return entries
+
     def without_peers(self) -> "OverlaySpec":
         """What concerns the devices themselves, and not their entries."""
         return replace(self, peers={}, routed={}, ipv6={})
@@ -141,59 +138,10 @@ class Underlay:
         return replace(self, address=address, index=0, is_tunnel=True)
 
 
-class Kind(Enum):
-    NEIGHBOUR = auto()
-    REMOTE = auto()
-    PORT = auto()
-
-
-class Entry(NamedTuple):
-    """An entry as described above. `target` is the container's address (NEIGHBOUR) or its node's (REMOTE)."""
-
-    kind: Kind
-    mac: str
-    target: str = ""
-
-
-def entries_of(spec: OverlaySpec) -> set[Entry]:
-    """The entries that lead to what is on other nodes."""
-    entries = {Entry(Kind.NEIGHBOUR, mac_of(gateway), address) for address, gateway in spec.routed.items()}
-    for address, node in spec.peers.items():
-        entries |= _entries_of_peer(address, node)
-    for address, ipv6_address in spec.ipv6.items():
-        entries.add(Entry(Kind.NEIGHBOUR, mac_of(spec.routed.get(address, address)), ipv6_address))
-    return entries
-
-
 @lru_cache(maxsize=2**14)  # a change of one endpoint compares the entries of all
 def _entries_of_peer(address: str, node: str) -> frozenset[Entry]:
     mac = mac_of(address)
     return frozenset({Entry(Kind.NEIGHBOUR, mac, address), Entry(Kind.REMOTE, mac, node), Entry(Kind.PORT, mac)})
-
-
-def dump_entries() -> dict[int, set[Entry]]:
-    """The entries that the kernel has now, by the index of their interface. Raises OSError."""
-    found: dict[int, set[Entry]] = {}
-    for index, state, mac, node, is_on_bridge in _neighbours(socket.AF_BRIDGE):
-        if node:
-            found.setdefault(index, set()).add(Entry(Kind.REMOTE, mac, node))
-        elif state == STATIC and is_on_bridge:
-            found.setdefault(index, set()).add(Entry(Kind.PORT, mac))
-    for index, state, mac, address, _ in _neighbours(socket.AF_UNSPEC):
-        if state == PERMANENT:
-            found.setdefault(index, set()).add(Entry(Kind.NEIGHBOUR, mac, address))
-    return found
-
-
-def _neighbours(family: int) -> Iterator[tuple[int, int, str, str, bool]]:
-    """Of each entry: its interface, its state, its MAC, its IP address if any, and whether it is a bridge's."""
-    with RawNetlink(socket.NETLINK_ROUTE) as kernel:
-        for body in kernel.dump(_GET_NEIGHBOURS, _NEIGHBOUR.pack(family, 0, 0)):
-            _, index, state = _NEIGHBOUR.unpack_from(body)
-            values = attributes(body, _NEIGHBOUR.size)
-            packed = values.get(_TARGET, b"")
-            target = socket.inet_ntop(socket.AF_INET if len(packed) == 4 else socket.AF_INET6, packed) if packed else ""
-            yield index, state, values.get(_MAC, b"").hex(":"), target, _BRIDGE in values
 
 
 class Overlays:
@@ -205,16 +153,24 @@ class Overlays:
         self._applied: dict[str, tuple[OverlaySpec, Underlay]] = {}  # by network id
         self._devices: dict[str, tuple[OverlaySpec, Underlay, int]] = {}  # with the index of the bridge
         self._entries: dict[str, set[Entry]] = {}  # network id -> what the kernel has, as far as we know
-        self._ip: Any = None
+        self._sockets = contextlib.ExitStack()
+        self._open_ip: Any = None
         self._dumped_entries: dict[int, set[Entry]] | None = None  # by interface; for this open()
         self._dumped_addresses: dict[int, set[str]] | None = None  # by interface; until forget()
 
     @contextlib.contextmanager
     def open(self) -> Iterator["Overlays"]:
-        """Open a netlink socket. (pyroute2's sockets belong to one thread, and apply() runs on changing ones.)"""
-        self._dumped_entries = None
-        with IPRoute() as self._ip:
+        """Close the netlink socket at the end: pyroute2's belong to one thread, and apply() runs on changing ones."""
+        self._dumped_entries = self._open_ip = None
+        with self._sockets:
             yield self
+
+    @property
+    def _ip(self) -> Any:
+        """The socket, opened at its first use: most changes concern only entries, and need none."""
+        if self._open_ip is None:
+            self._open_ip = self._sockets.enter_context(IPRoute())
+        return self._open_ip
 
     def forget(self, network_id: str | None = None) -> None:
         """Read one network back from the kernel the next time, or all."""
@@ -269,9 +225,9 @@ class Overlays:
                 return
             device = socket.if_nametoindex(spec.device)
             have = self._entries_now(spec, device)
-            for entry in entries_of(spec) - have:
-                self._add(device, entry)
-                have.add(entry)
+            if missing := spec.entries - have:
+                neighbours.add(device, missing)
+                have |= missing
 
     def prune(self, spec: OverlaySpec, underlay: Underlay) -> None:
         """Delete entries and virtual IPs that are no longer wanted. Call it when DNS and nftables no longer use them.
@@ -283,12 +239,11 @@ class Overlays:
         with self._forgetting_on_error(spec, "clean up"):
             device = socket.if_nametoindex(spec.device)
             have = self._entries_now(spec, device)
-            neighbours = {*spec.peers, *spec.routed, *spec.ipv6.values()}
-            for entry in have - entries_of(spec):
-                # The kernel finds a neighbour by its address alone, and would delete the one that has replaced it.
-                if not (entry.kind is Kind.NEIGHBOUR and entry.target in neighbours):
-                    self._delete(device, entry)
-                have.discard(entry)
+            if extra := have - spec.entries:
+                # Deleting an address's old neighbour would delete the one that has replaced it.
+                wanted = {*spec.peers, *spec.routed, *spec.ipv6.values()}
+                neighbours.delete(device, (e for e in extra if e.kind is not Kind.NEIGHBOUR or e.target not in wanted))
+                have -= extra
             bridge = socket.if_nametoindex(spec.bridge)
             present = self._virtual_ips(bridge)
             for address in present - spec.virtual_ips:
@@ -392,30 +347,9 @@ class Overlays:
         """The device's entries. The caller keeps the set up to date with its own changes."""
         if spec.network_id not in self._entries:
             if self._dumped_entries is None:
-                self._dumped_entries = dump_entries()
+                self._dumped_entries = neighbours.dump()
             self._entries[spec.network_id] = self._dumped_entries.get(device, set())
         return self._entries[spec.network_id]
-
-    def _add(self, device: int, entry: Entry) -> None:
-        """Add an entry, or replace one that leads elsewhere."""
-        if entry.kind is Kind.NEIGHBOUR:
-            self._ip.neigh("replace", ifindex=device, dst=entry.target, lladdr=entry.mac, state=PERMANENT)
-        elif entry.kind is Kind.REMOTE:
-            # Without explicit flags, pyroute2's "replace" would create a local entry, which swallows the packets.
-            state = STATIC | PERMANENT
-            self._ip.fdb("replace", ifindex=device, lladdr=entry.mac, dst=entry.target, flags=ON_DEVICE, state=state)
-        else:
-            self._ip.fdb("replace", ifindex=device, lladdr=entry.mac, flags=ON_BRIDGE, state=STATIC)
-
-    def _delete(self, device: int, entry: Entry) -> None:
-        """Delete an entry. An FDB entry that `_add` has replaced is not found, which is fine."""
-        with ignoring_not_found():
-            if entry.kind is Kind.NEIGHBOUR:
-                self._ip.neigh("del", ifindex=device, dst=entry.target, lladdr=entry.mac)
-            elif entry.kind is Kind.REMOTE:
-                self._ip.fdb("del", ifindex=device, lladdr=entry.mac, dst=entry.target, flags=ON_DEVICE)
-            else:
-                self._ip.fdb("del", ifindex=device, lladdr=entry.mac, flags=ON_BRIDGE)
 
     @contextlib.contextmanager
     def _forgetting_on_error(self, spec: OverlaySpec, verb: str) -> Iterator[None]:

@@ -3,20 +3,23 @@
 Everything raises OSError. See netlink(7).
 """
 
+import contextlib
 import os
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import Self
 
 _MESSAGE = struct.Struct("=IHHII")  # length, type, flags, sequence, port
 _ATTRIBUTE = struct.Struct("=HH")  # length, type
-_REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
+_REQUEST, _DUMP = 0x1, 0x300
 _ERROR, _DONE = 2, 3  # each ends an answer, and holds an error number or 0
 _TYPE_BITS = 0x3FFF  # of an attribute; the others are flags
 _BUFFER_BYTES = 2**16  # the kernel fills at most half of that
+_BATCH_SIZE = 64  # requests in one datagram: the socket's buffer has room for an error about each
 _SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP = 270, 1
 NETLINK_NETFILTER = 12  # the module `socket` has no name for it
+CREATE_OR_REPLACE = 0x500  # flags of a request
 NESTED = 0x8000  # in the type of an attribute that holds attributes
 
 
@@ -34,21 +37,33 @@ class RawNetlink:
 
     def dump(self, kind: int, body: bytes) -> Iterator[bytes]:
         """The body of each entry of a table. Read all of them before the next request."""
-        return self._ask(kind, _DUMP, body)
-
-    def change(self, kind: int, body: bytes) -> None:
-        """Return when the kernel has carried out the request."""
-        list(self._ask(kind, _ACK, body))
-
-    def _ask(self, kind: int, flags: int, body: bytes) -> Iterator[bytes]:
-        self._socket.send(_MESSAGE.pack(_MESSAGE.size + len(body), kind, _REQUEST | flags, 0, 0) + body)
+        self._socket.send(_message(kind, _DUMP, body))
         while True:
             for answer_kind, answer in _receive(self._socket):
                 if answer_kind in (_ERROR, _DONE):
-                    if code := -struct.unpack_from("=i", answer)[0]:
-                        raise OSError(code, os.strerror(code))
+                    _raise_error_in(answer)
                     return
                 yield answer
+
+    def change(self, kind: int, bodies: Sequence[bytes], *, flags: int = 0, ignore: Collection[int] = ()) -> None:
+        """Return when the kernel has carried out these requests. `ignore`: the error numbers that do not count."""
+        for start in range(0, len(bodies), _BATCH_SIZE):
+            self._socket.send(b"".join(_message(kind, flags, body) for body in bodies[start : start + _BATCH_SIZE]))
+            # The kernel carries them out within send(), and answers only those that fail.
+            with contextlib.suppress(BlockingIOError):
+                while True:
+                    for _, answer in _receive(self._socket, socket.MSG_DONTWAIT):
+                        _raise_error_in(answer, ignore)
+
+
+def _message(kind: int, flags: int, body: bytes) -> bytes:
+    return _MESSAGE.pack(_MESSAGE.size + len(body), kind, _REQUEST | flags, 0, 0) + body
+
+
+def _raise_error_in(answer: bytes, ignore: Collection[int] = ()) -> None:
+    code = -struct.unpack_from("=i", answer)[0]
+    if code and code not in ignore:
+        raise OSError(code, os.strerror(code))
 
 
 def subscribe(protocol: int, group: int) -> socket.socket:
@@ -72,9 +87,9 @@ def announced(subscription: socket.socket) -> tuple[list[tuple[int, bytes]], boo
             is_complete = False
 
 
-def _receive(source: socket.socket) -> Iterator[tuple[int, bytes]]:
+def _receive(source: socket.socket, flags: int = 0) -> Iterator[tuple[int, bytes]]:
     """The type and the body of each message in the next datagram."""
-    data, start = source.recv(_BUFFER_BYTES), 0
+    data, start = source.recv(_BUFFER_BYTES, flags), 0
     while start < len(data):
         length, kind, _, _, _ = _MESSAGE.unpack_from(data, start)
         yield kind, data[start + _MESSAGE.size : start + length]

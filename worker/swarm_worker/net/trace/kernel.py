@@ -9,11 +9,11 @@ from swarm_api.addresses import is_ip
 from swarm_api.trace_pb2 import InspectPathEndRequest, PathEnd, PathEndState, VirtualIpState
 from swarm_api.tunnel_addresses import tunnel_address
 
-from swarm_worker.net import forwarding, guard, virtual_ips
+from swarm_worker.net import forwarding, guard, neighbours, virtual_ips
 from swarm_worker.net.commands import run
 from swarm_worker.net.families import IPV4, family_of
+from swarm_worker.net.neighbours import Entry, Kind
 from swarm_worker.net.netlink import IPRoute, exists, kernel_errors
-from swarm_worker.net.overlay import Entry, Kind, dump_entries
 from swarm_worker.net.plan import mac_of
 from swarm_worker.net.ruleset import Ruleset, words_in
 
@@ -86,7 +86,7 @@ def _missing_entries(request: InspectPathEndRequest, remote: str) -> list[str]:
         Entry(Kind.PORT, mac): f"the bridge's FDB entry for {address} ({mac})",
     }
     with kernel_errors(f"list the entries of {device}"):
-        present = dump_entries().get(socket.if_nametoindex(device), set())
+        present = neighbours.dump().get(socket.if_nametoindex(device), set())
     missing = [phrase for entry, phrase in needed.items() if entry not in present]
     if request.encrypted and f"{remote}/32" not in run(["wg", "show", naming.WIREGUARD_DEVICE, "allowed-ips"]).split():
         missing.append("the other node's WireGuard key")
