@@ -71,6 +71,8 @@ def test_a_local_port_keeps_the_clients_address_and_a_loopback_port_is_for_the_n
     cluster.world.ports[0].port.local = PortConfig.LOCAL_ONLY
     cluster.world.publish(ingress, "web", 8081, 80)
     cluster.world.ports[1].port.host_ip = "127.0.0.1"
+    cluster.world.publish(ingress, "web", 8082, 80)
+    cluster.world.ports[2].port.local = PortConfig.LOCAL_PREFER
     here = cluster.world.put(Endpoint("web", red, red.address(11), 1, "web"))
     published = cluster.world.put(Endpoint("web", ingress, ingress.address(11), 1, "web"))
     client = cluster.world.put(Endpoint("client", red, red.address(12), 1, "client"))
@@ -80,6 +82,8 @@ def test_a_local_port_keeps_the_clients_address_and_a_loopback_port_is_for_the_n
     cluster.apply()
     assert n2.sh(f"curl -sS -m 3 http://{n1.host.address}:8080/") == f"web {n2.host.address}"
     assert "curl: (7)" in n1.sh(f"curl -sS -m 3 http://{n2.host.address}:8080/"), "no task there"
+    assert n2.sh(f"curl -sS -m 3 http://{n1.host.address}:8082/") == f"web {n2.host.address}", "preferred"
+    assert n1.sh(f"curl -sS -m 3 http://{n2.host.address}:8082/").startswith(f"web {ingress.subnet}."), "forwarded"
     assert n1.sh("curl -sS -m 3 http://127.0.0.1:8080/").startswith("web ")
     for asking in ("task.client", "task.web"):
         assert n1.get(asking, f"http://{n1.host.address}:8080/")[0].startswith("web "), asking
