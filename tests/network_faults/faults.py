@@ -184,8 +184,16 @@ def worker(stage: Stage) -> None:
                 _begin_change(stage, service, replicas)
                 host.kill("swarm-worker")
                 stage.wait(lambda: [process.command for process in host.processes() if process.name == "swarm-worker"])
-                stage.swarm.start_daemon(host)
+                _start_worker(stage, host)
             stage.settle()
+
+
+def _start_worker(stage: Stage, host: Host) -> None:
+    """Return when Python has loaded it: one second of a processor, for which it waits behind all hosts' containers."""
+    log = host.folder / "daemon.log"
+    earlier = log.stat().st_size if log.exists() else 0
+    stage.swarm.start_daemon(host)
+    stage.wait(lambda: [] if b'"event": "ready"' in log.read_bytes()[earlier:] else [f"{host.name} has no worker"])
 
 
 def late_worker(stage: Stage) -> None:
