@@ -133,12 +133,11 @@ def test_a_missing_or_changed_table_is_written_again() -> None:
 
     def work() -> None:
         table = Table(virtual_ips.TABLE)
-        table.apply(rules)
-        table.verify()
+        table.apply(rules, verify=True)
         whole = contents(virtual_ips.TABLE)
         for damage in ("flush ruleset", f"flush chain ip {virtual_ips.TABLE} input"):
             run(["nft", damage])
-            table.verify()
+            table.apply(rules, verify=True)
             assert contents(virtual_ips.TABLE) == whole
         run(["nft", "flush ruleset"])
         table.apply(more)  # the change alone would be refused
@@ -154,15 +153,15 @@ def test_a_missing_or_changed_table_is_written_again() -> None:
 def test_the_guard_goes_on_counting_connections_when_it_is_verified() -> None:
     def work() -> None:
         table = Table(guard.TABLE)
-        table.apply(guard.Guard(frozenset({"10.0.0.1", "10.0.0.2"}), 4790, frozenset({2377})))
-        table.verify()
+        rules = guard.Guard(frozenset({"10.0.0.1", "10.0.0.2"}), 4790, frozenset({2377}))
+        table.apply(rules, verify=True)
         written = run(["nft", "-j", "list", "tables"])  # with a number that each new table gets
         for client in range(1, 9):  # as packets do
             run(["nft", f"add element ip {guard.TABLE} clients {{ 192.0.2.{client} ct count over 200 }}"])
-            table.verify()
+            table.apply(rules, verify=True)
         assert run(["nft", "-j", "list", "tables"]) == written
         run(["nft", f"delete element ip {guard.TABLE} nodes {{ 10.0.0.2 }}"])
-        table.verify()
+        table.apply(rules, verify=True)
         assert "10.0.0.2" in str(contents(guard.TABLE))
 
     alone(work)
@@ -211,8 +210,7 @@ def test_a_flush_is_noticed_among_our_own_changes() -> None:
         watch = FirewallWatch()
         table = Table(virtual_ips.TABLE)
         for address in ("10.0.0.1", "10.0.0.2"):
-            table.apply(virtual_ips.VirtualIps(frozenset({address}), {}, {}))
-            table.verify()
+            table.apply(virtual_ips.VirtualIps(frozenset({address}), {}, {}), verify=True)
         Table(ingress.TABLE).remove()  # which is not there
         run(["iptables", "-w", "-A", "FORWARD", "-m", "connmark", "--mark", ingress.MARK, "-j", "ACCEPT"])
         for verb in ("-I", "-D"):  # as the engine does for our networks

@@ -17,9 +17,10 @@ from pathlib import Path
 from swarm_api.defaults import VXLAN_PORT
 
 from swarm_worker.net import forwarding, guard, ingress, virtual_ips
-from swarm_worker.net.engine_networks import Attachment, NetworkDriver
+from swarm_worker.net.engine_networks import Attachment
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import FAMILIES, IPV4, IPV6, Family
+from swarm_worker.net.impatient_driver import ImpatientDriver
 from swarm_worker.net.nftables import Table
 from swarm_worker.net.plan import NetworkPlan
 from swarm_worker.net.port_guard import PortGuard
@@ -30,7 +31,7 @@ from swarm_worker.net.sysctl import has_ipv6
 class Firewall:
     """Keeps the tables equal to the plan. For one thread at a time."""
 
-    def __init__(self, driver: NetworkDriver, cluster_ports: frozenset[int], underlay: Family, run_dir: Path) -> None:
+    def __init__(self, driver: ImpatientDriver, cluster_ports: frozenset[int], underlay: Family, run_dir: Path) -> None:
         self._underlay = underlay
         self._cluster_ports = cluster_ports
         self._overlay_port = VXLAN_PORT
@@ -57,9 +58,7 @@ class Firewall:
         for network in plan.networks.values():  # all have the same; a device may outlive its network
             self._overlay_port = network.vxlan_port
         for family in {IPV4, self._underlay}:
-            self._guards[family].apply(guard.guard(plan, self._overlay_port, self._cluster_ports, family))
-            if full:
-                self._guards[family].verify()
+            self._guards[family].apply(guard.guard(plan, self._overlay_port, self._cluster_ports, family), verify=full)
 
     def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> bool:
         """Write all other rules; with `full`, also those that another program changed.
@@ -67,9 +66,7 @@ class Firewall:
         Returns whether new connections now go where the plan says.
         """
         if self._underlay is IPV4 and has_ipv6():
-            steps.run(self._guards[IPV6].apply, guard.Ipv6Guard(self._cluster_ports))
-            if full:
-                steps.run(self._guards[IPV6].verify)
+            steps.run(partial(self._guards[IPV6].apply, guard.Ipv6Guard(self._cluster_ports), verify=full))
         routed = [routing.apply(plan.of_family(family), steps, full=full) for family, routing in self._routing.items()]
         steps.run(partial(self._port_guard.update, plan, full=full) if plan.networks else self._port_guard.remove)
         return all(routed)
@@ -102,9 +99,7 @@ class _Routing:
             return networks == self._networks or steps.run(self._remove)
         written = True
         for table, rules_of in self._tables:
-            written &= steps.run(table.apply, rules_of(plan))
-            if full:
-                steps.run(table.verify)
+            written &= steps.run(partial(table.apply, rules_of(plan), verify=full))
         if full or networks != self._networks:  # the engine sorts its chains again when it creates a network
             steps.run(self._pass_other_firewalls)
             self._networks = networks

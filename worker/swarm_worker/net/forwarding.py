@@ -162,5 +162,7 @@ def leave_other_firewalls(family: Family) -> None:
     """Remove our rules from the chain FORWARD. Raises CommandError when iptables cannot be run."""
     if not is_installed(family.iptables):  # a manager without an engine needs none
         return
+    rules = run([family.iptables, "-w", "-S", "FORWARD"], accept=_ANY_RESULT).splitlines()
     for rule in (*_FIRST, *_LAST):
-        run([family.iptables, "-w", "-D", "FORWARD", *rule.split()], accept=_ANY_RESULT)
+        if f"-A FORWARD {rule}" in rules:
+            run([family.iptables, "-w", "-D", "FORWARD", *rule.split()], accept=_ANY_RESULT)

@@ -7,30 +7,46 @@ are waiting, it goes on as if the engine were down, and learns when the call has
 import time
 from collections.abc import Callable, Collection
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from typing import Any, TypeVar
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
 
-from swarm_worker.net.engine_networks import Attachment, EngineNetwork, NetworkDriver
+from swarm_worker.net.engine_networks import EngineNetwork, NetworkDriver
 from swarm_worker.net.errors import DriverError
 
 T = TypeVar("T")
 _POLL_INTERVAL_S = 0.05
+_LOOKUP_TIMEOUT_S = 0.05  # a healthy engine needs seconds to describe a container that is starting or stopping
+
+
+@dataclass
+class Call(Generic[T]):
+    """Work that waits for the engine on another thread."""
+
+    future: Future[T]
+    began_at_s: float = field(default_factory=time.monotonic)
+    is_abandoned: bool = False
+
+    @property
+    def age_s(self) -> float:
+        return time.monotonic() - self.began_at_s
 
 
 class ImpatientDriver:
-    """A `NetworkDriver` that makes one call of another at a time. For one thread at a time, but for hurry()."""
+    """Makes one call of a `NetworkDriver` at a time, and lookups beside it. For one thread at a time, but hurry()."""
 
-    def __init__(self, driver: NetworkDriver, timeout_s: float = 2.0) -> None:
+    def __init__(self, driver: NetworkDriver, invalidate: Callable[[], object], timeout_s: float = 2.0) -> None:
+        """`invalidate` is called, on any thread, when a call has ended that its caller took for failed."""
         self._driver = driver
+        self._invalidate = invalidate
         self._timeout_s = timeout_s
-        self._thread = ThreadPoolExecutor(1, "engine-networks")
+        self._threads = ThreadPoolExecutor(2, "engine-networks")  # for the call and for a lookup
         self._retry: Callable[[], object] | None = None
-        self._abandoned: Future[Any] | None = None
-        self._called_at_s = 0.0
+        self._last_call: Call[Any] | None = None
 
     def hurry(self, retry: Callable[[], object] | None) -> None:
-        """From now on raise DriverError while a call is older than the timeout; with None, wait for it again.
+        """From now on do not wait for calls and lookups beyond their timeouts; with None, wait for them again.
 
-        `retry` is called, on any thread, when such a call has ended.
+        `retry` is called, on any thread, when one that was not waited for has ended.
         """
         self._retry = retry
 
@@ -50,26 +66,36 @@ class ImpatientDriver:
         """See `NetworkDriver.network_ids`."""
         return self._call(self._driver.network_ids)
 
-    def attachments(self, known: Collection[str]) -> Collection[Attachment]:
-        """See `NetworkDriver.attachments`."""
-        return self._call(self._driver.attachments, frozenset(known))
+    def look_up(self, work: Callable[[NetworkDriver], T]) -> Call[T]:
+        """Start work that only reads from the engine."""
+        return Call(self._threads.submit(work, self._driver))
+
+    def is_answered(self, lookup: Call[Any]) -> bool:
+        """Wait for a lookup; in a hurry only for a moment, and `retry` is called at its end. That is no failure."""
+        return self._ends_in_time(lookup, _LOOKUP_TIMEOUT_S)
+
+    def wait(self, call: Call[Any]) -> None:
+        """Wait for the end of a call or a lookup. In a hurry, raises DriverError after the timeout."""
+        if not self._ends_in_time(call, self._timeout_s, self._invalidate):
+            raise DriverError("Docker's engine is slow to answer: restart it if that lasts.")
 
     def _call(self, method: Callable[..., T], *args: object) -> T:
-        if self._abandoned is not None:
-            self._wait(self._abandoned)
-        self._abandoned, self._called_at_s = None, time.monotonic()
-        call = self._thread.submit(method, *args)
-        self._wait(call)
-        return call.result()
+        if self._last_call:
+            self.wait(self._last_call)
+        call = Call(self._threads.submit(method, *args))
+        self._last_call = call
+        self.wait(call)
+        return call.future.result()
 
-    def _wait(self, call: Future[Any]) -> None:
-        while not call.done():
-            if (retry := self._retry) and time.monotonic() - self._called_at_s > self._timeout_s:
-                self._abandon(call, retry)
-                raise DriverError("Docker's engine is slow to answer: restart it if that lasts.")
-            wait([call], _POLL_INTERVAL_S)
-
-    def _abandon(self, call: Future[Any], retry: Callable[[], object]) -> None:
-        if call is not self._abandoned:
-            self._abandoned = call
-            call.add_done_callback(lambda _: retry())
+    def _ends_in_time(self, call: Call[Any], timeout_s: float, if_late: Callable[[], object] = lambda: None) -> bool:
+        """Wait for a call; in a hurry only until it is `timeout_s` old. Its end then calls `if_late` and `retry`."""
+        while not call.future.done():
+            if (retry := self._retry) and call.age_s >= timeout_s:
+                break
+            wait([call.future], _POLL_INTERVAL_S)
+        else:
+            return True
+        if not call.is_abandoned:
+            call.is_abandoned = True
+            call.future.add_done_callback(lambda _: (if_late(), retry()))
+        return False

@@ -85,7 +85,7 @@ class NodeNetwork:
         self._node_address = node_address
         self._underlay = family_of(node_address)
         self._cluster_ports = cluster_ports
-        self._driver = ImpatientDriver(driver)
+        self._driver = ImpatientDriver(driver, self.invalidate)
         self._firewall = Firewall(self._driver, cluster_ports, self._underlay, run_dir)
         self.firewall_watch = FirewallWatch()
         self.port_watch = PortWatch()

@@ -42,20 +42,20 @@ class Table:
         self._rules: Rules | None = None  # its contents, as far as we know
         self._listing: str | None = None  # nft's listing of exactly these rules
 
-    def apply(self, rules: Rules) -> None:
-        """Write what differs from the last call. Raises CommandError, and then leaves the table unchanged."""
+    def apply(self, rules: Rules, *, verify: bool = False) -> None:
+        """Write what differs from the last call; with `verify`, all of it if another program may have changed it.
+
+        Raises CommandError, and then leaves the table unchanged.
+        """
+        if verify and (self._listing is None or self._list() != self._listing):
+            self._rules = None
         commands = rules.change(self._rules) if self._rules is not None else rules.full()
         if commands:
             self._listing = None
             self._write(rules, commands)
         self._rules = rules
-
-    def verify(self) -> None:
-        """Write the complete table again if another program may have changed it. Raises CommandError."""
-        if self._rules is None or (self._listing is not None and self._list() == self._listing):
-            return
-        self._write(self._rules, self._rules.full())
-        self._listing = self._list()
+        if verify and commands:
+            self._listing = self._list()
 
     def remove(self) -> None:
         """Remove the table, if it exists. Raises CommandError."""
@@ -73,11 +73,13 @@ class Table:
         except CommandError:
             self._rules = self._listing = None
             run(["nft", "-f", "-"], rules.full())
-            self._rules = rules
 
-    def _list(self) -> str:
-        """The table without the elements that packets add to it."""
-        return _DYNAMIC_ELEMENTS.sub(r"\1", run(["nft", "-s", "list", "table", self._family, self.name], accept=(0, 1)))
+    def _list(self) -> str | None:
+        """The table without the elements that packets add to it; None if it is gone, or nft cannot list it."""
+        try:
+            return _DYNAMIC_ELEMENTS.sub(r"\1", run(["nft", "-s", "list", "table", self._family, self.name]))
+        except CommandError:
+            return None
 
 
 def elements(items: Mapping[str, str] | frozenset[str]) -> str:

@@ -9,29 +9,35 @@ container (vacancies.py): no first packet is lost, and no address that is in use
 """
 
 import socket
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from functools import partial
 from ipaddress import IPv6Address
 
 from swarm_api import naming
 
 from swarm_worker.net.engine_networks import Attachment, NetworkDriver
 from swarm_worker.net.errors import NetworkError
+from swarm_worker.net.impatient_driver import Call, ImpatientDriver
 from swarm_worker.net.nftables import Table
 from swarm_worker.net.plan import NetworkPlan
 from swarm_worker.net.port_rules import PORT_PREFIX, TABLE, Sender, Senders
 from swarm_worker.net.vacancies import vacancies
 
+_Places = Mapping[tuple[str, int], str]  # (bridge, network namespace) -> port
+_Bindings = list[tuple[Attachment, frozenset[Sender]]]
+
 
 class PortGuard:
     """Keeps the table equal to the containers that run."""
 
-    def __init__(self, driver: NetworkDriver) -> None:
+    def __init__(self, driver: ImpatientDriver) -> None:
         self._driver = driver
         self._table = Table(TABLE, "bridge")
         self._senders: dict[str, frozenset[Sender]] = {}  # by container
         self.containers: Mapping[str, Attachment] = {}  # the bound ones, by id; replaced, never changed
         self._foreign: frozenset[str] = frozenset()  # the ports of other bridges
         self._pinned: set[tuple[str, str]] = set()  # (port, MAC address)
+        self._lookup: Call[_Bindings] | None = None  # until its answer is taken
         self._is_written = False
         self._bound_interfaces: frozenset[tuple[int, str]] = frozenset()
 
@@ -43,26 +49,22 @@ class PortGuard:
         """Bind the ports of new containers, and forget those that are gone. Raises NetworkError."""
         interfaces = frozenset(socket.if_nameindex())
         names = {name for _, name in interfaces}
-        self._senders = {key: found for key, found in self._senders.items() if names.issuperset(s.port for s in found)}
-        self.containers = {key: self.containers[key] for key in self._senders}
-        bound = {sender.port for found in self._senders.values() for sender in found}
+        self._forget_all_but(names)
         try:
-            unbound = self._bind({name for name in names - bound if name.startswith(PORT_PREFIX)})
+            is_complete = self._take_lookup(names) and self._bind(names)
         except NetworkError:
             if self._is_written:  # else the table of an earlier worker knows more
-                self._write(plan)
+                self._write(plan, verify=full)
             raise
-        self._write(plan)
-        if full:
-            self._table.verify()
-        if not unbound:  # else the engine is still starting a container: look again soon
+        self._write(plan, verify=full)
+        if is_complete:  # else the engine is still starting a container: look again soon
             self._bound_interfaces = interfaces
 
-    def _write(self, plan: NetworkPlan) -> None:
+    def _write(self, plan: NetworkPlan, *, verify: bool) -> None:
         senders = frozenset(sender for found in self._senders.values() for sender in found)
         subnets = (subnet for network in plan.networks.values() for subnet in (network.subnet, network.ipv6_subnet))
         vacant = vacancies(plan, {sender.address for sender in senders})
-        self._table.apply(Senders(senders, frozenset(filter(None, subnets)), vacant, self._foreign))
+        self._table.apply(Senders(senders, frozenset(filter(None, subnets)), vacant, self._foreign), verify=verify)
         self._is_written = True
         if new := {(sender.port, sender.mac) for sender in senders} - self._pinned:
             from swarm_worker.net.bridge_ports import pin
@@ -70,12 +72,20 @@ class PortGuard:
             pin(new)  # the bridge may have learned them from another port while they were vacant
         self._pinned = {(sender.port, sender.mac) for sender in senders}
 
-    def _bind(self, new: set[str]) -> set[str]:
-        """Find the containers behind new ports; return those ports of overlay networks that have none yet."""
+    def _forget_all_but(self, ports: set[str]) -> None:
+        self._senders = {key: found for key, found in self._senders.items() if ports.issuperset(s.port for s in found)}
+        self.containers = {key: self.containers[key] for key in self._senders}
+
+    def _bound_ports(self) -> set[str]:
+        return {sender.port for found in self._senders.values() for sender in found}
+
+    def _bind(self, interfaces: set[str]) -> bool:
+        """Find the containers behind new ports; whether every port of an overlay network has one now."""
+        new = {name for name in interfaces - self._bound_ports() if name.startswith(PORT_PREFIX)}
         self._foreign &= new
         if not new:
-            return new
-        from swarm_worker.net.bridge_ports import namespaces_of, places_of
+            return True
+        from swarm_worker.net.bridge_ports import places_of
 
         # Bound again with all their ports: plain containers, which may join a further network while they run, and
         # those of which the engine had made only some ports when these were listed.
@@ -88,24 +98,49 @@ class PortGuard:
         ports = {place: port for port, place in places.items() if place[0].startswith(naming.BRIDGE_PREFIX)}
         self._foreign = frozenset(port for port, place in places.items() if place not in ports)
         if new.intersection(ports.values()):
-            containers = self._driver.attachments(self.containers.keys() - again)
-            namespaces = namespaces_of(container.pid for container in containers)
-            for container in containers:
-                if found := _senders(container, namespaces.get(container.pid), ports):
-                    self._senders[container.container_id] = found
-                    self.containers = {**self.containers, container.container_id: container}
-        return set(ports.values()) - {sender.port for found in self._senders.values() for sender in found}
+            self._lookup = self._driver.look_up(partial(_bindings, ports, self.containers.keys() - again))
+            if not self._take_lookup(interfaces):
+                return False
+        return self._bound_ports().issuperset(ports.values())
+
+    def _take_lookup(self, interfaces: set[str]) -> bool:
+        """Bind what the last lookup has found; False while it runs.
+
+        Its answer may be late, because it names ports: unlike the id of a process, a port's name is not used again.
+        """
+        if self._lookup is None:
+            return True
+        if not self._is_written:  # the first table replaces that of an earlier worker, and must have all containers
+            self._driver.wait(self._lookup)
+        if not self._driver.is_answered(self._lookup):
+            return False
+        lookup, self._lookup = self._lookup, None
+        for container, senders in lookup.future.result():
+            if interfaces.issuperset(sender.port for sender in senders):
+                self._senders[container.container_id] = senders
+                self.containers = {**self.containers, container.container_id: container}
+        return True
 
     def remove(self) -> None:
         """Remove the table, if it exists. Raises CommandError."""
         self._senders.clear()
         self.containers = {}
+        self._lookup = None
         self._is_written = False
         self._bound_interfaces = frozenset()
         self._table.remove()
 
 
-def _senders(container: Attachment, namespace: int | None, ports: Mapping[tuple[str, int], str]) -> frozenset[Sender]:
+def _bindings(ports: _Places, known: Collection[str], driver: NetworkDriver) -> _Bindings:
+    """The containers behind these ports, except the `known` ones, with what each may send. Raises NetworkError."""
+    from swarm_worker.net.bridge_ports import namespaces_of
+
+    containers = driver.attachments(known)
+    namespaces = namespaces_of(container.pid for container in containers)
+    return [(one, senders) for one in containers if (senders := _senders(one, namespaces.get(one.pid), ports))]
+
+
+def _senders(container: Attachment, namespace: int | None, ports: _Places) -> frozenset[Sender]:
     """Every port may send under all addresses of its container: an answer may take another way than the question."""
     if namespace is None:
         return frozenset()

@@ -173,7 +173,7 @@ class NetworkReconciler:
     def _hurry(self) -> None:
         loop = asyncio.get_running_loop()
         if not self._has_left:
-            self._network.hurry(lambda: loop.is_closed() or loop.call_soon_threadsafe(self.invalidate))
+            self._network.hurry(lambda: loop.is_closed() or loop.call_soon_threadsafe(self._wake.set))
 
     async def leave(self) -> None:
         """Remove the networking of a machine that is no longer a node. Its assignments are empty already."""

@@ -31,7 +31,7 @@ class HangingEngine(NetworkDriver):
 
 def test_changes_pass_a_call_that_hangs_and_all_is_checked_when_it_has_ended() -> None:
     engine = HangingEngine()
-    driver = ImpatientDriver(engine, timeout_s=0)
+    driver = ImpatientDriver(engine, lambda: network.invalidate(), timeout_s=0)
 
     class Asking(FakeNetwork):
         def hurry(self, retry: Callable[[], object] | None) -> None:
@@ -41,8 +41,9 @@ def test_changes_pass_a_call_that_hangs_and_all_is_checked_when_it_has_ended() -
             self.log.append(f"found {Steps().get(driver.network_ids)}")
             return []
 
+    network = Asking()
+
     async def scenario() -> None:
-        network = Asking()
         reconciler = NetworkReconciler(network, AssignmentSet(), lambda _: None)
         running = asyncio.create_task(reconciler.run())
         try:
