@@ -11,7 +11,7 @@ import subprocess
 from argparse import Namespace
 
 from swarm_api.naming import WIREGUARD_DEVICE
-from swarm_worker.net import guard
+from swarm_worker.net.firewall import guard
 
 from bench.containers import network_of
 from bench.figures import Figure, Limit, Report

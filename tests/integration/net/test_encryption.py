@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from swarm_api.naming import vxlan_name
 from swarm_api.tunnel_addresses import tunnel_address
-from swarm_worker.net.overlay_keys import ROTATE_AFTER_S
+from swarm_worker.net.encryption.keys import ROTATE_AFTER_S
 
 from testbed.process import wait_until
 from tests.integration.net.sniffer import sniffing

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
-from swarm_worker.net import forwarding, ingress
-from swarm_worker.net.nftables import Rules, Targets
-from swarm_worker.net.port_rules import Sender, Senders
+from swarm_worker.net.firewall import forwarding, ingress
+from swarm_worker.net.firewall.nftables import Rules, Targets
+from swarm_worker.net.firewall.port_rules import Sender, Senders
 
 from testbed.process import wait_until
 

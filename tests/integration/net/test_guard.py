@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from swarm_api.naming import TASK_ID_LABEL, bridge_name
 from swarm_api.tunnel_addresses import tunnel_address
-from swarm_worker.net import guard
+from swarm_worker.net.firewall import guard
 from swarm_worker.net.plan import mac_of
 
 from testbed.process import wait_until

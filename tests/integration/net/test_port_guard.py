@@ -9,12 +9,12 @@ from collections.abc import Collection, Iterator
 
 import pytest
 from swarm_api import naming
-from swarm_worker.net.commands import run
 from swarm_worker.net.engine_networks import Attachment, Interface, NetworkDriver
+from swarm_worker.net.firewall.port_guard import PortGuard
+from swarm_worker.net.firewall.port_rules import TABLE
 from swarm_worker.net.impatient_driver import ImpatientDriver
+from swarm_worker.net.kernel.commands import run
 from swarm_worker.net.plan import NetworkPlan, mac_of
-from swarm_worker.net.port_guard import PortGuard
-from swarm_worker.net.port_rules import TABLE
 
 from tests.integration.net.test_rules import alone
 

@@ -8,12 +8,12 @@ from functools import partial
 from ipaddress import ip_address
 
 import pytest
-from swarm_worker.net.commands import run
-from swarm_worker.net.nftables import Table
+from swarm_worker.net.firewall.nftables import Table
+from swarm_worker.net.firewall.port_rules import TABLE, Sender, Senders
+from swarm_worker.net.firewall.vacancies import Vacancy
+from swarm_worker.net.kernel.commands import run
+from swarm_worker.net.kernel.port_watch import PortChange, PortWatch
 from swarm_worker.net.plan import mac_of
-from swarm_worker.net.port_rules import TABLE, Sender, Senders
-from swarm_worker.net.port_watch import PortChange, PortWatch
-from swarm_worker.net.vacancies import Vacancy
 
 from testbed.process import wait_until
 from tests.integration.net.test_rules import alone

@@ -17,12 +17,13 @@ from typing import Any, TypeVar
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from swarm_worker.net import conntrack, guard, ingress, virtual_ips
-from swarm_worker.net.commands import run
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import IPV4
-from swarm_worker.net.firewall_watch import FirewallWatch
-from swarm_worker.net.nftables import Rules, Table, Targets
+from swarm_worker.net.firewall import guard, ingress, virtual_ips
+from swarm_worker.net.firewall.nftables import Rules, Table, Targets
+from swarm_worker.net.firewall.watch import FirewallWatch
+from swarm_worker.net.kernel import conntrack
+from swarm_worker.net.kernel.commands import run
 
 pytestmark = pytest.mark.integration
 

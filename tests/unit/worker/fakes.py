@@ -25,8 +25,8 @@ from swarm_api.objects_pb2 import NodeDescription, ReportedImage, Task
 from swarm_api.types_pb2 import RegistrySource
 from swarm_worker.core.events import Container, ContainerExited, EngineDown, EngineUp, Phase
 from swarm_worker.net.errors import Problem
-from swarm_worker.net.firewall_watch import FirewallWatch
-from swarm_worker.net.port_watch import PortWatch
+from swarm_worker.net.firewall.watch import FirewallWatch
+from swarm_worker.net.kernel.port_watch import PortWatch
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import (
     CreateOrder,

@@ -29,8 +29,8 @@ from swarm_worker.doctor.findings import Machine, Port
 from swarm_worker.doctor.network import about_holder
 from swarm_worker.doctor.system import clock_difference
 from swarm_worker.errors import JoinError
-from swarm_worker.net import commands
-from swarm_worker.net.commands import ENVIRONMENT
+from swarm_worker.net.kernel import commands
+from swarm_worker.net.kernel.commands import ENVIRONMENT
 from swarm_worker.node.addresses import complete_addresses
 from swarm_worker.node.checkup import about_certificate, check_this_machine
 from swarm_worker.node.identity import NodeIdentity

@@ -10,7 +10,7 @@ from swarm_api.spec.validation import problems
 from swarm_worker.engine import node_description
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.node_description import describe
-from swarm_worker.net.host import LastingPorts
+from swarm_worker.net.kernel.host import LastingPorts
 
 
 class Engine(DockerApi):

@@ -10,7 +10,7 @@ from swarm_worker.config import Config
 from swarm_worker.doctor.catalogue import ESSENTIAL, refuse_unfit
 from swarm_worker.doctor.findings import Machine
 from swarm_worker.errors import JoinError, NodeStateError
-from swarm_worker.net.commands import ENVIRONMENT
+from swarm_worker.net.kernel.commands import ENVIRONMENT
 from swarm_worker.node.lifecycle import _decided
 
 pytestmark = pytest.mark.skipif(Path("/sys/module/wireguard").exists(), reason="this kernel has loaded WireGuard")

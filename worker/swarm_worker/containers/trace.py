@@ -22,7 +22,7 @@ from swarm_api.trace_pb2 import (
 from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.containers.namespaces import in_network_of, read_etc
 from swarm_worker.net.errors import NetworkError
-from swarm_worker.net.host import tcp_listeners
+from swarm_worker.net.kernel.host import tcp_listeners
 from swarm_worker.net.trace import kernel, lookup, probes
 from swarm_worker.tasks.runtime import RefusedError
 

@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterable
 
 from swarm_worker.net.families import IPV4, family_of
-from swarm_worker.net.guard import PROBE_BYTES
+from swarm_worker.net.firewall.guard import PROBE_BYTES
 
 _COPIES = 2
 _DATAGRAM = struct.Struct("!2xH4xI")  # the destination port in the UDP header, and the nonce

@@ -11,7 +11,7 @@ from swarm_api.files.machine_files import on_machine
 from swarm_api.node_doctor_pb2 import Prober
 
 from swarm_worker.config import Config
-from swarm_worker.net.commands import ENVIRONMENT
+from swarm_worker.net.kernel.commands import ENVIRONMENT
 
 
 class Port(NamedTuple):

@@ -8,7 +8,7 @@ from swarm_api.naming import BRIDGE_PREFIX, WIREGUARD_DEVICE, bridge_name
 from swarm_worker.doctor.findings import Findings, Machine, Port, failure, listed, ok
 from swarm_worker.doctor.input_filter import InputChain, Packet, input_chains
 from swarm_worker.net.families import FAMILIES, IPV4, family_of
-from swarm_worker.net.host import interface_addresses
+from swarm_worker.net.kernel.host import interface_addresses
 
 _LOOKUP = Packet("udp", 53, bridge_name("0" * 25))
 _UFW, _FIREWALLD = "ufw", "firewalld"

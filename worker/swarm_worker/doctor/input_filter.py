@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 
-from swarm_worker.net.commands import is_installed, run
 from swarm_worker.net.families import Family
-from swarm_worker.net.ruleset import Ruleset
+from swarm_worker.net.firewall.ruleset import Ruleset
+from swarm_worker.net.kernel.commands import is_installed, run
 
 _VERDICTS = {"accept": "accept", "drop": "drop", "reject": "drop", "return": "return"}
 _IPTABLES_FIELDS = {

@@ -17,14 +17,14 @@ from swarm_api.node_doctor_pb2 import Prober
 from swarm_api.trace_pb2 import Probe
 
 from swarm_worker.doctor.findings import Findings, Machine, Port, failure, listed, ok, warning
-from swarm_worker.net.commands import run
 from swarm_worker.net.dns.upstream import name_servers
+from swarm_worker.net.encryption.support import NEVER, latest_handshakes
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import family_of
-from swarm_worker.net.host import has_overlay_devices, interface_addresses, routed_ipv6_subnets, routed_subnets
-from swarm_worker.net.ruleset import Ruleset
+from swarm_worker.net.firewall.ruleset import Ruleset
+from swarm_worker.net.kernel.commands import run
+from swarm_worker.net.kernel.host import has_overlay_devices, interface_addresses, routed_ipv6_subnets, routed_subnets
 from swarm_worker.net.trace import lookup, probes
-from swarm_worker.net.wireguard_support import NEVER, latest_handshakes
 
 _RESOLV_CONF = Path("/etc/resolv.conf")
 _ANY_NAME = "raftswarm.invalid."  # that it does not exist is an answer, too

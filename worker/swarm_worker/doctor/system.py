@@ -16,9 +16,9 @@ from swarm_api.releases import VERSION, Release, node_refusal
 from swarm_api.text.durations import duration
 
 from swarm_worker.doctor.findings import Findings, Machine, failure, install, listed, machine_has, ok, warning
-from swarm_worker.net.commands import has_module, is_installed, package_of
-from swarm_worker.net.host import has_overlay_devices
-from swarm_worker.net.wireguard_support import PROGRAM, missing_support
+from swarm_worker.net.encryption.support import PROGRAM, missing_support
+from swarm_worker.net.kernel.commands import has_module, is_installed, package_of
+from swarm_worker.net.kernel.host import has_overlay_devices
 
 _MIB = 2**20
 _PROC = Path("/proc")

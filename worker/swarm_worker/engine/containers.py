@@ -18,7 +18,7 @@ from swarm_worker.engine.last_output import with_last_output
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.node_description import describe
 from swarm_worker.engine.watch import PING_TIMEOUT_S, EngineWatch
-from swarm_worker.net.host import LastingPorts
+from swarm_worker.net.kernel.host import LastingPorts
 from swarm_worker.net.plan import mac_of
 from swarm_worker.tasks.binds import refuse_detour
 from swarm_worker.tasks.runtime import CreateOrder, NotFoundError, RefusedError, RuntimeEvent, UnavailableError

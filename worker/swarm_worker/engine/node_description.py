@@ -17,7 +17,7 @@ from swarm_api.releases import VERSION
 
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
-from swarm_worker.net.host import LastingPorts, listening_ports, routed_ipv6_subnets, routed_subnets
+from swarm_worker.net.kernel.host import LastingPorts, listening_ports, routed_ipv6_subnets, routed_subnets
 from swarm_worker.tasks.runtime import EngineError
 
 NANO = 1_000_000_000

@@ -221,7 +221,7 @@ def _devices(spec: ContainerSpec) -> Json:
 
 
 def _port_bindings(task: Task) -> dict[str, list[Json]]:
-    """Ports in host mode. Ports in ingress mode are published by net/ingress.py, not by the engine."""
+    """Ports in host mode. Ports in ingress mode are published by net/firewall/ingress.py, not by the engine."""
     bindings: dict[str, list[Json]] = {}
     for port in task.endpoint.ports:
         if port.publish_mode == PortConfig.PUBLISH_MODE_HOST:

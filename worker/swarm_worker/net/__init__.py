@@ -1,5 +1,4 @@
 """The node's networking: networks, virtual IPs, published ports and DNS, made equal to the assignments.
 
-`reconciler` drives `network`, which uses the other modules except `trace`, which only observes.
-May import core; only `netlink` imports pyroute2.
+`reconciler` drives `network`, which uses all others except `trace`, which only observes.  May import core.
 """

@@ -33,29 +33,30 @@ from swarm_api.objects_pb2 import NetworkFaults, NodeDescription, PlainContainer
 from swarm_api.spec.networks import PARENT_OPTION
 from swarm_api.tunnel_addresses import tunnel_address
 
-from swarm_worker.net import ingress, sysctl
 from swarm_worker.net.dns.names import zones_of
 from swarm_worker.net.dns.process import ResolverProcess
+from swarm_worker.net.encryption.keys import OverlayKeys
+from swarm_worker.net.encryption.support import missing_support
+from swarm_worker.net.encryption.tunnels import tunnels_of
 from swarm_worker.net.engine_networks import Attachment, EngineNetwork, EngineNetworks, NetworkDriver
 from swarm_worker.net.errors import KeyFileError, NetworkError, Problem
 from swarm_worker.net.families import FAMILIES, family_of
 from swarm_worker.net.faults import LastingFaults
-from swarm_worker.net.firewall import Firewall
-from swarm_worker.net.firewall_watch import FirewallWatch
-from swarm_worker.net.host import has_overlay_devices, path_mtu
+from swarm_worker.net.firewall import ingress
+from swarm_worker.net.firewall.ipv6_transit import Ipv6Transit
+from swarm_worker.net.firewall.tables import Firewall
+from swarm_worker.net.firewall.watch import FirewallWatch
 from swarm_worker.net.impatient_driver import ImpatientDriver
-from swarm_worker.net.ipv6_transit import Ipv6Transit
-from swarm_worker.net.overlay_keys import OverlayKeys
+from swarm_worker.net.kernel import sysctl
+from swarm_worker.net.kernel.host import has_overlay_devices, path_mtu
+from swarm_worker.net.kernel.port_watch import PortWatch
 from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, is_plain_name, mac_of, make_plan
-from swarm_worker.net.port_watch import PortWatch
 from swarm_worker.net.stale_connections import StaleConnections
 from swarm_worker.net.steps import Steps
-from swarm_worker.net.tunnels import tunnels_of
-from swarm_worker.net.wireguard_support import missing_support
 
 if TYPE_CHECKING:
+    from swarm_worker.net.encryption.wireguard import WireGuard
     from swarm_worker.net.overlay import Overlays, OverlaySpec, Underlay
-    from swarm_worker.net.wireguard import WireGuard
 
 RECONCILE_INTERVAL_S = 60.0
 MIN_RETRY_DELAY_S = 2.0  # after a failure; doubled up to RECONCILE_INTERVAL_S
@@ -249,8 +250,8 @@ class NodeNetwork:
         if self._overlays is None:
             if not plan.networks and not has_overlay_devices():
                 return contextlib.nullcontext()
+            from swarm_worker.net.encryption.wireguard import WireGuard
             from swarm_worker.net.overlay import Overlays
-            from swarm_worker.net.wireguard import WireGuard
 
             self._overlays = Overlays(self._node_address)
             self._wireguard = WireGuard(self._keys, self._wireguard_log)
@@ -278,7 +279,7 @@ class NodeNetwork:
         """Create or update bridges, devices and entries; return the networks for which all of that succeeded."""
         if not plan.networks:
             return []
-        from swarm_worker.net.netlink import exists
+        from swarm_worker.net.kernel.netlink import exists
         from swarm_worker.net.overlay import OverlaySpec
 
         underlay = steps.get(overlays.underlay)

@@ -30,14 +30,14 @@ from typing import Any
 from swarm_api import naming
 from swarm_api.defaults import MIN_IPV6_MTU
 
-from swarm_worker.net import neighbours
-from swarm_worker.net.commands import run
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import IPV4, IPV6, Family, family_of
-from swarm_worker.net.neighbours import Entry, Kind
-from swarm_worker.net.netlink import IPRoute, exists, ignoring_not_found, kernel_errors
+from swarm_worker.net.kernel import neighbours
+from swarm_worker.net.kernel.commands import run
+from swarm_worker.net.kernel.neighbours import Entry, Kind
+from swarm_worker.net.kernel.netlink import IPRoute, exists, ignoring_not_found, kernel_errors
+from swarm_worker.net.kernel.sysctl import DEVICES, merge_tunnelled_segments
 from swarm_worker.net.plan import NetworkPlan, NetworkView, mac_of
-from swarm_worker.net.sysctl import DEVICES, merge_tunnelled_segments
 
 _VXLAN_OVERHEAD_BYTES, _WIREGUARD_OVERHEAD_BYTES = 30, 40  # each without its IP header
 #: An IPv6 virtual IP works at once (IFA_F_NODAD), and is deprecated: the node never uses it as a source address.

@@ -15,8 +15,8 @@ from swarm_api.runtime.latencies import Latencies
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.core.events import NetworksApplied
 from swarm_worker.net.errors import Problem
-from swarm_worker.net.firewall_watch import FirewallWatch
-from swarm_worker.net.port_watch import PortChange, PortWatch
+from swarm_worker.net.firewall.watch import FirewallWatch
+from swarm_worker.net.kernel.port_watch import PortChange, PortWatch
 
 POLL_INTERVAL_S = 5.0  # without a change: retries what failed, reads back what the kernel has
 REPAIR_DELAY_S = 0.5  # after another program's change of the firewall, which may be followed by more

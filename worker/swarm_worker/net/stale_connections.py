@@ -2,9 +2,9 @@
 
 from ipaddress import ip_network
 
-from swarm_worker.net import conntrack
 from swarm_worker.net.dns.zones import is_in
 from swarm_worker.net.families import Family
+from swarm_worker.net.kernel import conntrack
 from swarm_worker.net.plan import NetworkPlan
 
 

@@ -17,7 +17,7 @@ from swarm_api.node_pb2 import InitRequest, JoinRequest, RestoreRequest
 
 from swarm_worker.errors import JoinError
 from swarm_worker.net.errors import CommandError
-from swarm_worker.net.host import interface_addresses
+from swarm_worker.net.kernel.host import interface_addresses
 
 
 def complete(address: str, what: str) -> str:

@@ -23,7 +23,7 @@ from swarm_api.node_pb2 import (
 
 from swarm_worker.config import Config
 from swarm_worker.errors import ManagerError, NodeStateError, StateError, WorkerError
-from swarm_worker.net.wireguard_support import kernel_has_wireguard, missing_support
+from swarm_worker.net.encryption.support import kernel_has_wireguard, missing_support
 from swarm_worker.node import join, manager_command, preflight, rejoin
 from swarm_worker.node.address_watch import AddressState, AddressWatch, address_towards, has_its_address, other_managers
 from swarm_worker.node.addresses import complete, complete_addresses, is_on_this_machine

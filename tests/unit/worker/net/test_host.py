@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from swarm_worker.net.host import LastingPorts, listening_ports, routed_subnets
+from swarm_worker.net.kernel.host import LastingPorts, listening_ports, routed_subnets
 
 TCP = """\
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode

@@ -15,8 +15,8 @@ from swarm_api.dispatcher_pb2 import Assignment
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.core.events import NetworksApplied
 from swarm_worker.net import reconciler
-from swarm_worker.net.firewall_watch import FirewallWatch
-from swarm_worker.net.port_watch import PortWatch
+from swarm_worker.net.firewall.watch import FirewallWatch
+from swarm_worker.net.kernel.port_watch import PortWatch
 from swarm_worker.net.reconciler import NetworkReconciler
 
 from tests.unit.worker.fakes import FakeNetwork

@@ -5,10 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from swarm_worker.net import commands, forwarding, guard, ingress, virtual_ips
 from swarm_worker.net.families import IPV4
-from swarm_worker.net.nftables import Targets
-from swarm_worker.net.port_rules import Sender, Senders
+from swarm_worker.net.firewall import forwarding, guard, ingress, virtual_ips
+from swarm_worker.net.firewall.nftables import Targets
+from swarm_worker.net.firewall.port_rules import Sender, Senders
+from swarm_worker.net.kernel import commands
 
 from tests.unit.worker.net.assignments import NODE_ADDRESS, OTHER, endpoint, gateway, network, plan, port, service
 

@@ -10,9 +10,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from swarm_api.dispatcher_pb2 import Assignment, GatewayAssignment
 from swarm_api.tunnel_addresses import tunnel_address
+from swarm_worker.net.encryption.keys import ROTATE_AFTER_S, OverlayKeys
+from swarm_worker.net.encryption.tunnels import Handshakes, Peer, tunnels_of
 from swarm_worker.net.errors import KeyFileError
-from swarm_worker.net.overlay_keys import ROTATE_AFTER_S, OverlayKeys
-from swarm_worker.net.tunnels import Handshakes, Peer, tunnels_of
 
 from tests.unit.worker.net.assignments import OTHER, endpoint, gateway, network, plan
 

@@ -1,6 +1,6 @@
 """Under which addresses a container may send before its port is bound."""
 
-from swarm_worker.net.vacancies import vacancies
+from swarm_worker.net.firewall.vacancies import vacancies
 
 from tests.unit.worker.net.assignments import OTHER, endpoint, network, plan, service, task
 

@@ -9,13 +9,14 @@ from swarm_api.addresses import is_ip
 from swarm_api.trace_pb2 import InspectPathEndRequest, PathEnd, PathEndState, VirtualIpState
 from swarm_api.tunnel_addresses import tunnel_address
 
-from swarm_worker.net import forwarding, guard, neighbours, virtual_ips
-from swarm_worker.net.commands import run
 from swarm_worker.net.families import IPV4, family_of
-from swarm_worker.net.neighbours import Entry, Kind
-from swarm_worker.net.netlink import IPRoute, exists, kernel_errors
+from swarm_worker.net.firewall import forwarding, guard, virtual_ips
+from swarm_worker.net.firewall.ruleset import Ruleset, words_in
+from swarm_worker.net.kernel import neighbours
+from swarm_worker.net.kernel.commands import run
+from swarm_worker.net.kernel.neighbours import Entry, Kind
+from swarm_worker.net.kernel.netlink import IPRoute, exists, kernel_errors
 from swarm_worker.net.plan import mac_of
-from swarm_worker.net.ruleset import Ruleset, words_in
 
 
 def virtual_ip_state(network_id: str, address: str) -> VirtualIpState:

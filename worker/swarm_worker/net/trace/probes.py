@@ -12,7 +12,7 @@ from typing import NamedTuple
 from swarm_api.trace_pb2 import Probe
 
 from swarm_worker.net.families import IPV4, IPV6, family_of
-from swarm_worker.net.host import route_mtu
+from swarm_worker.net.kernel.host import route_mtu
 
 _TIMEOUT_S = 1.5  # TCP repeats its first packet after a second
 _ATTEMPTS = 3

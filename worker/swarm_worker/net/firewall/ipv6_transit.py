@@ -6,10 +6,10 @@ IPv4 only.  The node does the same for IPv6.  Like the forwarding, the policy ou
 
 from pathlib import Path
 
-from swarm_worker.net.commands import run
 from swarm_worker.net.errors import NetworkError
 from swarm_worker.net.families import IPV6
-from swarm_worker.net.sysctl import forwards_ipv6, has_ipv6
+from swarm_worker.net.kernel.commands import run
+from swarm_worker.net.kernel.sysctl import forwards_ipv6, has_ipv6
 
 
 class Ipv6Transit:

@@ -12,9 +12,9 @@ from functools import lru_cache, partial
 from hashlib import blake2b
 from typing import Protocol, TypeVar
 
-from swarm_worker.net.commands import run
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import Family
+from swarm_worker.net.kernel.commands import run
 
 K = TypeVar("K")
 V = TypeVar("V")

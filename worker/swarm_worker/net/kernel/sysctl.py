@@ -7,10 +7,10 @@ from pathlib import Path
 from swarm_api.files.atomic_file import write_private
 from swarm_api.naming import WIREGUARD_DEVICE
 
-from swarm_worker.net.commands import run
 from swarm_worker.net.errors import CommandError, KernelError
 from swarm_worker.net.families import IPV4, Family
-from swarm_worker.net.host import autoconfigured_interfaces
+from swarm_worker.net.kernel.commands import run
+from swarm_worker.net.kernel.host import autoconfigured_interfaces
 
 _PROC = Path("/proc/sys/net")
 DEVICES = Path("/sys/class/net")

@@ -15,7 +15,15 @@ from dataclasses import dataclass
 from functools import partial
 
 from swarm_worker.net.families import IPV4, IPV6, Family
-from swarm_worker.net.nftables import Rules, Targets, changed_items, element_command, elements, nat_chains, stale_keys
+from swarm_worker.net.firewall.nftables import (
+    Rules,
+    Targets,
+    changed_items,
+    element_command,
+    elements,
+    nat_chains,
+    stale_keys,
+)
 from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_vip"

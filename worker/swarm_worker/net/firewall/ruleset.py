@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from swarm_worker.net.commands import run
+from swarm_worker.net.kernel.commands import run
 
 
 class Ruleset:

@@ -17,11 +17,11 @@ from swarm_api import naming
 
 from swarm_worker.net.engine_networks import Attachment, NetworkDriver
 from swarm_worker.net.errors import NetworkError
+from swarm_worker.net.firewall.nftables import Table
+from swarm_worker.net.firewall.port_rules import PORT_PREFIX, TABLE, Sender, Senders
+from swarm_worker.net.firewall.vacancies import vacancies
 from swarm_worker.net.impatient_driver import Call, ImpatientDriver
-from swarm_worker.net.nftables import Table
 from swarm_worker.net.plan import NetworkPlan
-from swarm_worker.net.port_rules import PORT_PREFIX, TABLE, Sender, Senders
-from swarm_worker.net.vacancies import vacancies
 
 _Places = Mapping[tuple[str, int], str]  # (bridge, network namespace) -> port
 _Bindings = list[tuple[Attachment, frozenset[Sender]]]
@@ -67,7 +67,7 @@ class PortGuard:
         self._table.apply(Senders(senders, frozenset(filter(None, subnets)), vacant, self._foreign), verify=verify)
         self._is_written = True
         if new := {(sender.port, sender.mac) for sender in senders} - self._pinned:
-            from swarm_worker.net.bridge_ports import pin
+            from swarm_worker.net.kernel.bridge_ports import pin
 
             pin(new)  # the bridge may have learned them from another port while they were vacant
         self._pinned = {(sender.port, sender.mac) for sender in senders}
@@ -85,7 +85,7 @@ class PortGuard:
         self._foreign &= new
         if not new:
             return True
-        from swarm_worker.net.bridge_ports import places_of
+        from swarm_worker.net.kernel.bridge_ports import places_of
 
         # Bound again with all their ports: plain containers, which may join a further network while they run, and
         # those of which the engine had made only some ports when these were listed.
@@ -133,7 +133,7 @@ class PortGuard:
 
 def _bindings(ports: _Places, known: Collection[str], driver: NetworkDriver) -> _Bindings:
     """The containers behind these ports, except the `known` ones, with what each may send. Raises NetworkError."""
-    from swarm_worker.net.bridge_ports import namespaces_of
+    from swarm_worker.net.kernel.bridge_ports import namespaces_of
 
     containers = driver.attachments(known)
     namespaces = namespaces_of(container.pid for container in containers)

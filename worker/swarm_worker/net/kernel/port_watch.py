@@ -7,7 +7,7 @@ the address of a removed one to the next, which can send only when it is vacant 
 import socket
 from enum import Enum, auto
 
-from swarm_worker.net.raw_netlink import announced, subscribe
+from swarm_worker.net.kernel.raw_netlink import announced, subscribe
 
 _RTNLGRP_LINK, _RTM_DELLINK = 1, 17
 

@@ -14,8 +14,8 @@ from swarm_api.addresses import join_address
 from swarm_api.defaults import MAX_ROUTES, VXLAN_PORT
 from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX, WIREGUARD_DEVICE
 
-from swarm_worker.net.commands import run
 from swarm_worker.net.families import family_of
+from swarm_worker.net.kernel.commands import run
 
 PROC_NET = Path("/proc/self/net")
 

@@ -5,7 +5,7 @@ import errno
 import socket
 from collections.abc import Iterator
 
-import swarm_worker.net.bare_pyroute2  # noqa: F401 - before pyroute2
+import swarm_worker.net.kernel.bare_pyroute2  # noqa: F401 - before pyroute2
 
 # isort: split
 from pyroute2.iproute import IPRoute

@@ -4,9 +4,9 @@ import socket
 from collections.abc import Iterable
 from typing import Any
 
-from swarm_worker.net import neighbours
-from swarm_worker.net.neighbours import Entry, Kind
-from swarm_worker.net.netlink import IPRoute, ignoring_not_found, kernel_errors
+from swarm_worker.net.kernel import neighbours
+from swarm_worker.net.kernel.neighbours import Entry, Kind
+from swarm_worker.net.kernel.netlink import IPRoute, ignoring_not_found, kernel_errors
 
 
 def places_of(ports: Iterable[str]) -> dict[str, tuple[str, int]]:

@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from swarm_api.defaults import MIN_IPV6_MTU
 from swarm_api.naming import BRIDGE_PREFIX
 
-from swarm_worker.net.commands import is_installed, run
 from swarm_worker.net.families import IPV4, IPV6, Family
-from swarm_worker.net.ingress import MARK
-from swarm_worker.net.nftables import Rules, elements
+from swarm_worker.net.firewall.ingress import MARK
+from swarm_worker.net.firewall.nftables import Rules, elements
+from swarm_worker.net.kernel.commands import is_installed, run
 from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_forward"

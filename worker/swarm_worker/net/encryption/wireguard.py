@@ -19,12 +19,12 @@ from swarm_api.files.atomic_file import open_log
 from swarm_api.naming import WIREGUARD_DEVICE
 from swarm_api.tunnel_addresses import ALL_TUNNELS
 
-from swarm_worker.net.commands import ENVIRONMENT, run
+from swarm_worker.net.encryption.keys import OverlayKeys
+from swarm_worker.net.encryption.support import NEVER, PROGRAM, latest_handshakes, missing_support
+from swarm_worker.net.encryption.tunnels import Handshakes, Tunnels
 from swarm_worker.net.errors import CommandError
-from swarm_worker.net.netlink import IPRoute, NetlinkError, exists, ignoring_not_found, kernel_errors
-from swarm_worker.net.overlay_keys import OverlayKeys
-from swarm_worker.net.tunnels import Handshakes, Tunnels
-from swarm_worker.net.wireguard_support import NEVER, PROGRAM, latest_handshakes, missing_support
+from swarm_worker.net.kernel.commands import ENVIRONMENT, run
+from swarm_worker.net.kernel.netlink import IPRoute, NetlinkError, exists, ignoring_not_found, kernel_errors
 
 _START_TIMEOUT_S = 10.0
 _POLL_INTERVAL_S = 0.02

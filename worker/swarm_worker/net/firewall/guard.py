@@ -32,7 +32,7 @@ from swarm_api.naming import BRIDGE_PREFIX, WIREGUARD_DEVICE
 from swarm_api.tunnel_addresses import ALL_TUNNELS, tunnel_subnet
 
 from swarm_worker.net.families import IPV4, Family, family_of
-from swarm_worker.net.nftables import Rules, element_command, elements
+from swarm_worker.net.firewall.nftables import Rules, element_command, elements
 from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_guard"

@@ -11,7 +11,7 @@ from enum import Enum, auto
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from swarm_worker.net.raw_netlink import CREATE_OR_REPLACE, RawNetlink, attribute, attributes
+from swarm_worker.net.kernel.raw_netlink import CREATE_OR_REPLACE, RawNetlink, attribute, attributes
 
 _NEW, _DELETE, _GET = 28, 29, 30  # RTM_NEWNEIGH, RTM_DELNEIGH, RTM_GETNEIGH
 _HEADER = struct.Struct("=BxxxiHBx")  # of struct ndmsg: family, interface, state, flags

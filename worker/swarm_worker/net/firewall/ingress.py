@@ -16,8 +16,8 @@ from functools import partial
 from pathlib import Path
 
 from swarm_worker.net.families import IPV4, IPV6, Family
-from swarm_worker.net.host import PROC_NET, PortKey, listening_ports
-from swarm_worker.net.nftables import Rules, Targets, changed_items, element_command, elements, nat_chains
+from swarm_worker.net.firewall.nftables import Rules, Targets, changed_items, element_command, elements, nat_chains
+from swarm_worker.net.kernel.host import PROC_NET, PortKey, listening_ports
 from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_ing"

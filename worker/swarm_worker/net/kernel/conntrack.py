@@ -17,7 +17,7 @@ from ipaddress import ip_address, ip_network
 
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import Family
-from swarm_worker.net.raw_netlink import NESTED, NETLINK_NETFILTER, RawNetlink, attribute, attributes
+from swarm_worker.net.kernel.raw_netlink import NESTED, NETLINK_NETFILTER, RawNetlink, attribute, attributes
 
 # From linux/netfilter/nfnetlink_conntrack.h.
 _GET, _DELETE = 0x101, 0x102

@@ -2,7 +2,7 @@
 
 from swarm_api.naming import WIREGUARD_DEVICE
 
-from swarm_worker.net.commands import has_module, is_installed, run
+from swarm_worker.net.kernel.commands import has_module, is_installed, run
 
 PROGRAM = "wireguard-go"  # WireGuard for kernels that have none
 NEVER = "0"

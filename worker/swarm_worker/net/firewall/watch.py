@@ -6,8 +6,8 @@ The kernel announces every change of nftables, iptables' included.  Those of ipt
 from collections import Counter
 from typing import NamedTuple
 
-from swarm_worker.net.legacy_iptables import forward_sizes
-from swarm_worker.net.raw_netlink import NETLINK_NETFILTER, announced, attributes, subscribe
+from swarm_worker.net.firewall.legacy_iptables import forward_sizes
+from swarm_worker.net.kernel.raw_netlink import NETLINK_NETFILTER, announced, attributes, subscribe
 
 _NFNLGRP_NFTABLES = 7
 _OURS = b"sw_"  # how the names of our tables begin

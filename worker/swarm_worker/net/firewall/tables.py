@@ -16,16 +16,16 @@ from pathlib import Path
 
 from swarm_api.defaults import VXLAN_PORT
 
-from swarm_worker.net import forwarding, guard, ingress, virtual_ips
 from swarm_worker.net.engine_networks import Attachment
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import FAMILIES, IPV4, IPV6, Family
+from swarm_worker.net.firewall import forwarding, guard, ingress, virtual_ips
+from swarm_worker.net.firewall.nftables import Table
+from swarm_worker.net.firewall.port_guard import PortGuard
 from swarm_worker.net.impatient_driver import ImpatientDriver
-from swarm_worker.net.nftables import Table
+from swarm_worker.net.kernel.sysctl import has_ipv6
 from swarm_worker.net.plan import NetworkPlan
-from swarm_worker.net.port_guard import PortGuard
 from swarm_worker.net.steps import Steps
-from swarm_worker.net.sysctl import has_ipv6
 
 
 class Firewall:

@@ -20,9 +20,9 @@ from typing import NamedTuple
 
 from swarm_api import naming
 
-from swarm_worker.net.nftables import Rules, elements
+from swarm_worker.net.firewall.nftables import Rules, elements
+from swarm_worker.net.firewall.vacancies import Vacancy
 from swarm_worker.net.plan import mac_of
-from swarm_worker.net.vacancies import Vacancy
 
 TABLE = "sw_ports"
 PORT_PREFIX = "veth"  # of the engine's names

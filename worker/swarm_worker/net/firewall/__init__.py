@@ -1,0 +1,4 @@
+"""The node's rules in nftables and iptables; `tables.py` lists them, and says which module writes each.
+
+May import kernel, the plan and the engine's driver.
+"""
