@@ -14,7 +14,6 @@ from collections.abc import Callable, Sequence
 from functools import cache, lru_cache, partial
 from json.encoder import encode_basestring_ascii
 from typing import Any, NamedTuple
-from urllib.parse import unquote
 
 from google.protobuf.descriptor import EnumDescriptor, FieldDescriptor
 from google.protobuf.message import Message
@@ -25,6 +24,7 @@ from swarm_api.store_pb2 import Change, ChangeSet
 from swarm_api.text.enums import label_of
 
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.rpc import peer_address
 from swarm_manager.rpc.auth import Caller
 from swarm_manager.store.lookup import shown_name
 
@@ -117,13 +117,12 @@ def _caller(who: Caller, view: View, manager_id: str) -> str:
 
 @lru_cache(1024)  # of texts only: a `Caller` may hold an error, and its traceback the request
 def _caller_members(caller_id: str, node: str, role: str, fingerprint: str, address: str, manager_id: str) -> str:
-    scheme, _, host = address.partition(":")
     members = {
         "user": _short(node or caller_id),
         "node": caller_id if node else "",
         "role": role,
         "certificate": fingerprint,
-        "address": unquote(host) if scheme in ("ipv4", "ipv6") else address,
+        "address": peer_address.shown(address),
         "manager": manager_id,
     }
     return encoded({name: value for name, value in members.items() if value or name == "user"})[1:-1]

@@ -21,6 +21,7 @@ import structlog
 from swarm_manager.audit import records
 from swarm_manager.rpc.auth import Caller
 from swarm_manager.rpc.observers import HandledCall
+from swarm_manager.rpc.peer_address import source_of
 from swarm_manager.rpc.permissions import Rule
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
@@ -109,7 +110,7 @@ class Refusals:
         )
 
     def _count(self, call: HandledCall) -> None:
-        key = (call.caller.id, call.caller.address.rpartition(":")[0])
+        key = (call.caller.id, source_of(call.caller.address))
         if key not in self._counted and len(self._counted) >= _MAX_CALLERS:
             key, call = ("", "others"), replace(call, caller=_OTHERS)
         if key not in self._counted:  # without the error, whose traceback may hold the request

@@ -34,7 +34,8 @@ from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS, timestamp
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
 from swarm_manager.rpc.auth import caller, method, set_caller
-from swarm_manager.rpc.budget import Buckets, place_of
+from swarm_manager.rpc.budget import Buckets
+from swarm_manager.rpc.peer_address import source_of
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
@@ -81,7 +82,7 @@ class PasswordRpcs(UserCertificateRpcs):
             if _hash_of(snapshot, request.user) != hashed:
                 raise DeniedError(f"the password of {request.user} was changed a moment ago")
             user = user_certificates.user_to_certify(snapshot, request.user)
-            purpose = f"login from {place_of(guest.address)}"
+            purpose = f"login from {source_of(guest.address)}"
             answer = self._issued_to(user, request, purpose, _LOGIN_VALIDITY_NS, snapshot, changes)
             user.certificates[-1].by_password = True
             changes.follow(user)  # one needs no permission for what is one's own
@@ -93,7 +94,7 @@ class PasswordRpcs(UserCertificateRpcs):
         """The hash that the password of this user matches; DeniedError when it is wrong."""
         if name_error(name, "user") is not None or len(text.encode()) > MAX_PASSWORD_BYTES:
             raise _wrong("this user")
-        from_here = f"{name} {place_of(caller().address)}"
+        from_here = f"{name} {source_of(caller().address)}"
         exists = self._store.snapshot.id_of_name(USER.number, name) is not None
         on_name = self._on_users if exists else self._attempts
         if not (self._attempts.try_take(from_here, *_OF_ONE_ADDRESS) and on_name.try_take(name, *_OF_ALL)):

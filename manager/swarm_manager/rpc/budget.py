@@ -13,13 +13,12 @@ been read: so few of theirs are read at a time, and only for a moment.
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from ipaddress import IPv6Address, ip_address, ip_network
-from urllib.parse import unquote
 
 from swarm_api.security.identity import GUEST, JOINER_MANAGER, JOINER_ROLES, JOINER_WORKER
 
 from swarm_manager.errors import RefusedError
 from swarm_manager.rpc.auth import MANAGER, WORKER, Caller
+from swarm_manager.rpc.peer_address import source_of
 
 CALLS_PER_S = 50.0  # of one worker; one that starts a hundred tasks at once needs about ten
 BURST = 200.0
@@ -99,13 +98,13 @@ class Budget:
     def count_stranger(self, who: Caller) -> None:
         """Count the call of a machine that joins, or of a guest; RefusedError when too many came from its address."""
         if who.role in JOINER_ROLES:
-            place = place_of(who.address)
+            place = source_of(who.address)
             if not self._joins.try_take(place, JOINS, JOINS_PER_S):
                 raise RefusedError(
                     f"Too many machines have joined from {place} lately; another one can in a minute. If they are not "
                     "yours, replace the join token with 'swarm-cli join-token --rotate worker' (or 'manager')."
                 )
-        elif who.role == GUEST and not self._logins.try_take(place_of(who.address), LOGINS, LOGINS_PER_S):
+        elif who.role == GUEST and not self._logins.try_take(source_of(who.address), LOGINS, LOGINS_PER_S):
             raise RefusedError("Too many attempts to log in came from this address; try again in a minute.")
 
     async def read(self, who: Caller, read: Callable[[], Awaitable[bytes]]) -> bytes:
@@ -126,13 +125,3 @@ class Budget:
             if (wait_s := self.take(who, len(request))) > 0:
                 await asyncio.sleep(wait_s)
             yield request
-
-
-def place_of(address: str) -> str:
-    """The host of gRPC's `ipv4:10.0.0.5:41234`; of IPv6 its network, where one machine has any number of addresses."""
-    host = unquote(address.partition(":")[2]).rpartition(":")[0].strip("[]").partition("%")[0]
-    try:
-        ip = ip_address(host)
-    except ValueError:
-        return host
-    return str(ip_network((ip, 64), strict=False)) if isinstance(ip, IPv6Address) and not ip.ipv4_mapped else host

@@ -88,6 +88,15 @@ async def test_a_flood_leaves_few_records_that_count_it(refusals: Refusals, cloc
     assert len(taken(refusals)) == BURST
 
 
+async def test_a_machine_with_many_ipv6_addresses_counts_as_one_caller(refusals: Refusals, clock: Clock) -> None:
+    for number in range(1000):
+        refusals.record(denied(Caller(WORKER, "w1", address=f"ipv6:%5Bfd00::{number:x}%5D:1")))
+    refusals.record(denied(Caller(USER, "ann", address="ipv4:10.0.0.1:1")))
+    taken(refusals)
+    clock.now_s += 2 * REFILL_S
+    assert [record["user"] for record in taken(refusals)] == ["host-w1", "ann"]
+
+
 async def test_a_flood_from_many_callers_takes_little_memory(refusals: Refusals, clock: Clock) -> None:
     for number in range(10_000):
         refusals.record(denied(Caller(WORKER, f"n{number}")))
