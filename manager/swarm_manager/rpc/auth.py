@@ -47,7 +47,7 @@ from swarm_manager.ca.rotation import doubted
 from swarm_manager.ca.trust import Trust, TrustSource
 from swarm_manager.ca.user_certificates import refusal
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.errors import DeniedError, ManagerError, NotLeaderError
+from swarm_manager.errors import DeniedError, JournalFullError, ManagerError, NotLeaderError, UnavailableError
 from swarm_manager.rpc.caller_proof import LOCAL_ROOT, MAC, CallerProofs
 from swarm_manager.rpc.freshness import Freshness
 from swarm_manager.rpc.permissions import Rule
@@ -94,6 +94,11 @@ class Caller:
     def is_person(self) -> bool:
         """Whether it is a user with a certificate, and not a node or root on a manager's socket."""
         return self.role == USER and self.proof != LOCAL_ROOT
+
+    @property
+    def keeps_ca_certificates(self) -> bool:
+        """Whether it is a user's own client, which must learn when the CA is replaced."""
+        return self.role == USER and bool(self.fingerprint) and not self.forwarded
 
 
 LOCAL_ADMIN = Caller(USER, "local", address="socket", proof=LOCAL_ROOT)
@@ -328,3 +333,11 @@ class Recheck(Protocol):
 
         DeniedError when it may not call the RPC any more; UnavailableError while that is uncertain.
         """
+
+
+async def caller_of(peer: Peer, authenticate: Authenticate) -> Caller:
+    """Who calls. One who cannot be identified has no role, and the door refuses its call with the reason."""
+    try:
+        return await authenticate(peer)
+    except (DeniedError, UnavailableError, JournalFullError) as error:
+        return Caller("", "", address=peer.address, refused=error)

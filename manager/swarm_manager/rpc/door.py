@@ -34,7 +34,7 @@ from swarm_api.ids import new_id
 from swarm_api.spec.message_checks import malformed
 
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
-from swarm_manager.rpc.auth import Caller, Recheck, set_caller
+from swarm_manager.rpc.auth import USER, Caller, Recheck, set_caller
 from swarm_manager.rpc.budget import LARGEST, Budget
 from swarm_manager.rpc.forward import Forwarder, Handler
 from swarm_manager.rpc.observers import HandledCall, Observer
@@ -72,8 +72,7 @@ class Door:
 
         The request of a caller that will be refused is not read.  StatusError when a stranger's does not come in time.
         """
-        rule = self.rules.get(method)
-        if caller.refused is not None or rule is None or caller.role not in rule.roles:
+        if not self._admits(caller, method):
             return caller, b""
         try:
             self._budget.count_stranger(caller)
@@ -115,18 +114,15 @@ class Door:
                 async for answer in answers:
                     yield answer
 
+    def _admits(self, caller: Caller, method: str) -> bool:
+        return caller.refused is None and method in self.rules and caller.role in self.rules[method].roles
+
     def _admit(self, caller: Caller, method: str) -> Rule:
-        """The RPC's rule, when it admits the caller; else DeniedError."""
-        rule = self.rules.get(method)
-        if caller.refused is not None:
-            raise caller.refused
-        if rule is None or not rule.roles:
-            raise DeniedError(f"{_name(method)} is closed to everybody")
-        if caller.role not in rule.roles:
-            admitted = " and ".join(f"{role}s" for role in sorted(rule.roles))
-            raise DeniedError(f"{_name(method)} is for {admitted} only; this call comes from a {caller.role}")
+        """The RPC's rule, when it admits the caller; else DeniedError, or why the caller could not be identified."""
+        if not self._admits(caller, method):
+            raise caller.refused or _denial(caller, method, self.rules.get(method))
         set_caller(caller, _name(method))
-        return rule
+        return self.rules[method]
 
     async def _admit_again(self, caller: Caller, rule: Rule) -> Caller:
         """Admit a caller as it is now."""
@@ -232,6 +228,13 @@ def _name(method: str) -> str:
     return method.rpartition("/")[2]
 
 
+def _denial(caller: Caller, method: str, rule: Rule | None) -> DeniedError:
+    if rule is None or not rule.roles:
+        return DeniedError(f"{_name(method)} is closed to everybody")
+    admitted = " and ".join(f"{role}s" for role in sorted(rule.roles))
+    return DeniedError(f"{_name(method)} is for {admitted} only; this call comes from a {caller.role}")
+
+
 def _parsed(caller: Caller, rule: Rule, raw: bytes) -> Message:
     largest = LARGEST.get(caller.role)
     if largest is not None and len(raw) > largest:
@@ -240,7 +243,7 @@ def _parsed(caller: Caller, rule: Rule, raw: bytes) -> Message:
         request = rule.request_type.FromString(raw)
     except DecodeError as error:
         raise BadRequestError(f"the request is not a {rule.request_type.DESCRIPTOR.name}: {error}") from error
-    if "user" in rule.roles:
+    if USER in rule.roles:
         request.DiscardUnknownFields()  # no policy checks them, and a node of the next release would act on them
     if (wrong := next(malformed(request), None)) is not None:
         raise BadRequestError(wrong)

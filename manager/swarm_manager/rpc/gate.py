@@ -16,8 +16,7 @@ import grpc
 from swarm_api import dispatcher_pb2
 from swarm_api.security.trust_digest import TRUSTED_CA
 
-from swarm_manager.errors import DeniedError, JournalFullError, UnavailableError
-from swarm_manager.rpc.auth import USER, Authenticate, Caller, Peer
+from swarm_manager.rpc.auth import Authenticate, Caller, Peer, caller_of
 from swarm_manager.rpc.door import Door, Request
 from swarm_manager.rpc.permissions import Rule
 from swarm_manager.rpc.status import StatusError
@@ -79,13 +78,9 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
     ) -> tuple[Caller, str, Request, float | None]:
         """The door's arguments for a call."""
         certificates = context.auth_context().get("x509_pem_cert") or (None,)
-        try:
-            caller = await self._authenticate(
-                Peer(certificates[0], context.invocation_metadata() or (), rule.path, context.peer())
-            )
-        except (DeniedError, UnavailableError, JournalFullError) as error:
-            caller = Caller("", "", address=context.peer(), refused=error)
-        if caller.role == USER and caller.fingerprint and not caller.forwarded:
+        peer = Peer(certificates[0], context.invocation_metadata() or (), rule.path, context.peer())
+        caller = await caller_of(peer, self._authenticate)
+        if caller.keeps_ca_certificates:
             context.set_trailing_metadata(((TRUSTED_CA, self._trusted_ca()),))
         remaining_s = context.time_remaining()
         deadline = None if remaining_s is None else asyncio.get_running_loop().time() + remaining_s
