@@ -54,7 +54,17 @@ class NodeFile:
         """
         path = folder / NODE_FILE_NAME
         try:
-            data = json.loads(path.read_text())
+            return NodeFile.parse(path.read_text())
+        except FileNotFoundError:
+            return None
+        except ValueError as error:
+            raise NodeFileError(f"{path} is damaged ({error})") from error
+
+    @staticmethod
+    def parse(text: str) -> "NodeFile":
+        """The file with this text, which may be anyone's. Raises ValueError when it is damaged."""
+        try:
+            data = json.loads(text)
             return NodeFile(
                 node_id=_text(data["node_id"]),
                 cluster_id=_text(data["cluster_id"]),
@@ -64,10 +74,8 @@ class NodeFile:
                 managers=tuple(_address(entry) for entry in data.get("managers") or ()),
                 data_path_address=_text(data.get("data_path_address") or "", may_be_empty=True),
             )
-        except FileNotFoundError:
-            return None
-        except (ValueError, KeyError, TypeError, AttributeError) as error:
-            raise NodeFileError(f"{path} is damaged ({error!r})") from error
+        except (KeyError, TypeError, AttributeError, RecursionError) as error:
+            raise ValueError(repr(error)) from error
 
     def save(self, folder: Path) -> None:
         """Write `node.json`, durably: without it a node that lost power would not be one any more."""

@@ -1,7 +1,6 @@
 """A machine: what a survey finds on it, and how it is changed."""
 
 import contextlib
-import json
 import os
 import re
 import shlex
@@ -14,7 +13,7 @@ from typing import Self
 import click
 from swarm_api.addresses import is_ip
 from swarm_api.defaults import SYSTEMD_UNIT
-from swarm_api.node_file import NODE_FILE_NAME
+from swarm_api.node_file import NODE_FILE_NAME, NodeFile
 from swarm_api.node_paths import NodePaths
 
 from swarm_cli.errors import LoginError, MachineError, MachinesError
@@ -113,10 +112,10 @@ class Facts:
 def _parse_node(text: str) -> tuple[str, str]:
     if not text:
         return "", ""
-    with contextlib.suppress(ValueError, KeyError, TypeError, RecursionError):
-        node = json.loads(text)
-        if _ID.fullmatch(node["node_id"]) and _ID.fullmatch(node["cluster_id"]):
-            return node["node_id"], node["cluster_id"]
+    with contextlib.suppress(ValueError):
+        node = NodeFile.parse(text)
+        if _ID.fullmatch(node.node_id) and _ID.fullmatch(node.cluster_id):
+            return node.node_id, node.cluster_id
     raise MachineError("It has the damaged files of a node; remove them with 'swarm-cli leave --force' on it.")
 
 

@@ -85,7 +85,7 @@ def test_a_machine_can_neither_flood_nor_control_the_terminal(program: Program, 
 
 
 @pytest.mark.parametrize(
-    "node", ["{", "[]", "[" * 99999, '{"node_id": "$(id)", "cluster_id": "c", "role": ""}'], ids=len
+    "node", ["{", "[]", "[" * 99999, '{"node_id": "$(id)", "cluster_id": "c", "advertise_address": "n:1"}'], ids=len
 )
 def test_a_node_file_of_another_form_is_refused(node: str) -> None:
     with pytest.raises(MachineError, match="damaged files"):

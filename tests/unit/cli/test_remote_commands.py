@@ -76,7 +76,9 @@ class Site:
         (self.folder / name).mkdir(exist_ok=True)
         said = READY | {"identity": name} | facts
         (self.folder / name / "facts").write_text("".join(f"{key}={value}\n" for key, value in said.items()))
-        (self.folder / name / "to-be.json").write_text(json.dumps({"node_id": name, "cluster_id": "cluster"}))
+        (self.folder / name / "to-be.json").write_text(
+            json.dumps({"node_id": name, "cluster_id": "cluster", "advertise_address": "n:1"})
+        )
 
     def node(self, name: str, *, is_manager: bool = False) -> None:
         """Make a machine that is a node, and in the inventory."""

@@ -37,7 +37,7 @@ class Reached(Machines):
             self.cleanup.callback(machine.connection.close)
             machine.facts = Facts.parse(
                 "kernel=Linux\nsystemd=yes\ncli=yes\npackage=installed\nversion=9.9.9\nmanager_runs=yes\n"
-                f'node={{"node_id": "{node_id}", "cluster_id": "c", "role": "swarm-manager"}}',
+                f'node={{"node_id": "{node_id}", "cluster_id": "c", "advertise_address": "n:1"}}',
                 "",
             )
 
