@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import click
+from swarm_api.ids import short_id
 
 from swarm_cli.deferred_imports import UNUSED_BY_GRPC, deferred
 from swarm_cli.render.output import echo
@@ -71,10 +72,10 @@ class Session:
     def _print_staleness(client: "Client") -> None:
         """Say on stderr which state a stale read shows, so that it is not mistaken for the current one."""
         info = client.info(stale=True)
-        leader = f"the leader it knows is {info.leader_id[:12]}" if info.leader_id else "it knows no leader"
+        leader = f"the leader it knows is {short_id(info.leader_id)}" if info.leader_id else "it knows no leader"
         echo(
-            f"Stale: as manager {info.node_id[:12]} has it, up to entry {info.applied_index}; {leader}. Later changes "
-            "may be missing.",
+            f"Stale: as manager {short_id(info.node_id)} has it, up to entry {info.applied_index}; {leader}. "
+            "Later changes may be missing.",
             err=True,
         )
 

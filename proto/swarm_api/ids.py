@@ -11,6 +11,11 @@ def new_id() -> str:
     return base36(secrets.randbits(129) % 36**ID_LENGTH, ID_LENGTH)
 
 
+def short_id(object_id: str) -> str:
+    """As tables and messages show an id: its first 12 characters, as Docker does."""
+    return object_id[:12]
+
+
 def base36(number: int, width: int) -> str:
     """`number` in base 36, padded with zeros to `width` characters."""
     digits = []

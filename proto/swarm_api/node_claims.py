@@ -16,7 +16,12 @@ _NOTABLE_GROWTH = 1.1
 
 def hostname_of(node: Node) -> str:
     """The host name that constraints compare, and that people use."""
-    return node.spec.hostname or node.accepted.hostname or node.description.hostname
+    return node.spec.hostname or machine_hostname(node)
+
+
+def machine_hostname(node: Node) -> str:
+    """The machine's own host name, as it was accepted; an operator may have given the node another."""
+    return node.accepted.hostname or node.description.hostname
 
 
 def address_of(node: Node) -> str:
@@ -48,7 +53,7 @@ def usable_resources(node: Node) -> Resources:
 
 def own_hostname(node: Node) -> str:
     """A host name that no other node has, made of the machine's."""
-    return f"{node.accepted.hostname or node.description.hostname}-{node.id[:5]}"
+    return f"{machine_hostname(node)}-{node.id[:5]}"
 
 
 def unaccepted(node: Node) -> Iterator[str]:

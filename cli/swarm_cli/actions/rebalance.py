@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.control_pb2 import RebalanceResponse
+from swarm_api.ids import short_id
 from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import Node, Task
 from swarm_api.states import is_over, is_wanted
@@ -48,7 +49,7 @@ def move_table(answer: RebalanceResponse, nodes: Mapping[str, Node]) -> Table:
     """A line for each move."""
     table = Table((Column("TASK"), Column("FROM"), Column("TO")))
     for move in answer.moves:
-        places = (node_name(nodes[i]) if i in nodes else i[:12] for i in (move.from_node_id, move.to_node_id))
+        places = (node_name(nodes[i]) if i in nodes else short_id(i) for i in (move.from_node_id, move.to_node_id))
         table.add(f"{move.service_name}.{move.slot}", *places)
     return table
 

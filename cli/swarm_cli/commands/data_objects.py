@@ -7,6 +7,7 @@ import click
 from swarm_api import defaults
 from swarm_api.control_pb2 import ListConfigsResponse, ListSecretsResponse
 from swarm_api.files.bounded_file import read_bounded
+from swarm_api.ids import short_id
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 
 from swarm_cli.actions.wait import Wait, wait_for
@@ -46,7 +47,7 @@ def _ls(kind: _Kind) -> click.Command:
         table = Table([Column(title) for title in ("ID", "NAME", "CREATED", "UPDATED")])
         for item in sorted(items, key=lambda one: one.spec.annotations.name):
             times = (ago(item.meta.created_at), ago(item.meta.updated_at))
-            table.add(item.id[:12], item.spec.annotations.name, *times, of=item)
+            table.add(short_id(item.id), item.spec.annotations.name, *times, of=item)
         current().show(kind.list_type(**{f"{kind.noun}s": items}), lambda: table)
 
     return command

@@ -6,6 +6,7 @@ import click
 from swarm_api.client.errors import AccessError
 from swarm_api.control_pb2 import GetInfoResponse, ManagerInfo
 from swarm_api.epochs import election_of, epoch_of
+from swarm_api.ids import short_id
 from swarm_api.node_pb2 import StatusResponse
 from swarm_api.objects_pb2 import Reachability
 from swarm_api.states import quorum_of
@@ -49,7 +50,7 @@ def info() -> None:
         table = Table([Column(title) for title in ("MANAGER", "ADDRESS", "STATUS", "VOTES")])
         for one in answer.managers:
             mark = " *" if one.node_id == answer.node_id else ""
-            table.add(f"{one.node_id[:12]}{mark}", one.address, _status(one), "yes" if one.voter else "no")
+            table.add(f"{short_id(one.node_id)}{mark}", one.address, _status(one), "yes" if one.voter else "no")
         echo()
         print_table(table)
     for warning in (*answer.warnings, *_own_trouble(answer)):

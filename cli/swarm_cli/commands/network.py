@@ -3,6 +3,7 @@
 import click
 from swarm_api.addresses import AddressError, is_ipv6, split_address
 from swarm_api.control_pb2 import ListNetworksResponse
+from swarm_api.ids import short_id
 from swarm_api.naming import MTU_OPTION
 from swarm_api.objects_pb2 import Network
 from swarm_api.spec.networks import OVERLAY, ipv4_config
@@ -56,7 +57,7 @@ def network_table(networks: list[Network]) -> Table:
     table = Table(_COLUMNS)
     for one in sorted(networks, key=lambda network: network.spec.annotations.name):
         table.add(
-            one.id[:12],
+            short_id(one.id),
             one.spec.annotations.name,
             one.spec.driver or OVERLAY,
             ", ".join(filter(None, (one.subnet, one.ipv6_subnet))) or "-",

@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 
+from swarm_api.ids import short_id
 from swarm_api.naming import node_name
 from swarm_api.node_claims import usable_resources
 from swarm_api.objects_pb2 import Node, Reachability
@@ -49,7 +50,7 @@ def node_table(
     for node in nodes:
         usable = usable_resources(node)
         row: list[str | Cell] = [
-            f"{node.id[:12]} *" if node.id == own_id else node.id[:12],
+            f"{short_id(node.id)} *" if node.id == own_id else short_id(node.id),
             node_name(node),
             Cell(state(node), _STATE_STYLES.get(node.status.state, "")),
             label(NodeAvailability, node.spec.availability).capitalize(),

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from swarm_api.control_pb2 import ServiceProgress
+from swarm_api.ids import short_id
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.types_pb2 import PortConfig, RestartPolicy
@@ -30,7 +31,7 @@ def service_table(
     table = Table((*_COLUMNS, Column("WAITING FOR", may_wrap=True)) if with_notes else _COLUMNS)
     for service in services:
         row: list[str | Cell] = [
-            service.id[:12],
+            short_id(service.id),
             service.spec.annotations.name,
             mode_name(service),
             replicas(service, progress.get(service.id)),

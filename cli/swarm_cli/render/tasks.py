@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from swarm_api import naming
+from swarm_api.ids import short_id
 from swarm_api.objects_pb2 import Node, Task
 from swarm_api.spec.task_template import container_fields
 from swarm_api.states import is_over, is_wanted, message_of, problem_of, state_name
@@ -58,11 +59,11 @@ def task_table(
             if task.status.container.paused and not is_over(task)
             else state_name(task.status.state).capitalize()
         )
-        name = naming.task_name(task, node_name(task.node_id, nodes) or task.id[:12])
+        name = naming.task_name(task, node_name(task.node_id, nodes) or short_id(task.id))
         loss = _loss(task, nodes) or (_FAULT if task.id in evaded and not task.status.err else "")
         most = _SHORT if slot in explained else _LONG
         table.add(
-            task.id if whole else task.id[:12],
+            task.id if whole else short_id(task.id),
             f" \\_ {name}" if slot == previous else name,
             short_image(task.spec.container.image) if not whole else task.spec.container.image,
             *version,
@@ -102,7 +103,7 @@ def _loss(task: Task, nodes: Mapping[str, Node]) -> str:
 def node_name(node_id: str, nodes: Mapping[str, Node]) -> str:
     """The node's host name; its id when it is gone; empty for no node."""
     node = nodes.get(node_id)
-    return naming.node_name(node) if node is not None else node_id[:12]
+    return naming.node_name(node) if node is not None else short_id(node_id)
 
 
 def short_image(image: str) -> str:

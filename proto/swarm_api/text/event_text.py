@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from swarm_api.events_pb2 import ClusterEvent
+from swarm_api.ids import short_id
 from swarm_api.kinds import KINDS
 
 _INFO = ClusterEvent.SEVERITY_INFO
@@ -86,13 +87,13 @@ def describe(event: ClusterEvent) -> None:
 
 def task_name_in(event: ClusterEvent) -> str:
     """A task's name as `service ps` shows it: `web.2`, or `agent.n4` for a global service."""
-    return f"{event.name}.{event.slot or event.node or event.node_id or event.id[:12]}"
+    return f"{event.name}.{event.slot or event.node or event.node_id or short_id(event.id)}"
 
 
 def _subject(event: ClusterEvent) -> str:
     noun = KINDS[event.kind].noun if event.kind in KINDS else "object"
     if noun != "task":
-        return f"{noun} {event.name or event.id[:12]}"
+        return f"{noun} {event.name or short_id(event.id)}"
     place = event.node or event.node_id
     return f"task {task_name_in(event)}" + (f" on {place}" if event.slot and place else "")
 

@@ -23,6 +23,7 @@ from swarm_api.dispatcher_pb2 import (
     ServiceAssignment,
 )
 from swarm_api.naming import STACK_LABEL, name_in_file
+from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task, TaskStatus
 from swarm_api.spec.networks import ipv4_config, is_macvlan
 from swarm_api.spec.templates import TemplateError, Values, expand, values_of
@@ -270,7 +271,7 @@ def _hostname_of(view: View, task: Task) -> str:
         return own[0] if own else ""
     try:
         values = values_of(task, task.node_id, node.description)
-        hostname = node.accepted.hostname or node.description.hostname
+        hostname = machine_hostname(node)
         return expand(wanted, Values({**values.fields, ".Node.Hostname": hostname}, values.labels))
     except TemplateError:  # its container was refused
         return ""
