@@ -18,7 +18,7 @@ from swarm_cli.flags.param_type import PAIR
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.times import ago
+from swarm_cli.render.units import ago
 from swarm_cli.session import current
 
 

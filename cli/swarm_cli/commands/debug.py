@@ -8,7 +8,7 @@ import click
 from swarm_cli.actions.debug_bundle import write_bundle
 from swarm_cli.errors import IncompleteError
 from swarm_cli.render.output import echo
-from swarm_cli.render.times import size
+from swarm_cli.render.units import size
 from swarm_cli.session import current
 
 

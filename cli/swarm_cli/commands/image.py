@@ -22,7 +22,7 @@ from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.template import is_template, print_with, scope_of
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.times import ago, size
+from swarm_cli.render.units import ago, size
 from swarm_cli.session import current
 
 _COLUMNS = (

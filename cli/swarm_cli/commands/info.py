@@ -19,7 +19,7 @@ from swarm_cli.local.daemon import Daemon, local_node_id, node_paths
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Cell, Column, Table, print_table
-from swarm_cli.render.times import minute, span
+from swarm_cli.render.units import minute, span
 from swarm_cli.session import current
 
 

@@ -14,7 +14,7 @@ from swarm_cli.flags.param_type import DURATION, Number
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.times import minute
+from swarm_cli.render.units import minute
 from swarm_cli.session import current
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])

@@ -20,8 +20,8 @@ from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
 from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.times import ago
 from swarm_cli.render.trace import print_step
+from swarm_cli.render.units import ago
 from swarm_cli.session import current
 
 _OPTION_HELP = f"Set a driver option: 'encrypted' or '{MTU_OPTION}=BYTES'; for macvlan, 'parent=INTERFACE'."

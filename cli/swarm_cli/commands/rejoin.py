@@ -13,7 +13,7 @@ from swarm_cli.flags.common import format_option
 from swarm_cli.local.daemon import Daemon, local_node_id
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
-from swarm_cli.render.times import minute
+from swarm_cli.render.units import minute
 from swarm_cli.session import current
 
 _REJOIN_S = 90.0

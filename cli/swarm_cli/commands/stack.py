@@ -38,7 +38,7 @@ from swarm_cli.render.output import echo, warn
 from swarm_cli.render.services import service_table
 from swarm_cli.render.stacks import history_table
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.times import ago
+from swarm_cli.render.units import ago
 from swarm_cli.session import current
 
 _COMPOSE_FILE = ("--compose-file", "-c", "files")

@@ -5,7 +5,7 @@ import click
 from swarm_cli.actions.list_images import is_unused, list_images
 from swarm_cli.flags.common import format_option, wide_option
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.times import size
+from swarm_cli.render.units import size
 from swarm_cli.session import current
 
 _SIZES = ("DISK", "FREE", "IMAGES", "RECLAIMABLE", "VOLUMES")

@@ -10,7 +10,7 @@ from swarm_cli.flags.object_names import USER
 from swarm_cli.flags.param_type import DURATION
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.times import ago, minute
+from swarm_cli.render.units import ago, minute
 from swarm_cli.session import current
 
 _ID_LENGTH = 12

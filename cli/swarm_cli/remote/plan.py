@@ -1,4 +1,8 @@
-"""What is to be done on machines: announced, then run, or only printed."""
+"""What is to be done on machines: announced, then run, or only printed.
+
+Each command surveys its machines without changing them, and derives a plan from what is missing.  No progress is
+recorded: after a failure, the next survey finds what is left to do.
+"""
 
 import sys
 from collections.abc import Callable, Mapping, Sequence

@@ -13,7 +13,7 @@ from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 
 from swarm_cli.render.text import Cell, Column, Table
-from swarm_cli.render.times import cpus, size, span
+from swarm_cli.render.units import cpus, size, span
 
 _COLUMNS = (
     Column("ID"),

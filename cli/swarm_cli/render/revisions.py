@@ -14,7 +14,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 
 from swarm_cli.render.plain_data import field_data
 from swarm_cli.render.text import Cell, Column, Table
-from swarm_cli.render.times import ago, cpus, size
+from swarm_cli.render.units import ago, cpus, size
 
 _COLUMNS = (Column("VERSION"), Column("CREATED"), Column("BY", rank=1), Column("CHANGES", may_wrap=True))
 #: Lists whose items mean nothing alone.

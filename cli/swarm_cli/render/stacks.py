@@ -10,7 +10,7 @@ from swarm_api.text.enums import label
 from swarm_cli.render.output import echo, one_line
 from swarm_cli.render.revisions import field_changes, value_text
 from swarm_cli.render.text import Cell, Column, Table, plain_lines, print_table
-from swarm_cli.render.times import ago
+from swarm_cli.render.units import ago
 
 _COLORS = {
     StackChange.ACTION_CREATED: "green",

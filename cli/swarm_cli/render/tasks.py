@@ -11,7 +11,7 @@ from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
 
 from swarm_cli.render.text import Cell, Column, Table
-from swarm_cli.render.times import ago
+from swarm_cli.render.units import ago
 
 _COLUMNS = (
     Column("ID"),

@@ -8,7 +8,7 @@ from swarm_api.containers_pb2 import ContainerUsage, NodeUsage
 
 from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.times import size
+from swarm_cli.render.units import size
 
 _SUMMED = ("cpus", "memory_bytes", "received_bytes", "sent_bytes", "read_bytes", "written_bytes", "processes")
 Figure = tuple[Column, Callable[[ContainerUsage], str]]

@@ -8,7 +8,7 @@ from swarm_api.states import is_moving
 from swarm_api.volumes_pb2 import VolumeSize
 
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.times import ago, size
+from swarm_cli.render.units import ago, size
 
 _COLUMNS = (Column("NAME"), Column("NODES"), Column("USED BY"), Column("DRIVER", rank=2), Column("CREATED", rank=1))
 _SIZE_COLUMNS = (Column("NAME"), Column("NODE"), Column("SIZE"))

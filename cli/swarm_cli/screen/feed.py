@@ -23,8 +23,8 @@ from swarm_api.states import WANTED
 
 from swarm_cli.render.usage import ClusterUsage
 
-_PAUSE_S = 2.0
-_PAUSE_PER_READ = 5  # times as long as reading took
+_REFRESH_INTERVAL_S = 2.0
+_INTERVAL_PER_READ = 5  # times as long as reading took
 _RETRY_S = 3.0
 _HISTORY = timedelta(hours=1)
 _MAX_EVENTS = 1000
@@ -124,7 +124,7 @@ class Feed:
                 except RequestError as error:  # the user may see some kinds only
                     problems.append(str(error))
             self._change(problem=" ".join(problems))
-            self._is_refresh_due.wait(max(_PAUSE_S, _PAUSE_PER_READ * (time.monotonic() - began)))
+            self._is_refresh_due.wait(max(_REFRESH_INTERVAL_S, _INTERVAL_PER_READ * (time.monotonic() - began)))
 
     def _read_nodes(self, client: Client) -> None:
         nodes = client.nodes.list_with_warnings()
@@ -154,7 +154,7 @@ class Feed:
         while not self._is_closed.is_set():
             self._wants_usage.wait()
             self._change(usage=ClusterUsage())
-            with closing(client.containers.usage((), _PAUSE_S)) as answers:
+            with closing(client.containers.usage((), _REFRESH_INTERVAL_S)) as answers:
                 for answer in answers:
                     if not self._wants_usage.is_set():
                         break

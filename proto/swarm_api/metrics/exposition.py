@@ -16,7 +16,7 @@ from swarm_api.runtime.latencies import Latencies
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 SLICE_S = 0.005
-PAUSE_S = 0.001  # so that other threads run, too: Raft has one
+YIELD_S = 0.001  # so that other threads run, too: Raft has one
 
 
 class Collector(Protocol):
@@ -44,7 +44,7 @@ async def render(collectors: Iterable[Collector]) -> bytes:
             if family is not None:
                 parts.append(generate_latest(_Family(family)))
             if clock() - began > SLICE_S:
-                await asyncio.sleep(PAUSE_S)
+                await asyncio.sleep(YIELD_S)
                 began = clock()
     return b"".join(parts)
 

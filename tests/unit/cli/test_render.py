@@ -15,7 +15,7 @@ from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.progress import progress
 from swarm_cli.render.tasks import ports_text, task_table
 from swarm_cli.render.text import Cell, Column, Table, fitting, plain_lines, rich_table
-from swarm_cli.render.times import ago, size, span
+from swarm_cli.render.units import ago, size, span
 
 
 @pytest.mark.parametrize(

@@ -53,7 +53,7 @@ SWITCH_INTERVAL_S = 0.001
 STATUS_AGE_S = 0.25
 # Between the pieces of a snapshot that is being written, about as long as one piece takes.  At each system call the
 # Raft thread waits for a thread that computes; with these pauses there is none for half of the time.
-SNAPSHOT_PAUSE_S = 0.001
+SNAPSHOT_YIELD_S = 0.001
 _STOP_TIMEOUT_S = 10.0
 T = TypeVar("T")
 
@@ -126,7 +126,7 @@ class Replica:
                 rng=random.Random(),  # noqa: S311 - election timeouts are not secret
                 sleep=self._wait,
                 background=self._jobs.put,
-                pause=partial(self._stopping.wait, SNAPSHOT_PAUSE_S),
+                pause=partial(self._stopping.wait, SNAPSHOT_YIELD_S),
                 is_revoked=is_revoked,
                 is_demoted=is_demoted,
             )
