@@ -32,7 +32,7 @@ class Call(Generic[T]):
 
 
 class ImpatientDriver:
-    """Makes one call of a `NetworkDriver` at a time, and lookups beside it. For one thread at a time, but hurry()."""
+    """Makes one call of a `NetworkDriver` at a time, and lookups meanwhile. Only hurry() is thread-safe."""
 
     def __init__(self, driver: NetworkDriver, invalidate: Callable[[], object], timeout_s: float = 2.0) -> None:
         """`invalidate` is called, on any thread, when a call has ended that its caller took for failed."""
