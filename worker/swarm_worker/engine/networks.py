@@ -31,7 +31,7 @@ class DockerNetworks:
         self._lock = threading.Lock()
 
     def ensure(self, network: EngineNetwork) -> None:
-        """See `NetworkDriver.ensure`."""
+        """See `Networks.ensure`."""
         # The user may have another network of this name.
         docker_name = network.name if network.attachable else f"{network.name}.{network.network_id}"
         try:
@@ -47,7 +47,7 @@ class DockerNetworks:
             self._names[network.network_id] = str(found["Name"]) if found else docker_name
 
     def remove(self, network_id: str) -> None:
-        """See `NetworkDriver.remove`."""
+        """See `Networks.remove`."""
         found: Json | None = None
         try:
             found = self._find(network_id)
@@ -65,7 +65,7 @@ class DockerNetworks:
             self._names.pop(network_id, None)
 
     def disconnect_all(self, network_id: str) -> None:
-        """See `NetworkDriver.disconnect_all`."""
+        """See `Networks.disconnect_all`."""
         try:
             if found := self._find(network_id):
                 with self._api.call(LONG_TIMEOUT_S) as client:
@@ -75,7 +75,7 @@ class DockerNetworks:
             raise DriverError(str(problem)) from problem
 
     def network_ids(self) -> list[str]:
-        """See `NetworkDriver.network_ids`."""
+        """See `Networks.network_ids`."""
         try:
             networks = self._list()
         except EngineError as problem:

@@ -81,7 +81,7 @@ class EngineNetwork:
         )
 
 
-class NetworkDriver(Protocol):
+class Networks(Protocol):
     """The engine's networks. Methods block and raise errors.DriverError, whose text is for people."""
 
     def ensure(self, network: EngineNetwork) -> None:
@@ -101,6 +101,10 @@ class NetworkDriver(Protocol):
     def network_ids(self) -> Collection[str]:
         """The cluster's ids of the networks that the engine has, found by naming.NETWORK_ID_LABEL."""
 
+
+class NetworkDriver(Networks, Protocol):
+    """The engine's networks, and the containers in them."""
+
     def attachments(self, known: Collection[str]) -> Collection[Attachment]:
         """The containers that run in these networks, except those whose ids are in `known`."""
 
@@ -108,7 +112,7 @@ class NetworkDriver(Protocol):
 class EngineNetworks:
     """The cluster's networks in this node's engine. Remembers which ones are up to date, until forget()."""
 
-    def __init__(self, driver: NetworkDriver) -> None:
+    def __init__(self, driver: Networks) -> None:
         self._driver = driver
         self._applied: dict[str, EngineNetwork] = {}
 

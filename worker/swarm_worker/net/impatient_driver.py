@@ -51,19 +51,19 @@ class ImpatientDriver:
         self._retry = retry
 
     def ensure(self, network: EngineNetwork) -> None:
-        """See `NetworkDriver.ensure`."""
+        """See `Networks.ensure`."""
         self._call(self._driver.ensure, network)
 
     def remove(self, network_id: str) -> None:
-        """See `NetworkDriver.remove`."""
+        """See `Networks.remove`."""
         self._call(self._driver.remove, network_id)
 
     def disconnect_all(self, network_id: str) -> None:
-        """See `NetworkDriver.disconnect_all`."""
+        """See `Networks.disconnect_all`."""
         self._call(self._driver.disconnect_all, network_id)
 
     def network_ids(self) -> Collection[str]:
-        """See `NetworkDriver.network_ids`."""
+        """See `Networks.network_ids`."""
         return self._call(self._driver.network_ids)
 
     def look_up(self, work: Callable[[NetworkDriver], T]) -> Call[T]:
