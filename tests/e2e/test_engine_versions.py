@@ -85,7 +85,7 @@ def test_answers_follow_the_faults_in_which_the_engine_has_a_part(testbed: Testb
     swarm.wait(lambda: not any(host.engine.containers() for host in swarm.hosts), "the end of all containers", 90)
     with Stage(testbed, swarm, SHORT) as stage:
         first, _, third = swarm.hosts
-        for host, faults in ((first, ("engine", "unseen-kill")), (third, ("crash-loop", "flush", "power"))):
+        for host, faults in ((first, ("engine", "unseen-kill", "flush")), (third, ("crash-loop", "flush", "power"))):
             stage.victims = [host]
             for fault in faults:
                 play(stage, fault)
