@@ -51,7 +51,7 @@ socket.socket(socket.AF_PACKET, socket.SOCK_RAW).sendto(bytes.fromhex(frame), ("
 
 PASS_OTHER_FIREWALLS = (
     "from swarm_worker.net.families import IPV4; "
-    "from swarm_worker.net import forwarding; print(forwarding.pass_other_firewalls(IPV4))"
+    "from swarm_worker.net.firewall import forwarding; print(forwarding.pass_other_firewalls(IPV4))"
 )
 
 
