@@ -51,7 +51,9 @@ class PortGuard:
         names = {name for _, name in interfaces}
         self._forget_all_but(names)
         try:
-            is_complete = self._take_lookup(names) and self._bind(names)
+            if self._lookup and self._take_lookup(names) and self._is_written:
+                self._write(plan, verify=False)  # the next lookup may take long
+            is_complete = not self._lookup and self._bind(names)
         except NetworkError:
             if self._is_written:  # else the table of an earlier worker knows more
                 self._write(plan, verify=full)
