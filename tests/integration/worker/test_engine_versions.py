@@ -83,6 +83,7 @@ def test_addresses_in_all_networks_and_the_default_route(
     inside = host.run(["docker", "exec", made.id, "sh", "-c", "cat /sys/class/net/eth*/address; ip route"]).stdout
     assert set(order.mac_addresses) <= set(inside.split()), inside
     next_worker = DockerNetworks(DockerApi(f"unix://{host.engine.socket}"))
+    add_network(next_worker, task.networks[0].network_id, "middle", "10.98.1")  # it has not seen the others yet
     (attachment,) = next_worker.attachments([])
     assert attachment.interfaces == {
         joined.network_id: Interface(joined.address, mac)

@@ -28,6 +28,7 @@ class DockerNetworks:
     def __init__(self, api: DockerApi) -> None:
         self._api = api
         self._names: dict[str, str] = {}  # network id -> the engine's name for it
+        self._has_listed = False
         self._lock = threading.Lock()
 
     def ensure(self, network: EngineNetwork) -> None:
@@ -82,7 +83,7 @@ class DockerNetworks:
             raise DriverError(str(problem)) from problem
         found = {n["Labels"][naming.NETWORK_ID_LABEL]: str(n["Name"]) for n in networks}
         with self._lock:
-            self._names = found
+            self._names, self._has_listed = found, True
         return list(found)
 
     def is_ours(self, docker_name: str) -> bool:
@@ -92,7 +93,7 @@ class DockerNetworks:
 
     def attachments(self, known: Collection[str]) -> list[Attachment]:
         """See `NetworkDriver.attachments`."""
-        if not self._names:  # a new worker does not know the networks yet
+        if not self._has_listed:  # a new worker knows only the networks that it has ensured
             self.network_ids()
         with self._lock:
             ours = {name: network_id for network_id, name in self._names.items()}
