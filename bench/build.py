@@ -19,8 +19,8 @@ import yaml
 
 from bench.arena import hosts_up, parser
 from bench.figures import Figure, Limit, Report
+from testbed.apt import debian_source
 from testbed.cluster import in_parallel
-from testbed.engine_versions import debian_source
 from testbed.host import Host
 from testbed.images.catalogue import EXAMPLE_IMAGES, cache_folder, locked
 from testbed.images.recipe import DEBIAN

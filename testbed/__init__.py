@@ -6,7 +6,8 @@
     cluster.py  the testbed as a whole             images/     images made from Debian's packages
     machine.py  a host with systemd and sshd       roots.py    the fresh Debian that it boots
     releases.py other versions of Raftswarm        artifacts.py what scripts/package builds
-    cli.py      scripts/testbed
+    apt.py      packages of any Debian release     kernels.py  its kernel, in a virtual machine
+    cli.py      scripts/testbed                    engine_versions.py  its Docker
 
 Standard library only, so that it runs before anything is installed.
 """

@@ -8,15 +8,14 @@ of a package: when it has another one, `fetch` says so and takes it only when as
 from __future__ import annotations
 
 import argparse
-import re
 import shutil
 import sys
 import tempfile
 import tomllib
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable
 from pathlib import Path
 
+from testbed.apt import Apt, Package
 from testbed.errors import TestbedError
 from testbed.images.catalogue import cache_folder, locked
 from testbed.images.packages import Packages
@@ -30,22 +29,8 @@ Other versions of Docker's engine, for the testbed. Nothing is installed on this
   scripts/testbed up 3 --engine 28    hosts with it; TESTBED_ENGINE=28 does the same for tests
 """
 _PINS = Path(__file__).with_name("engines.toml")
-_KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 _PROGRAMS = ("docker.io", "docker-cli", "containerd", "runc")  # docker-init is the machine's own
 _LIBRARIES = ("libc6", "libseccomp2")  # runc needs newer ones than Debian 12 has; the other programs do not
-
-
-@dataclass(frozen=True)
-class Package:
-    """A package as a release of Debian offers it."""
-
-    name: str
-    file: str  # name_version_architecture.deb
-    sha256: str
-
-    @property
-    def version(self) -> str:
-        return self.file.split("_")[1].replace("%3a", ":")
 
 
 def fetch(version: str, *, any_package: bool = False) -> Path:
@@ -71,7 +56,7 @@ def fetch_compose() -> Path:
         if not program.exists():
             with tempfile.TemporaryDirectory(dir=_folder(), prefix="archives-") as name:
                 archives = Path(name)
-                apt = _Apt(archives, "sid")
+                apt = Apt(archives, "sid")
                 (package,) = apt.offered([program.name])
                 apt.download([package])
                 run(["dpkg-deb", "-x", archives / package.file, archives])
@@ -82,7 +67,7 @@ def fetch_compose() -> Path:
 def _make(version: str, archives: Path, target: Path, *, any_package: bool) -> None:
     pins = _pins()[version]
     release = pins["release"]
-    apt = _Apt(archives, release)
+    apt = Apt(archives, release)
     offered = apt.offered((*_PROGRAMS, *_LIBRARIES))
     engine = next(package.version for package in offered if package.name == "docker.io")
     if engine.partition(".")[0] != version:
@@ -129,54 +114,6 @@ def _unpack_libraries(archives: Path, offered: Iterable[Package], target: Path) 
     run(["dpkg-deb", "-x", patchelf, archives / "patchelf"])
     change: list[str | Path] = ["--set-interpreter", loader, "--set-rpath", libraries, "--force-rpath"]
     run([archives / "patchelf" / "usr" / "bin" / "patchelf", *change, target / "bin" / "runc"])
-
-
-class _Apt:
-    """apt for another release of Debian, with lists and packages in a folder of its own."""
-
-    def __init__(self, folder: Path, release: str) -> None:
-        self._folder = folder
-        (folder / "lists" / "partial").mkdir(parents=True)
-        (folder / "status").touch()
-        signed_by = f"[signed-by={_KEYRING}] " if _KEYRING.exists() else ""
-        (folder / "sources.list").write_text(f"deb {signed_by}{debian_source()} {release} main\n")
-
-    def offered(self, names: Sequence[str]) -> list[Package]:
-        """The newest version of these packages."""
-        self._run("apt-get", "update", timeout_s=300)
-        said = self._run("apt-get", "--print-uris", "download", *names)
-        found = re.findall(r"^'\S+' ((\S+?)_\S+) \d+ SHA256:(\w+)", said, re.MULTILINE)
-        return [Package(name, file, sha256) for file, name, sha256 in found]
-
-    def download(self, packages: Iterable[Package]) -> None:
-        """Put these packages into the folder; apt compares them with the hashes that Debian signed."""
-        wanted = [f"{package.name}={package.version}" for package in packages]
-        self._run("apt-get", "download", *wanted, timeout_s=600)
-
-    def _run(self, program: str, *words: str, timeout_s: float = 60) -> str:
-        settings = {
-            "Dir::Etc::SourceList": self._folder / "sources.list",
-            "Dir::Etc::SourceParts": "-",
-            "Dir::State::Lists": self._folder / "lists",
-            "Dir::State::status": self._folder / "status",
-            "Dir::Cache": self._folder / "cache",
-            "APT::Sandbox::User": "root",
-        }
-        options = [word for key, value in settings.items() for word in ("-o", f"{key}={value}")]
-        argv = [program, "-q", *options, *words]
-        return run(["sh", "-c", 'cd "$0" && exec "$@"', self._folder, *argv], timeout_s=timeout_s).stdout
-
-
-def debian_source() -> str:
-    """The address from which this machine gets its own Debian packages."""
-    query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages", "Label: Debian"]
-    found = run(query).stdout.split()
-    if not found:
-        run(["apt-get", "update", "-qq"], timeout_s=300)  # a fresh machine has no lists yet
-        found = run(query).stdout.split()
-    if not found:
-        raise TestbedError("apt has no source of Debian packages, for other engines and roots: use a Debian machine")
-    return found[0]
 
 
 def main(argv: list[str] | None = None) -> int:

@@ -11,7 +11,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from testbed.engine_versions import debian_source
+from testbed.apt import debian_source
 from testbed.errors import TestbedError
 from testbed.images.catalogue import cache_folder, locked
 from testbed.process import run

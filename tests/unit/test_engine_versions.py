@@ -21,7 +21,7 @@ def debian(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[Package]:
             return offered
 
     monkeypatch.setenv("RAFTSWARM_CACHE", str(tmp_path))
-    monkeypatch.setattr(engine_versions, "_Apt", Apt)
+    monkeypatch.setattr(engine_versions, "Apt", Apt)
     return offered
 
 
