@@ -43,7 +43,7 @@ def filters_for(
     """The filters a task needs, the cheapest first. Their answers follow the counts in `NodeInfo` and `gateways`."""
     placement = task.spec.placement
     filters = list(_resources(task))
-    if any(facts.has_full_disk for facts in view.facts.values()):
+    if any(facts.has_full_disk for facts in view.degraded.values()):
         filters.append(
             Filter(lambda info: not info.facts.has_full_disk, "has a full disk", "have full disks", is_static=True)
         )

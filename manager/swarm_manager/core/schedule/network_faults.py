@@ -18,7 +18,7 @@ from swarm_manager.core.state.snapshot import View
 
 def avoid_faults(view: View, task: Task, nodes: Iterable[NodeInfo], filters: Sequence[Filter]) -> list[Filter]:
     """A further filter against nodes with a fault; none if no other node passes the task's `filters`."""
-    faulty = {key for key, facts in view.facts.items() if facts.has_network_faults and _concerns(facts, task)}
+    faulty = {key for key, facts in view.degraded.items() if _concerns(facts, task)}
     if faulty and any(info.id not in faulty and not info.facts.refusal and admits(info, filters) for info in nodes):
         words = "a network problem ('swarm-cli node ls' shows it)"
         return [Filter(lambda info: info.id not in faulty, f"has {words}", f"have {words}", is_static=True)]
@@ -47,7 +47,7 @@ def should_move(view: View, task: Task) -> bool:
 
 def services_at_faults(view: View) -> set[str]:
     """The ids of the services for which `should_move` may change when another node has room."""
-    faulty = ((key, facts) for key, facts in view.facts.items() if facts.has_network_faults)
+    faulty = ((key, facts) for key, facts in view.degraded.items() if facts.has_network_faults)
     return {
         task.service_id for key, facts in faulty for task in view.tasks_on_node(key).values() if _concerns(facts, task)
     }

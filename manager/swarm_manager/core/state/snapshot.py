@@ -93,6 +93,7 @@ class View:
     last_addresses: Map[str, str] = field(default_factory=Map)  # network -> the address allocated last
     freed_addresses: Map[str, Map[str, int]] = field(default_factory=Map)  # network -> address -> when a task ended
     facts: Map[str, NodeFacts] = field(default_factory=Map)
+    degraded: Map[str, NodeFacts] = field(default_factory=Map)  # nodes with a full disk or network faults
     loads: Map[str, NodeLoad] = field(default_factory=Map)
 
     def get(self, kind: int, object_id: str) -> Stored | None:

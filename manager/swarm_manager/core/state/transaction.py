@@ -162,10 +162,16 @@ class Transaction(View):
             self._index_service(old, new)  # type: ignore[arg-type]  # both are services or None
         elif isinstance(new or old, Network):
             self._index_network(old, new)  # type: ignore[arg-type]  # both are networks or None
-        elif isinstance(new, Node):
-            self.facts = self.facts.set(object_id, facts_of(new))
-        elif isinstance(old, Node):
-            self.facts = self.facts.delete(object_id)
+        elif isinstance(new or old, Node):
+            self._index_node(object_id, new)  # type: ignore[arg-type]  # a node or None
+
+    def _index_node(self, node_id: str, node: Node | None) -> None:
+        facts = None if node is None else facts_of(node)
+        self.facts = self.facts.delete(node_id) if facts is None else self.facts.set(node_id, facts)
+        if facts is not None and (facts.has_full_disk or facts.has_network_faults):
+            self.degraded = self.degraded.set(node_id, facts)
+        elif node_id in self.degraded:
+            self.degraded = self.degraded.delete(node_id)
 
     def _index_name(self, kind: int, object_id: str, old: Stored | None, new: Stored | None) -> None:
         before = "" if old is None or is_leaving(old) else f"{KINDS[kind].noun}/{name_of(old)}"
