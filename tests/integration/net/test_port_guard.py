@@ -12,9 +12,9 @@ from swarm_api import naming
 from swarm_worker.net.engine_networks import Attachment, Interface, NetworkDriver
 from swarm_worker.net.firewall.port_guard import PortGuard
 from swarm_worker.net.firewall.port_rules import TABLE
-from swarm_worker.net.impatient_driver import ImpatientDriver
 from swarm_worker.net.kernel.commands import run
 from swarm_worker.net.plan import NetworkPlan, mac_of
+from swarm_worker.net.timeout_driver import TimeoutDriver
 
 from tests.integration.net.test_rules import alone
 
@@ -41,8 +41,8 @@ class Node:
 
     def __init__(self, pid: int) -> None:
         self.engine, self.retried, self.invalidated = SlowEngine(), threading.Event(), threading.Event()
-        driver = ImpatientDriver(self.engine, self.invalidated.set)
-        driver.hurry(self.retried.set)
+        driver = TimeoutDriver(self.engine, self.invalidated.set)
+        driver.set_timeouts(self.retried.set)
         self.guard = PortGuard(driver)
         self._pid = pid
         run(["ip", "link", "add", BRIDGE, "type", "bridge"])

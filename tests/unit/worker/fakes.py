@@ -134,7 +134,7 @@ class FakeNetwork:
     def invalidate(self) -> None:
         self.log.append("invalidate")
 
-    def hurry(self, retry: Callable[[], object] | None) -> None:
+    def set_timeouts(self, retry: Callable[[], object] | None) -> None:
         """It waits for no engine."""
 
     def ready(self, network_id: str) -> bool:

@@ -46,13 +46,13 @@ from swarm_worker.net.firewall import ingress
 from swarm_worker.net.firewall.ipv6_transit import Ipv6Transit
 from swarm_worker.net.firewall.tables import Firewall
 from swarm_worker.net.firewall.watch import FirewallWatch
-from swarm_worker.net.impatient_driver import ImpatientDriver
 from swarm_worker.net.kernel import sysctl
 from swarm_worker.net.kernel.host import has_overlay_devices, path_mtu
 from swarm_worker.net.kernel.port_watch import PortWatch
 from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, is_plain_name, mac_of, make_plan
 from swarm_worker.net.stale_connections import StaleConnections
 from swarm_worker.net.steps import Steps
+from swarm_worker.net.timeout_driver import TimeoutDriver
 
 if TYPE_CHECKING:
     from swarm_worker.net.encryption.wireguard import WireGuard
@@ -86,7 +86,7 @@ class NodeNetwork:
         self._node_address = node_address
         self._underlay = family_of(node_address)
         self._cluster_ports = cluster_ports
-        self._driver = ImpatientDriver(driver, self.invalidate)
+        self._driver = TimeoutDriver(driver, self.invalidate)
         self._firewall = Firewall(self._driver, cluster_ports, self._underlay, run_dir)
         self.firewall_watch = FirewallWatch()
         self.port_watch = PortWatch()
@@ -141,9 +141,9 @@ class NodeNetwork:
         """Read everything back at the next apply(): the engine restarted, or another program changed the networking."""
         self._is_invalid = True  # without the lock, which apply() holds for long
 
-    def hurry(self, retry: Callable[[], object] | None) -> None:
-        """See `ImpatientDriver.hurry`."""
-        self._driver.hurry(retry)
+    def set_timeouts(self, retry: Callable[[], object] | None) -> None:
+        """See `TimeoutDriver.set_timeouts`."""
+        self._driver.set_timeouts(retry)
 
     def ready(self, network_id: str) -> bool:
         """Whether containers may be attached to a network now."""

@@ -44,7 +44,7 @@ class Network(Protocol):
     def invalidate(self) -> None:
         """Read everything back at the next apply()."""
 
-    def hurry(self, retry: Callable[[], object] | None) -> None:
+    def set_timeouts(self, retry: Callable[[], object] | None) -> None:
         """Have apply() go on without an engine that hangs, and call `retry` afterwards, on any thread; None ends it."""
 
     def ready(self, network_id: str) -> bool:
@@ -99,7 +99,7 @@ class NetworkReconciler:
         """Apply the assignments soon, because they changed."""
         if self._changed_at_s is None:
             self._changed_at_s = time.monotonic()
-        self._hurry()
+        self._enable_timeouts()
         self._wake.set()
 
     def invalidate(self) -> None:
@@ -117,7 +117,7 @@ class NetworkReconciler:
                 self._wake.clear()
                 is_repair, self._repairs = self._repairs, False
                 if self._changed_at_s is None and not is_repair:
-                    self._network.hurry(None)
+                    self._network.set_timeouts(None)
                 await self._apply()
                 watch = self._network.firewall_watch
                 # Our own changes were announced, too. After a repair, any change may be more of the other program's.
@@ -166,20 +166,20 @@ class NetworkReconciler:
 
     def _repair_soon(self) -> None:
         self._repairs = True
-        self._hurry()
+        self._enable_timeouts()
         self._network.invalidate()
         asyncio.get_running_loop().call_later(REPAIR_DELAY_S, self._wake.set)
 
-    def _hurry(self) -> None:
+    def _enable_timeouts(self) -> None:
         loop = asyncio.get_running_loop()
         if not self._has_left:
-            self._network.hurry(lambda: loop.is_closed() or loop.call_soon_threadsafe(self._wake.set))
+            self._network.set_timeouts(lambda: loop.is_closed() or loop.call_soon_threadsafe(self._wake.set))
 
     async def leave(self) -> None:
         """Remove the networking of a machine that is no longer a node. Its assignments are empty already."""
         async with self._turn:
             self._has_left = True
-            self._network.hurry(None)
+            self._network.set_timeouts(None)
             self._network.invalidate()
             await self._apply()
             _log(await asyncio.to_thread(self._network.leave))

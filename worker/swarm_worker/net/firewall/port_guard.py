@@ -20,8 +20,8 @@ from swarm_worker.net.errors import NetworkError
 from swarm_worker.net.firewall.nftables import Table
 from swarm_worker.net.firewall.port_rules import PORT_PREFIX, TABLE, Sender, Senders
 from swarm_worker.net.firewall.vacancies import vacancies
-from swarm_worker.net.impatient_driver import Call, ImpatientDriver
 from swarm_worker.net.plan import NetworkPlan
+from swarm_worker.net.timeout_driver import Call, TimeoutDriver
 
 _Places = Mapping[tuple[str, int], str]  # (bridge, network namespace) -> port
 _Bindings = list[tuple[Attachment, frozenset[Sender]]]
@@ -30,7 +30,7 @@ _Bindings = list[tuple[Attachment, frozenset[Sender]]]
 class PortGuard:
     """Keeps the table equal to the containers that run."""
 
-    def __init__(self, driver: ImpatientDriver) -> None:
+    def __init__(self, driver: TimeoutDriver) -> None:
         self._driver = driver
         self._table = Table(TABLE, "bridge")
         self._senders: dict[str, frozenset[Sender]] = {}  # by container

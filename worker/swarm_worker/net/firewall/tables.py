@@ -22,16 +22,16 @@ from swarm_worker.net.families import FAMILIES, IPV4, IPV6, Family
 from swarm_worker.net.firewall import forwarding, guard, ingress, virtual_ips
 from swarm_worker.net.firewall.nftables import Table
 from swarm_worker.net.firewall.port_guard import PortGuard
-from swarm_worker.net.impatient_driver import ImpatientDriver
 from swarm_worker.net.kernel.sysctl import has_ipv6
 from swarm_worker.net.plan import NetworkPlan
 from swarm_worker.net.steps import Steps
+from swarm_worker.net.timeout_driver import TimeoutDriver
 
 
 class Firewall:
     """Keeps the tables equal to the plan. For one thread at a time."""
 
-    def __init__(self, driver: ImpatientDriver, cluster_ports: frozenset[int], underlay: Family, run_dir: Path) -> None:
+    def __init__(self, driver: TimeoutDriver, cluster_ports: frozenset[int], underlay: Family, run_dir: Path) -> None:
         self._underlay = underlay
         self._cluster_ports = cluster_ports
         self._overlay_port = VXLAN_PORT

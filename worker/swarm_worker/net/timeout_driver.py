@@ -31,8 +31,8 @@ class Call(Generic[T]):
         return time.monotonic() - self.began_at_s
 
 
-class ImpatientDriver:
-    """Makes one call of a `NetworkDriver` at a time, and lookups meanwhile. Only hurry() is thread-safe."""
+class TimeoutDriver:
+    """Makes one call of a `NetworkDriver` at a time, and lookups meanwhile. Only set_timeouts() is thread-safe."""
 
     def __init__(self, driver: NetworkDriver, invalidate: Callable[[], object], timeout_s: float = 2.0) -> None:
         """`invalidate` is called, on any thread, when a call has ended that its caller took for failed."""
@@ -43,7 +43,7 @@ class ImpatientDriver:
         self._retry: Callable[[], object] | None = None
         self._last_call: Call[Any] | None = None
 
-    def hurry(self, retry: Callable[[], object] | None) -> None:
+    def set_timeouts(self, retry: Callable[[], object] | None) -> None:
         """From now on do not wait for calls and lookups beyond their timeouts; with None, wait for them again.
 
         `retry` is called, on any thread, when one that was not waited for has ended.
@@ -71,11 +71,11 @@ class ImpatientDriver:
         return Call(self._threads.submit(work, self._driver))
 
     def is_answered(self, lookup: Call[Any]) -> bool:
-        """Wait for a lookup; in a hurry only for a moment, and `retry` is called at its end. That is no failure."""
+        """Wait for a lookup; with timeouts only for a moment, and `retry` is called at its end. That is no failure."""
         return self._ends_in_time(lookup, _LOOKUP_TIMEOUT_S)
 
     def wait(self, call: Call[Any]) -> None:
-        """Wait for the end of a call or a lookup. In a hurry, raises DriverError after the timeout."""
+        """Wait for the end of a call or a lookup. With timeouts, raises DriverError after the timeout."""
         if not self._ends_in_time(call, self._timeout_s, self._invalidate):
             raise DriverError("Docker's engine is slow to answer: restart it if that lasts.")
 
@@ -88,7 +88,7 @@ class ImpatientDriver:
         return call.future.result()
 
     def _ends_in_time(self, call: Call[Any], timeout_s: float, if_late: Callable[[], object] = lambda: None) -> bool:
-        """Wait for a call; in a hurry only until it is `timeout_s` old. Its end then calls `if_late` and `retry`."""
+        """Wait for a call; with timeouts only until it is `timeout_s` old. Its end then calls `if_late` and `retry`."""
         while not call.future.done():
             if (retry := self._retry) and call.age_s >= timeout_s:
                 break

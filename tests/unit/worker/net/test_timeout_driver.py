@@ -10,9 +10,9 @@ from swarm_api.dispatcher_pb2 import Assignment
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.net.engine_networks import NetworkDriver
 from swarm_worker.net.errors import Problem
-from swarm_worker.net.impatient_driver import ImpatientDriver
 from swarm_worker.net.reconciler import NetworkReconciler
 from swarm_worker.net.steps import Steps
+from swarm_worker.net.timeout_driver import TimeoutDriver
 
 from tests.unit.worker.fakes import FakeNetwork
 from tests.unit.worker.waiting import until
@@ -31,11 +31,11 @@ class HangingEngine(NetworkDriver):
 
 def test_changes_pass_a_call_that_hangs_and_all_is_checked_when_it_has_ended() -> None:
     engine = HangingEngine()
-    driver = ImpatientDriver(engine, lambda: network.invalidate(), timeout_s=0)
+    driver = TimeoutDriver(engine, lambda: network.invalidate(), timeout_s=0)
 
     class Asking(FakeNetwork):
-        def hurry(self, retry: Callable[[], object] | None) -> None:
-            driver.hurry(retry)
+        def set_timeouts(self, retry: Callable[[], object] | None) -> None:
+            driver.set_timeouts(retry)
 
         def apply(self, assignments: Iterable[Assignment], *, confirmed: bool) -> list[Problem]:
             self.log.append(f"found {Steps().get(driver.network_ids)}")
