@@ -28,7 +28,7 @@ while True:
 """
 
 # FORGE TEXT NODE SOURCE VNI TARGET: sends a VXLAN frame to a node, with TEXT for UDP port 7000 of the container TARGET.
-# With the text "lldp" it goes to the MAC address of LLDP.
+# With the text "lldp" it goes to the MAC address of LLDP, with "reflected" from the overlays' port to 7007.
 FORGE = """
 import socket, struct, sys
 text, node, source, vni, target = sys.argv[1:]
@@ -39,7 +39,11 @@ total = sum(struct.unpack("!10H", ip))
 ip = ip[:10] + struct.pack("!H", ~((total & 0xFFFF) + (total >> 16)) & 0xFFFF) + ip[12:]
 frame = bytes([2, 0x42]) + address + bytes([2, 0x42, 0, 0, 0, 1, 8, 0]) + ip + udp
 vxlan = struct.pack("!II", 0x08000000, int(vni) << 8) + frame
-if source == "own":
+if text == b"reflected":
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+        client.bind(("", 4790))
+        client.sendto(vxlan, (node, 7007))
+elif source == "own":
     socket.socket(socket.AF_INET, socket.SOCK_DGRAM).sendto(vxlan, (node, 4790))
 else:
     outer = struct.pack("!4H", 40000, 4790, 8 + len(vxlan), 0) + vxlan
@@ -97,6 +101,29 @@ def test_only_nodes_send_into_an_overlay(cluster: Cluster, target: Endpoint) -> 
     forge(n2, "container-there", n1, target, container="plain")
     forge(n2, "container-there-as-node", n1, target, source=n2.host.address, container="plain")
     forge(n2, "node", n1, target)  # the last one, so that the others had time to arrive
+    heard = n1.host.folder / "heard"
+    wait_until(lambda: heard.exists() and "node\n" in heard.read_text(), "what a node sent", 10)
+    assert heard.read_text() == "node\n"
+
+
+def test_no_server_of_another_node_reflects_a_container_into_an_overlay(cluster: Cluster, target: Endpoint) -> None:
+    """The answer comes from a node, and goes to the port that the container chose."""
+    n1, n2 = cluster.nodes
+    ingress = cluster.world.net(Net("ingress000000000000000000", "10.128.3", 5003, ingress=True))
+    cluster.world.publish(ingress, "echo", 7007, 7, "UDP")
+    echo = cluster.world.put(Endpoint("echo", ingress, ingress.address(11), 2, "echo"))
+    cluster.apply()
+    serve = "import socket; s = socket.socket(type=2); s.bind(('', 7))\nwhile True: s.sendto(*s.recvfrom(999))"
+    n2.run_alongside(n2.idle(echo), ["python3", "-c", serve])
+    n1.sh("docker run -d --name plain tools:local sleep infinity")
+
+    def echoes() -> bool:
+        return n1.sh(f"timeout 2 bash -c 'exec <>/dev/udp/{n2.host.address}/7007; echo x >&0; head -c 1'") == "x"
+
+    wait_until(echoes, "the server's start", 20)
+    forge(n1, "reflected", n2, target, container="plain")
+    assert echoes()
+    forge(n2, "node", n1, target)
     heard = n1.host.folder / "heard"
     wait_until(lambda: heard.exists() and "node\n" in heard.read_text(), "what a node sent", 10)
     assert heard.read_text() == "node\n"

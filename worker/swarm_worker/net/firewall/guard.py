@@ -9,9 +9,12 @@ So packets to this port are accepted only from nodes that share a network with t
                  Packets from nodes skip connection tracking, and with it NAT: no port published on this node takes them
                  Drops what comes through a WireGuard tunnel, but for overlay packets to this node: else tunnels would
                  lead containers and stolen nodes past the firewalls between the nodes
-                 Drops what containers send to 127.0.0.0/8, which a bridge routes for published ports (sysctl.py)
+                 Drops what containers send to 127.0.0.0/8, which a bridge routes for published ports (kernel/sysctl.py)
     input        drops what others send, except probes, which no device takes
     postrouting  drops what containers send through this node, whose address NAT would give them
+
+A server's answer comes from its node, too, and goes to the port that the client chose.  So no request passes between
+nodes with the overlays' port as its source.
 
 Packets of an encrypted network are accepted only from the tunnel addresses of its nodes, and these only from the
 WireGuard device, which knows who may use them.
@@ -76,6 +79,7 @@ class Guard(Rules):
                 f"    {_FOR_THE_BRIDGE} drop",
                 f'    udp dport {self.overlay_port} meta iifkind "bridge" fib saddr . iif oif missing drop',
                 f"    udp dport {self.overlay_port} {ip} saddr @nodes fib daddr type local notrack",
+                f"    udp sport {self.overlay_port} udp dport != {self.overlay_port} {ip} saddr @nodes drop",
                 "  }",
                 "  chain input {",
                 "    type filter hook input priority -10;",
@@ -90,6 +94,7 @@ class Guard(Rules):
                 "  chain postrouting {",
                 "    type filter hook postrouting priority 110;",
                 f"    udp dport {self.overlay_port} ct status & (snat | dnat) == snat drop",
+                f"    udp sport {self.overlay_port} {ip} daddr @nodes ct direction original ct status snat drop",
                 "  }",
                 "}",
                 "",
