@@ -11,6 +11,7 @@ import pytest
 from swarm_api.naming import vxlan_name
 from swarm_api.tunnel_addresses import tunnel_address
 from swarm_worker.net.encryption.keys import ROTATE_AFTER_S
+from swarm_worker.net.encryption.support import kernel_has_wireguard
 
 from testbed.process import wait_until
 from tests.integration.net.sniffer import sniffing
@@ -115,7 +116,7 @@ def test_a_connection_outlives_the_move_into_the_tunnel_and_back(keyed: Cluster,
         stream.goes_on()
         assert leaks(keyed, there.address) is not encrypted
         waits_ns = int(keyed.nodes[1].sh(f"cat /sys/class/net/{vxlan_name(net.id)}/gro_flush_timeout"))
-        assert bool(waits_ns) is encrypted, "segments from wireguard-go are merged, and no others wait"
+        assert bool(waits_ns) is (encrypted and not kernel_has_wireguard()), "only wireguard-go's segments are merged"
 
 
 def test_a_connection_outlives_a_new_key(keyed: Cluster, tmp_path: Path) -> None:
@@ -153,12 +154,12 @@ def test_the_tunnel_outlives_the_worker_and_nothing_leaks_when_its_program_dies(
     assert n1.get("task.here", there.address) == [f"there {here.address}"]
     keyed.apply()
     assert n1.sh("pgrep -x wireguard-go") == program
-    n1.sh(f"kill -9 {program}")
+    n1.sh("ip link delete sw-wireguard" if kernel_has_wireguard() else f"kill -9 {program}")
     wait_until(lambda: "sw-wireguard" not in n1.sh("ip -br link"), "the end of the device", 20)
     assert not leaks(keyed, there.address)
     keyed.apply()
     wait_until(lambda: n1.get("task.here", there.address) == [f"there {here.address}"], "the tunnel", 30)
-    assert n2.sh("pgrep -xc wireguard-go") == "1"
+    assert n2.sh("pgrep -xc wireguard-go") == ("0" if kernel_has_wireguard() else "1")
 
 
 def test_without_the_key_of_a_node_nothing_is_sent_to_it_in_the_clear(cluster: Cluster) -> None:
@@ -170,6 +171,17 @@ def test_without_the_key_of_a_node_nothing_is_sent_to_it_in_the_clear(cluster: C
     cluster.apply(problems=True)
     n1.idle(here)
     assert not leaks(cluster, net.address(12))
+
+
+def test_a_node_that_cannot_open_its_tunnels_sends_nothing_in_the_clear(keyed: Cluster) -> None:
+    n1, _ = keyed.nodes
+    _, there = two_containers(keyed, keyed.world.net(replace(RED, encrypted=False)))
+    keyed.world.nets[:] = [RED]
+    with n1.failing("wg"):
+        assert n1.apply(keyed.world)["problems"]
+    with sniffing(keyed.testbed.switch, n1.host.name, TEXT) as found:
+        n1.inside("task.here", f"dig +tries=1 +time=1 @{there.address} {TEXT}")
+    assert found == [0]
 
 
 def test_the_tunnel_carries_overlay_networks_only(keyed: Cluster) -> None:

@@ -17,7 +17,7 @@ A server's answer comes from its node, too, and goes to the port that the client
 nodes with the overlays' port as its source.
 
 Packets of an encrypted network are accepted only from the tunnel addresses of its nodes, and these only from the
-WireGuard device, which knows who may use them.
+WireGuard device, which knows who may use them.  They leave by no other device, also while that one cannot be set up.
 
 The port is filtered in IPv6 only where the nodes use that: otherwise the devices have no IPv6 socket.
 
@@ -95,6 +95,10 @@ class Guard(Rules):
                 "    type filter hook postrouting priority 110;",
                 f"    udp dport {self.overlay_port} ct status & (snat | dnat) == snat drop",
                 f"    udp sport {self.overlay_port} {ip} daddr @nodes ct direction original ct status snat drop",
+                *(
+                    f'    udp dport {self.overlay_port} {_VXLAN_ID} {vni} oifname != "{WIREGUARD_DEVICE}" drop'
+                    for vni, _ in self.encrypted
+                ),
                 "  }",
                 "}",
                 "",
