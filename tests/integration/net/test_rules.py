@@ -217,7 +217,7 @@ def test_a_flush_is_noticed_among_our_own_changes() -> None:
         for verb in ("-I", "-D"):  # as the engine does for our networks
             run(["iptables", "-w", verb, "FORWARD", "-j", "DROP"])
         assert not watch.read_flushes()
-        for flush in (["iptables", "-w", "-F"], ["nft", "flush ruleset"]):
+        for flush in (["iptables", "-w", "-F"], ["nft", "flush chain ip sw_vip input"], ["nft", "flush ruleset"]):
             run(flush)
             assert watch.read_flushes(), flush
         watch.close()

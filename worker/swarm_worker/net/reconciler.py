@@ -21,7 +21,7 @@ from swarm_worker.net.kernel.port_watch import PortChange, PortWatch
 POLL_INTERVAL_S = 5.0  # without a change: retries what failed, reads back what the kernel has
 REPAIR_DELAY_S = 0.5  # after another program's change of the firewall, which may be followed by more
 NEW_PORT_DELAY_S = 0.5  # the engine makes a port before it can say whose it is
-FIREWALL_POLL_INTERVAL_S = 0.5  # where the kernel announces no changes
+FIREWALL_POLL_INTERVAL_S = 0.5  # where the kernel announces no changes, and while ours are among them
 STOP_TIMEOUT_S = 5.0  # a task that has to stop waits no longer than this to be taken out of load balancing
 
 log = structlog.get_logger(__name__)
@@ -116,13 +116,32 @@ class NetworkReconciler:
                     return
                 self._wake.clear()
                 is_repair, self._repairs = self._repairs, False
-                if self._changed_at_s is None and not is_repair:
-                    self._network.set_timeouts(None)
-                await self._apply()
                 watch = self._network.firewall_watch
+                if self._changed_at_s is None and not is_repair:
+                    await self._check(watch)
+                else:
+                    await self._apply()
                 # Our own changes were announced, too. After a repair, any change may be more of the other program's.
                 if watch and (watch.read() if is_repair else watch.read_flushes()):
                     self._repair_soon()
+
+    async def _check(self, watch: FirewallWatch | None) -> None:
+        """Apply what has not changed. That waits for a slow engine, until a change or a flush of the firewall comes."""
+
+        def poll() -> None:
+            nonlocal timer
+            if watch and watch.read_flushes():
+                self._repair_soon()
+            else:
+                timer = loop.call_later(FIREWALL_POLL_INTERVAL_S, poll)
+
+        loop = asyncio.get_running_loop()
+        timer = loop.call_later(FIREWALL_POLL_INTERVAL_S, poll)
+        self._network.set_timeouts(None)
+        try:
+            await self._apply()
+        finally:
+            timer.cancel()
 
     async def _wait(self) -> None:
         """Wait for a trigger, or until it is time to look without one."""

@@ -165,6 +165,31 @@ def test_a_flush_in_the_middle_of_an_ordinary_change_is_repaired() -> None:
     asyncio.run(scenario())
 
 
+def test_a_flush_is_noticed_while_a_check_waits_for_the_engine() -> None:
+    watch, gives_up = FakeWatch(), threading.Event()
+
+    class Hanging(FakeNetwork):
+        def set_timeouts(self, retry: object) -> None:
+            if retry:
+                gives_up.set()
+
+        def apply(self, assignments: Iterable[Assignment], *, confirmed: bool) -> Sequence[Any]:
+            os.write(watch.writer, b"x")
+            self.log.append("gave up" if gives_up.wait(10) else "waited")
+            return []
+
+    async def scenario() -> list[str]:
+        network = Hanging(firewall_watch=watch)
+        reconciler = NetworkReconciler(network, AssignmentSet(), lambda _: None)
+        running = asyncio.create_task(reconciler.run())
+        reconciler.invalidate()
+        await until(lambda: "gave up" in network.log)
+        running.cancel()
+        return network.log
+
+    assert "waited" not in asyncio.run(scenario())
+
+
 def test_nothing_is_written_again_once_the_machine_has_left() -> None:
     async def scenario() -> list[str]:
         network, watch = FakeNetwork(), FakeWatch()

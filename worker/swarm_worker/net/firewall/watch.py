@@ -11,6 +11,7 @@ from swarm_worker.net.kernel.raw_netlink import NETLINK_NETFILTER, announced, at
 
 _NFNLGRP_NFTABLES = 7
 _OURS = b"sw_"  # how the names of our tables begin
+_BASE_CHAINS = {b"prerouting", b"input", b"forward", b"output", b"postrouting"}  # change only with their whole table
 _NEW_TABLE, _DELETE_TABLE, _DELETE_RULE = 0, 2, 8
 _DELETIONS = {2, 5, 8, 11, 14}  # NFT_MSG_DELTABLE, DELCHAIN, DELRULE, DELSET, DELSETELEM
 _RULES = {6, 8}  # NFT_MSG_NEWRULE, DELRULE
@@ -47,13 +48,16 @@ class FirewallWatch:
         return any(self._legacy_growth()) or not is_complete or any(map(_concerns_us, messages))
 
     def read_flushes(self) -> bool:
-        """Read all announcements, ours among them; whether a table of ours is gone, or our first rule in FORWARD."""
+        """Read all announcements, ours among them; whether our tables or our first rule in FORWARD were flushed."""
         messages, _ = self._announced()  # a large change of ours overflows the socket, too
         if any(growth < 0 for growth in self._legacy_growth()):
             return True
         tables: Counter[bytes] = Counter()  # a table that is written as a whole is deleted and made again
+        rewritten = {message.table for message in messages if message.kind == _NEW_TABLE}
         for kind, table, chain, body in messages:
             if table.startswith(_OURS):
+                if kind == _DELETE_RULE and chain in _BASE_CHAINS and table not in rewritten:
+                    return True
                 tables[table] += (kind == _NEW_TABLE) - (kind == _DELETE_TABLE)
             elif kind == _DELETE_RULE and chain == b"FORWARD" and b"connmark" in body:
                 return True
