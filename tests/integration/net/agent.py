@@ -21,6 +21,11 @@ from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.resolv_conf import resolv_conf
 
 STATE_DIR, RUN_DIR = Path("/var/lib/raftswarm"), Path("/run/raftswarm")
+SKIPPED_S: list[float] = []
+
+
+def clock() -> float:
+    return time.monotonic() + sum(SKIPPED_S)
 
 
 def do(network: NodeNetwork, call: dict[str, Any]) -> Any:
@@ -39,6 +44,8 @@ def do(network: NodeNetwork, call: dict[str, Any]) -> Any:
         text = resolv_conf(network.container_dns(task), task.spec.container.dns_config)
         (mount,) = TaskFiles(RUN_DIR).write_resolv_conf(task, text)
         return str(mount.source)
+    if call["do"] == "skip":
+        return SKIPPED_S.append(call["seconds"])
     if call["do"] == "invalidate":
         return network.invalidate()
     if call["do"] == "leave":
@@ -50,7 +57,7 @@ def do(network: NodeNetwork, call: dict[str, Any]) -> Any:
 def main() -> None:
     node_id, node_address = sys.argv[1:]
     networks = DockerNetworks(DockerApi("unix:///var/run/docker.sock"))
-    network = NodeNetwork(networks, node_id, node_address, STATE_DIR, RUN_DIR)
+    network = NodeNetwork(networks, node_id, node_address, STATE_DIR, RUN_DIR, clock=clock)
     for line in sys.stdin:
         print(json.dumps(do(network, json.loads(line))), flush=True)
     network.close()

@@ -135,6 +135,18 @@ def test_a_connection_outlives_a_new_key(keyed: Cluster, tmp_path: Path) -> None
     assert n2.sh(f"stat -c %a {file}; wc -l < {file}").split() == ["600", "1"]
 
 
+def test_a_peer_behind_nat_is_reached_after_a_late_handshake(keyed: Cluster) -> None:
+    n1, n2 = keyed.nodes
+    here, there = two_containers(keyed, keyed.world.net(RED))
+    n2.sh("wg set sw-wireguard listen-port 4799")
+    assert "1 received" in n2.inside("task.there", f"/usr/bin/ping -c 1 -W 20 {here.address}")
+    for _ in range(2):
+        n1.skip(150)
+        assert n1.apply(keyed.world)["problems"] == []
+    assert n1.sh("wg show sw-wireguard endpoints").endswith(":4799")
+    wait_until(lambda: n1.get("task.here", there.address) == [f"there {here.address}"], "the tunnel", 30)
+
+
 def test_a_removed_node_is_out_at_once(keyed: Cluster) -> None:
     n1, _ = keyed.nodes
     _, there = two_containers(keyed, keyed.world.net(RED))

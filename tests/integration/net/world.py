@@ -27,6 +27,7 @@ from swarm_api.dispatcher_pb2 import (
     ServiceAssignment,
     SessionMessage,
 )
+from swarm_api.dual_stack import DualStack
 from swarm_api.objects_pb2 import NetworkAttachment, Task
 from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import PortConfig
@@ -83,9 +84,10 @@ class World:
         self.nets.append(net)
         return net
 
-    def service(self, net: Net, name: str, vip: str = "", aliases: tuple[str, ...] = ()) -> None:
+    def service(self, net: Net, name: str, vip: str = "", aliases: tuple[str, ...] = ()) -> ServiceAssignment:
         item = ServiceAssignment(service_id=name, network_id=net.id, name=name, virtual_ip=vip, aliases=aliases)
         self.services.append((net, item))
+        return item
 
     def publish(self, net: Net, service: str, published: int, target: int, protocol: str = "TCP") -> None:
         port = PortConfig(
@@ -215,6 +217,10 @@ class Node:
     def invalidate(self) -> None:
         self._call(do="invalidate")
 
+    def skip(self, seconds: float) -> None:
+        """Move the worker's clock forward."""
+        self._call(do="skip", seconds=seconds)
+
     def leave(self) -> None:
         assert self._call(do="leave") == []
 
@@ -322,7 +328,10 @@ class Node:
 
 
 def _settings(endpoint: Endpoint) -> dict[str, Any]:
-    return {"IPAMConfig": {"IPv4Address": endpoint.address}, "MacAddress": mac_of(endpoint.address)}
+    net, addresses = endpoint.net, {"IPv4Address": endpoint.address}
+    if net.ipv6_subnet:
+        addresses["IPv6Address"] = DualStack(f"{net.subnet}.0/24", net.ipv6_subnet).ipv6(endpoint.address)
+    return {"IPAMConfig": addresses, "MacAddress": mac_of(endpoint.address)}
 
 
 @dataclass

@@ -3,7 +3,7 @@
 A node has one tunnel to each node that shares an encrypted network with it.  In each of these networks it has a tunnel
 address, made from its gateway there (`tunnel_address`), and WireGuard accepts a packet only from the node to whose
 key its source address belongs.  The managers choose the gateways and pass on the keys.  So a node can neither take
-another's place nor send into a network that it is not in (guard.py compares the source with the network).
+another's place nor send into a network that it is not in (firewall/guard.py checks the source).
 """
 
 from base64 import b64encode

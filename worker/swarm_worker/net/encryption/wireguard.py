@@ -12,6 +12,7 @@ import socket
 import subprocess
 import time
 from base64 import b64encode
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
@@ -80,9 +81,15 @@ class WireGuard:
         if self._applied is None or now_s < self._handshakes_at_s + _HANDSHAKES_INTERVAL_S:
             return
         self._handshakes_at_s = now_s
-        if stuck := self._handshakes.overdue(latest_handshakes(), now_s):
-            run(["wg", "set", WIREGUARD_DEVICE, *(word for peer in stuck for word in ("peer", peer, "remove"))])
-            self._configure(self._applied[0])
+        handshakes = latest_handshakes()
+        if stuck := self._handshakes.overdue(handshakes, now_s):
+            # Behind NAT a peer is reached only where it was last heard from. If that fails, too, its address is next.
+            endpoints = dict(line.split() for line in run(["wg", "show", WIREGUARD_DEVICE, "endpoints"]).splitlines())
+            heard = [peer for peer in stuck if handshakes[peer] != NEVER]
+            removals = (word for peer in stuck for word in ("peer", peer, "remove"))
+            additions = (word for peer in heard for word in ("peer", peer, "endpoint", endpoints[peer]))
+            run(["wg", "set", WIREGUARD_DEVICE, *removals, *additions])
+            self._configure(self._applied[0], heard)
 
     def remove(self) -> None:
         """Remove the device: this node is in no encrypted network any more. Raises NetworkError."""
@@ -95,8 +102,8 @@ class WireGuard:
                 ip.route("del", dst=str(ALL_TUNNELS), type="blackhole", priority=_LAST_METRIC)
         self._applied = None
 
-    def _configure(self, tunnels: Tunnels) -> None:
-        """Set the keys and peers. Tunnels to peers that stay the same are not interrupted.
+    def _configure(self, tunnels: Tunnels, located: Collection[str] = ()) -> None:
+        """Set the keys and peers. Unchanged tunnels are not interrupted, and `located` peers keep their endpoints.
 
         When this node's key changes, all peers are set again: that opens the tunnels at once, not after WireGuard's
         timeout of 5 s.
@@ -106,7 +113,7 @@ class WireGuard:
         addresses = {peer.public_key: peer.node_address for peer in tunnels.peers}
         moved = {key for key, _ in self._addresses.items() - addresses.items()}
         connected = {key for key, at in latest_handshakes().items() if at != NEVER} - moved if is_same_key else set()
-        configuration = tunnels.configuration(self._keys.private_key(tunnels.overlay_key), connected)
+        configuration = tunnels.configuration(self._keys.private_key(tunnels.overlay_key), connected.union(located))
         run(["wg", "syncconf" if is_same_key else "setconf", WIREGUARD_DEVICE, "/dev/stdin"], configuration)
         self._addresses = addresses
 
