@@ -300,3 +300,18 @@ def test_cutting_connections_spares_a_new_one_between_the_same_ports() -> None:
             assert "src=10.128.1.3 " in run(["conntrack", "-L"])
 
     alone(work)
+
+
+def test_a_client_that_was_reset_connects_again_from_the_same_port() -> None:
+    def work() -> None:
+        own_addresses()
+        table = Table(ingress.TABLE)
+        with socket.create_server(("0.0.0.0", 80)):
+            for endpoint in ("10.128.1.2", "10.128.1.3"):
+                table.apply(ingress.Ports({("tcp", 8080): Targets((f"{endpoint} . 80",))}, *3 * [frozenset()]))
+                with socket.create_connection(("10.9.0.1", 8080), 30, ("10.9.0.1", 5000)) as client:
+                    conntrack.cut(IPV4, {endpoint: "10.128.1.1"})
+                    with pytest.raises(ConnectionResetError):
+                        client.recv(1)
+
+    alone(work)

@@ -1,4 +1,4 @@
-"""Decides which tracked connections lead nowhere after a change; conntrack.py deletes them."""
+"""Decides which tracked connections lead nowhere after a change; kernel/conntrack.py deletes them."""
 
 from ipaddress import ip_network
 
@@ -37,7 +37,8 @@ class StaleConnections:
         gone = set[str]().union(*self._endpoints.values()) - known
         if confirmed and self._has_orphans:
             gone |= self._orphans(whole, known)
-        conntrack.forget(self._family, gone)
+        subnets = {ip_network(network.subnet): network.gateway for network in plan.networks.values()} if gone else {}
+        conntrack.cut(self._family, {one: own for one in gone for net, own in subnets.items() if is_in(one, [net])})
         conntrack.forget_udp_ports(self._family, udp_ports - self._udp_ports, known)
         if routed:
             self._endpoints, self._udp_ports = endpoints, udp_ports

@@ -2,7 +2,7 @@
 
 nftables picks an endpoint once for each connection, and conntrack remembers it.  That is right while an endpoint
 drains.  Once it is gone its clients would hang, so their entries are deleted: the next packet is routed again, and
-refused at once if no endpoint is left.
+refused at once if no endpoint is left.  A TCP client that waits for an answer sends none by itself: see tickle.py.
 
 The table is read once for any number of endpoints.  The program `conntrack` reads it again for each, which holds up the
 next change for seconds on a busy node.  Everything raises KernelError.
@@ -12,29 +12,54 @@ import contextlib
 import errno
 import re
 import socket
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_network
 
 from swarm_worker.net.errors import KernelError
-from swarm_worker.net.families import Family
-from swarm_worker.net.kernel.raw_netlink import NESTED, NETLINK_NETFILTER, RawNetlink, attribute, attributes
+from swarm_worker.net.families import IPV4, IPV6, Family
+from swarm_worker.net.kernel.raw_netlink import CREATE, NESTED, NETLINK_NETFILTER, RawNetlink, attribute, attributes
+from swarm_worker.net.kernel.tickle import End, tickle
 
 # From linux/netfilter/nfnetlink_conntrack.h.
-_GET, _DELETE = 0x101, 0x102
+_NEW, _GET, _DELETE = 0x100, 0x101, 0x102
 _HEADER_BYTES = 4
-_ORIGINAL, _REPLY, _STATUS, _ZONE = 1, 2, 3, 18  # of a connection
+_ORIGINAL, _REPLY, _STATUS, _PROTOCOL_INFO, _NAT_OF_SOURCE, _TIMEOUT, _ZONE = 1, 2, 3, 4, 6, 7, 18  # of a connection
 _ADDRESSES, _PORTS = 1, 2  # of each of its directions
-_IPV4_SOURCE, _IPV6_SOURCE = 1, 3
-_PROTOCOL, _DESTINATION_PORT = 1, 3
+_SOURCE, _DESTINATION = {IPV4: 1, IPV6: 3}, {IPV4: 2, IPV6: 4}
+_PROTOCOL, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
+_TCP, _TCP_STATE, _ESTABLISHED = 1, 1, b"\3"  # in its protocol info
+_NAT_ADDRESS, _NAT_PORTS, _NAT_PORT = {IPV4: 1, IPV6: 4}, 3, 1
 _SOURCE_NAT, _DESTINATION_NAT = 1 << 4, 1 << 5  # in its status
+
+_CLOSED_PORT = (1).to_bytes(2)  # if a program listens there, the kernel resets an unknown connection all the same
+_ENTRY_TIMEOUT_S = 5
 
 _Connection = dict[int, bytes]
 
 
-def forget(family: Family, addresses: Collection[str]) -> None:
-    """Delete the entries of connections to these endpoints."""
-    if packed := {ip_address(address).packed for address in addresses}:
-        _delete(family, packed, lambda connection: _endpoint(connection) in packed)
+def cut(family: Family, gateways: Mapping[str, str]) -> None:
+    """Delete the entries of connections to endpoints, and reset the TCP clients.
+
+    `gateways`: the address of each endpoint -> this node's own address in its network.
+    """
+    packed = {ip_address(endpoint).packed: ip_address(own).packed for endpoint, own in gateways.items()}
+    if not packed:
+        return
+    tickles, entries, used = [], [], []
+    for connection in filter(_is_established, _delete(family, packed, lambda one: _endpoint(one) in packed)):
+        client, server = _ends(family, connection[_ORIGINAL])
+        if server.address in packed:  # the entry leads the client's answer to this node
+            source = End(packed[server.address], _CLOSED_PORT)
+        else:  # a virtual IP or a published port: the entry only keeps Docker from masquerading the segment
+            source = server
+            used.append(_header(family) + attribute(NESTED | _ORIGINAL, _direction(family, source, client)))
+        entries.append(_entry(family, source, client, seen_as=server))
+        tickles.append((source, client))
+    if tickles:
+        with _table() as table:
+            table.change(_NEW, entries, flags=CREATE, ignore=[errno.EEXIST])  # that client has sent a packet meanwhile
+            tickle(family, tickles)
+            table.change(_DELETE, used, ignore=[errno.ENOENT])  # they would refuse a new connection from the same port
 
 
 def forget_udp_ports(family: Family, ports: Collection[int], endpoints: Collection[str]) -> None:
@@ -67,13 +92,51 @@ def orphans(family: Family, subnets: Iterable[str], known: frozenset[str]) -> se
     return {str(one) for one in map(ip_address, endpoints) if any(one in network for network in networks)} - known
 
 
-def _delete(family: Family, hints: Iterable[bytes], is_stale: Callable[[_Connection], bool]) -> None:
-    """Each stale entry contains one of `hints`: the others, which are nearly all, are not decoded."""
+def _delete(family: Family, hints: Iterable[bytes], is_stale: Callable[[_Connection], bool]) -> list[_Connection]:
+    """Return what was deleted. Each stale entry contains one of `hints`: the others, nearly all, are not decoded."""
     has_hint = re.compile(b"|".join(map(re.escape, hints))).search
     with _table() as table:
         connections = (attributes(one, _HEADER_BYTES) for one in filter(has_hint, table.dump(_GET, _header(family))))
-        stale = [_header(family) + _key(connection) for connection in connections if is_stale(connection)]
-        table.change(_DELETE, stale, ignore=[errno.ENOENT])  # some have expired since
+        stale = list(filter(is_stale, connections))
+        keys = [_header(family) + _key(connection) for connection in stale]
+        table.change(_DELETE, keys, ignore=[errno.ENOENT])  # some have expired since
+    return stale
+
+
+def _is_established(connection: _Connection) -> bool:
+    tcp = attributes(connection.get(_PROTOCOL_INFO, b"")).get(_TCP, b"")
+    return attributes(tcp).get(_TCP_STATE) == _ESTABLISHED
+
+
+def _ends(family: Family, direction: bytes) -> tuple[End, End]:
+    """The source and the destination."""
+    parts = attributes(direction)
+    addresses, ports = attributes(parts[_ADDRESSES]), attributes(parts[_PORTS])
+    source = End(addresses[_SOURCE[family]], ports[_SOURCE_PORT])
+    return source, End(addresses[_DESTINATION[family]], ports[_DESTINATION_PORT])
+
+
+def _direction(family: Family, source: End, destination: End) -> bytes:
+    addresses = {_SOURCE[family]: source.address, _DESTINATION[family]: destination.address}
+    ports = {_PROTOCOL: bytes([socket.IPPROTO_TCP]), _SOURCE_PORT: source.port, _DESTINATION_PORT: destination.port}
+    return _encoded({NESTED | _ADDRESSES: _encoded(addresses), NESTED | _PORTS: _encoded(ports)})
+
+
+def _entry(family: Family, source: End, destination: End, *, seen_as: End) -> bytes:
+    """The request that creates the entry of a TCP connection whose source is translated."""
+    translation = {_NAT_ADDRESS[family]: seen_as.address, NESTED | _NAT_PORTS: attribute(_NAT_PORT, seen_as.port)}
+    return _header(family) + _encoded(
+        {
+            NESTED | _ORIGINAL: _direction(family, source, destination),
+            NESTED | _REPLY: _direction(family, destination, source),
+            NESTED | _NAT_OF_SOURCE: _encoded(translation),
+            _TIMEOUT: _ENTRY_TIMEOUT_S.to_bytes(4),
+        }
+    )
+
+
+def _encoded(values: Mapping[int, bytes]) -> bytes:
+    return b"".join(attribute(kind, value) for kind, value in values.items())
 
 
 def _key(connection: _Connection) -> bytes:
@@ -89,7 +152,7 @@ def _key(connection: _Connection) -> bytes:
 def _endpoint(connection: _Connection) -> bytes:
     """The address that answers."""
     addresses = attributes(attributes(connection[_REPLY])[_ADDRESSES])
-    return addresses.get(_IPV4_SOURCE) or addresses[_IPV6_SOURCE]
+    return addresses.get(_SOURCE[IPV4]) or addresses[_SOURCE[IPV6]]
 
 
 def _header(family: Family) -> bytes:

@@ -19,7 +19,7 @@ _BUFFER_BYTES = 2**16  # the kernel fills at most half of that
 _BATCH_SIZE = 64  # requests in one datagram: the socket's buffer has room for an error about each
 _SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP = 270, 1
 NETLINK_NETFILTER = 12  # the module `socket` has no name for it
-CREATE_OR_REPLACE = 0x500  # flags of a request
+CREATE, CREATE_OR_REPLACE = 0x600, 0x500  # flags of a request
 NESTED = 0x8000  # in the type of an attribute that holds attributes
 
 
