@@ -67,7 +67,7 @@ else mount --bind "$1/raftswarm" /var/lib/raftswarm; fi
 hostname "$2"
 ip link set lo up
 echo 1 > /proc/sys/net/ipv4/ip_forward
-if [ -e /proc/sys/net/bridge/bridge-nf-call-iptables ]; then echo 1 > /proc/sys/net/bridge/bridge-nf-call-iptables; fi
+for filter in /proc/sys/net/bridge/bridge-nf-call-*; do echo 0 > "$filter"; done    # as without the module
 : > "$1/booted"
 exec docker-init -- sleep infinity
 """

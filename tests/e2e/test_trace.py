@@ -181,12 +181,16 @@ def test_what_is_gone_from_the_kernel(swarm: Swarm) -> None:
     """Each is taken away before each trace, because the node may repair it at any time."""
     host, address = swarm.hosts[0], address_of_web(swarm)
     device = vxlan_name(swarm.ask("network", "inspect", "front")[0]["id"])
+    host.run(["sysctl", "net.bridge.bridge-nf-call-iptables=0"])  # the engine may have set it for all bridges
     for command, pattern in (
         (
             f"bridge fdb del {mac_of(address)} dev {device} self",
             f"^tunnel broken Node n1 lacks the FDB entry for {address}",
         ),
-        ("sysctl net.bridge.bridge-nf-call-iptables=0", "^vip broken Node n1 lacks the setting"),
+        (
+            f"ip link set {device.replace('swx-', 'sw-')} type bridge nf_call_iptables 0",
+            "^vip broken Node n1 lacks the setting",
+        ),
     ):
         expect(swarm, "web:80", pattern, partial(host.run, command.split(), check=False))
 

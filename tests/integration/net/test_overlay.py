@@ -75,6 +75,11 @@ def test_an_internal_network_works_and_leads_nowhere_else(cluster: Cluster) -> N
         url = f"http://{net.gateway(node.number)}:7001/"
         wait_until(lambda node=node, url=url: "html" in node.sh(f"curl -s {url}"), "a program of the node", 30)  # type: ignore[misc]
         assert n1.get("task.here", url)[0].startswith("curl: (7)"), "nodes are outside, too"
+    for others in ([BLUE], []):
+        cluster.world.nets[:] = others
+        cluster.apply(problems=True)
+        refused = n1.get("task.here", f"http://{net.gateway(1)}:7001/")[0]
+        assert refused.startswith("curl: (7)"), "also while the network is being removed"
 
 
 def test_an_address_that_moves_between_nodes_is_reached_at_once(cluster: Cluster) -> None:
@@ -180,23 +185,40 @@ def test_changes_by_other_programs_are_repaired(cluster: Cluster) -> None:
     device = "swx-red0000000"
     for damage in (
         f"ip neigh flush dev {device} nud permanent; bridge fdb flush dev {device}",
-        f"ip link del {device}",
         f"ip addr del {net.address(100)}/32 dev sw-red0000000",
         "nft delete table ip sw_vip; nft delete table ip sw_ing",
         "nft flush chain ip sw_vip prerouting; nft flush chain ip sw_vip prerouting_again",
-        "sysctl -qw net.bridge.bridge-nf-call-iptables=0",
+        "sysctl -qw net.bridge.bridge-nf-call-iptables=0; ip link set sw-red0000000 type bridge nf_call_iptables 0",
     ):
         n1.sh(damage)
         n1.invalidate()
         cluster.apply()
         assert n1.get("task.here", "http://web/") == [f"there {here.address}"], damage
+    for damage in (f"del {device}", f"set {device} down", f"set {device} nomaster", "set sw-red0000000 down"):
+        n1.sh(f"ip link {damage}")
+        cluster.apply()  # as the worker does after every change of an interface
+        wait_until(lambda: n1.get("task.here", "http://web/") == [f"there {here.address}"], f"repair of {damage}", 20)
+    assert n1.sh("sysctl -n net.bridge.bridge-nf-call-iptables") == "0", "other programs' bridges are left alone"
+
+
+def test_no_container_may_join_a_network_whose_rules_are_missing(cluster: Cluster) -> None:
+    n1, _ = cluster.nodes
+    cluster.world.net(RED)
+    cluster.apply()
+    cluster.world.net(BLUE)
+    with n1.failing("nft"):
+        assert n1.apply(cluster.world)["problems"]
+    assert not n1.ready(BLUE)
+    n1.invalidate()
+    cluster.apply()
+    assert n1.ready(BLUE)
 
 
 def test_leave_restores_the_kernel_settings_also_after_a_restart_of_the_worker(cluster: Cluster) -> None:
     n1 = cluster.nodes[0]
     cluster.world.net(RED)
     cluster.apply()
-    setting = "net.bridge.bridge-nf-call-iptables"
+    setting = "net.netfilter.nf_conntrack_tcp_be_liberal"
     n1.sh(f"sysctl {setting}=0")
     n1.stop()
     cluster.apply()

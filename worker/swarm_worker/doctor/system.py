@@ -87,19 +87,17 @@ def _install_modules(release: str) -> str:
 
 def sysctls(_: Machine) -> Findings:
     """Whether packets of containers are forwarded and tracked."""
-    off = [name for name in ("net.ipv4.ip_forward", _BRIDGE_FILTER) if _sysctl(name) != "1"]
-    if off and (has_overlay_devices() or not os.access(_PROC / "sys/net/ipv4/ip_forward", os.W_OK)):
-        remedy = f"sysctl -w {' '.join(f'{name}=1' for name in off)}"
-        yield failure(f"Virtual IPs and published ports do not work without {listed(off)}.", remedy)
+    forwarding = "net.ipv4.ip_forward"
+    is_off = _sysctl(forwarding) != "1"
+    if is_off and (has_overlay_devices() or not os.access(_PROC / "sys/net/ipv4/ip_forward", os.W_OK)):
+        yield failure(f"Virtual IPs and published ports do not work without {forwarding}.", f"sysctl -w {forwarding}=1")
     count, most = (int(_sysctl(f"net.netfilter.nf_conntrack_{name}") or 0) for name in ("count", "max"))
     if most and count > _FULL_SHARE * most:
         yield warning(
             f"The kernel tracks {count} connections, and drops new ones at {most}.",
             f"sysctl -w net.netfilter.nf_conntrack_max={2 * most}",
         )
-    yield ok(
-        f"The node turns on {listed(off)} with its first network." if off else "Forwarding and bridge filtering are on."
-    )
+    yield ok(f"The node turns on {forwarding} with its first network." if is_off else "Forwarding is on.")
 
 
 def _sysctl(name: str) -> str:

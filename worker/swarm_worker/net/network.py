@@ -127,6 +127,7 @@ class NodeNetwork:
                 for stale in self._stale_connections:
                     stale.invalidate()
             full = was_invalid or self._clock() >= self._reconcile_at
+            full |= self._overlays is not None and self._overlays.is_damaged
             if self._wireguard is not None:  # what fails here is tried again, and reported, with everything else
                 full |= self._wireguard.is_lost or not Steps().run(self._wireguard.reopen_stuck, self._clock())
             is_news, self._confirmed = plan != self._plan or confirmed != self._confirmed, confirmed
@@ -219,11 +220,15 @@ class NodeNetwork:
             for macvlan in plan.macvlans:
                 steps.run(self._ensure_macvlan, macvlan, network_id=macvlan.network_id)
             made = {network.network_id for network in plan.macvlans} | {spec.network_id for spec, _ in connected}
-            self._ready = frozenset(filter(self._engine_networks.is_current, made))
             routed = self._firewall.apply(plan, steps, full=full)
             for family in FAMILIES:
-                if made.intersection(plan.of_family(family).networks):
-                    steps.run(self._settings.ensure, family)
+                networks = made.intersection(plan.of_family(family).networks)
+                if networks and not (steps.run(self._settings.ensure, family) and self._firewall.protects(family)):
+                    made -= networks
+            ready = frozenset(filter(self._engine_networks.is_current, made))
+            if connected and (full or ready != self._ready):
+                steps.run(self._settings.tune)
+            self._ready = ready
             steps.run(self._publish_names, plan)
             for stale in self._stale_connections:
                 steps.run(partial(stale.drop, plan, confirmed=self._confirmed, routed=routed))
@@ -231,6 +236,8 @@ class NodeNetwork:
                 for spec, underlay in connected:
                     steps.run(overlays.prune, spec, underlay, network_id=spec.network_id)
             self._remove_networks(plan, overlays, steps, full=full)
+            if not self._leaving:
+                self._firewall.remove_unused(steps)
             if self._wireguard and tunnels_of(plan) is None:
                 steps.run(self._wireguard.remove)
         if full or self._plan is None or plan.other_nodes != self._plan.other_nodes:

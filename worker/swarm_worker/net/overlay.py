@@ -11,7 +11,7 @@ is a port of the bridge.  The device neither learns nor floods: for every addres
 MACs are computed from addresses (plan.mac_of), so that they need not be distributed.  Engines choose those of plain
 containers, in attachable networks: their addresses have the MAC of their node's gateway, which forwards to them.
 Virtual IPs of services are /32 addresses on every node's bridge: the bridge answers ARP requests for them, and
-virtual_ips.py redirects what arrives.
+firewall/virtual_ips.py redirects what arrives.
 
 In a network with IPv6, each NEIGHBOUR and each virtual IP has its IPv6 counterpart; the MACs are the same.
 
@@ -42,6 +42,9 @@ from swarm_worker.net.plan import NetworkPlan, NetworkView, mac_of
 _VXLAN_OVERHEAD_BYTES, _WIREGUARD_OVERHEAD_BYTES = 30, 40  # each without its IP header
 #: An IPv6 virtual IP works at once (IFA_F_NODAD), and is deprecated: the node never uses it as a source address.
 _IPV6_VIRTUAL_IP = {"prefixlen": 128, "flags": 2, "preferred_lft": 0}
+#: For firewall/port_rules.py and firewall/virtual_ips.py.
+_BRIDGE_OPTIONS = ("no_linklocal_learn", "nf_call_iptables", "nf_call_ip6tables")
+_IFF_UP = 1
 _HOST_PREFIX_LENGTHS = {socket.AF_INET: 32, socket.AF_INET6: 128}
 
 
@@ -185,6 +188,14 @@ class Overlays:
             self._devices.pop(network_id, None)
             self._entries.pop(network_id, None)
 
+    @property
+    def is_damaged(self) -> bool:
+        """Whether another program has removed, detached or stopped a device that was set up. Costs little."""
+        return not all(
+            _is_up(spec.bridge) and _is_up(spec.device) and (DEVICES / spec.bridge / "brif" / spec.device).exists()
+            for spec, _, _ in self._devices.values()
+        )
+
     def underlay(self) -> Underlay:
         """The interface with the node's address, else the one of the default route. Raises KernelError."""
         if self._underlay is None:
@@ -307,8 +318,11 @@ class Overlays:
         index = bridge["index"]
         if bridge.get_attr("IFLA_ADDRESS") != mac_of(spec.gateway):  # Docker chose a random one
             self._ip.link("set", index=index, address=mac_of(spec.gateway))
-        if (DEVICES / spec.bridge / "bridge/no_linklocal_learn").read_text() == "0\n":  # see port_rules.py
-            run(["ip", "link", "set", spec.bridge, "type", "bridge", "no_linklocal_learn", "1"])  # pyroute2 cannot
+        if not _is_up(spec.bridge):
+            self._ip.link("set", index=index, state="up")
+        if any((DEVICES / spec.bridge / "bridge" / option).read_text() == "0\n" for option in _BRIDGE_OPTIONS):
+            options = (word for option in _BRIDGE_OPTIONS for word in (option, "1"))
+            run(["ip", "link", "set", spec.bridge, "type", "bridge", *options])  # pyroute2 cannot
         present = self._virtual_ips(index)
         for address in spec.virtual_ips - present:
             self._ip.addr("replace", index=index, address=address, **(_IPV6_VIRTUAL_IP if ":" in address else {}))
@@ -360,6 +374,13 @@ class Overlays:
         except KernelError:
             self.forget(spec.network_id)
             raise
+
+
+def _is_up(interface: str) -> bool:
+    try:
+        return bool(int((DEVICES / interface / "flags").read_text(), 16) & _IFF_UP)
+    except OSError:  # it is gone
+        return False
 
 
 def _vxlan_settings(link: Any) -> Any:

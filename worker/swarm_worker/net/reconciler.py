@@ -127,6 +127,7 @@ class NetworkReconciler:
 
     async def _check(self, watch: FirewallWatch | None) -> None:
         """Apply what has not changed. That waits for a slow engine, until a change or a flush of the firewall comes."""
+        timer: asyncio.TimerHandle
 
         def poll() -> None:
             nonlocal timer

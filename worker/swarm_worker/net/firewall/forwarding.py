@@ -3,7 +3,8 @@
     prerouting   what plain containers ask of name servers, by Docker's 127.0.0.11, goes to the node's resolver
     forward      within a network everything; into it only what a port redirects; nothing out of internal ones.
                  The ingress network holds the tasks of all stacks, so there containers talk to gateways only
-    input        containers in internal networks get only names and pings from a node
+    input        containers in internal networks, and in removed ones, get only names and pings from a node
+    output       the node sends no IPv6 redirects to containers
     postrouting  containers reach other machines under this node's address
 
 A packet must pass every firewall of the node, so acceptance here is not enough: iptables' chain FORWARD, which Docker
@@ -40,7 +41,8 @@ _NO_REDIRECTS = (
 _NO_PROGRAMS_OF_NODES = (
     "  chain input {",
     "    type filter hook input priority -5;",
-    "    iifname != @internal accept",
+    f'    iifname != "{BRIDGE_PREFIX}*" accept',
+    "    iifname @external accept",
     "    meta l4proto { icmp, ipv6-icmp } accept",
     "    meta l4proto { tcp, udp } th dport 53 fib daddr . iif type local accept",
     "    ct state new reject",
@@ -75,6 +77,7 @@ class Forwarding(Rules):
         ip, address_type = self.family.nft, self.family.address_type
         within = frozenset(f'"{bridge}" . "{bridge}"' for bridge in self.bridges)
         internal = frozenset(f'"{bridge}"' for bridge in self.internal)
+        external = frozenset(f'"{bridge}"' for bridge in self.bridges - self.internal)
         return "\n".join(
             [
                 f"table {ip} {TABLE}",
@@ -82,6 +85,7 @@ class Forwarding(Rules):
                 f"table {ip} {TABLE} {{",
                 f"  set within {{ type ifname . ifname;{elements(within)} }}",
                 f"  set internal {{ type ifname;{elements(internal)} }}",
+                f"  set external {{ type ifname;{elements(external)} }}",
                 f"  set subnets {{ type {address_type}; flags interval;{elements(self.subnets)} }}",
                 f"  set gateways {{ type {address_type};{elements(self.gateways)} }}",
                 "  chain prerouting {",
@@ -103,7 +107,7 @@ class Forwarding(Rules):
                 f'    oifname "{BRIDGE_PREFIX}*" ct state new ct status & dnat == 0 drop',
                 f"    {_TO_HOST_PORTS} ct original {ip} daddr != {self.family.loopback} ct mark set {MARK}",
                 "  }",
-                *(_NO_PROGRAMS_OF_NODES if self.internal else ()),
+                *_NO_PROGRAMS_OF_NODES,
                 *(_NO_REDIRECTS if self.family is IPV6 else ()),
                 "  chain postrouting {",
                 "    type nat hook postrouting priority 95;",

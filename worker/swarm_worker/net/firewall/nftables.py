@@ -42,6 +42,11 @@ class Table:
         self._rules: Rules | None = None  # its contents, as far as we know
         self._listing: str | None = None  # nft's listing of exactly these rules
 
+    @property
+    def is_written(self) -> bool:
+        """Whether the last apply() succeeded."""
+        return self._rules is not None
+
     def apply(self, rules: Rules, *, verify: bool = False) -> None:
         """Write what differs from the last call; with `verify`, all of it if another program may have changed it.
 

@@ -38,8 +38,13 @@ class PortGuard:
         self._foreign: frozenset[str] = frozenset()  # the ports of other bridges
         self._pinned: set[tuple[str, str]] = set()  # (port, MAC address)
         self._lookup: Call[_Bindings] | None = None  # until its answer is taken
-        self._is_written = False
+        self._has_taken_over = False  # the table from an earlier worker
         self._bound_interfaces: frozenset[tuple[int, str]] = frozenset()
+
+    @property
+    def is_written(self) -> bool:
+        """Whether the table has the plan of the last update()."""
+        return self._table.is_written
 
     def is_current(self) -> bool:
         """Whether no container came or went since the last update(). Costs little."""
@@ -51,11 +56,11 @@ class PortGuard:
         names = {name for _, name in interfaces}
         self._forget_all_but(names)
         try:
-            if self._lookup and self._take_lookup(names) and self._is_written:
+            if self._lookup and self._take_lookup(names) and self._has_taken_over:
                 self._write(plan, verify=False)  # the next lookup may take long
             is_complete = not self._lookup and self._bind(names)
         except NetworkError:
-            if self._is_written:  # else the table of an earlier worker knows more
+            if self._has_taken_over:  # else the table of an earlier worker knows more
                 self._write(plan, verify=full)
             raise
         self._write(plan, verify=full)
@@ -67,7 +72,7 @@ class PortGuard:
         subnets = (subnet for network in plan.networks.values() for subnet in (network.subnet, network.ipv6_subnet))
         vacant = vacancies(plan, {sender.address for sender in senders})
         self._table.apply(Senders(senders, frozenset(filter(None, subnets)), vacant, self._foreign), verify=verify)
-        self._is_written = True
+        self._has_taken_over = True
         if new := {(sender.port, sender.mac) for sender in senders} - self._pinned:
             from swarm_worker.net.kernel.bridge_ports import pin
 
@@ -112,7 +117,7 @@ class PortGuard:
         """
         if self._lookup is None:
             return True
-        if not self._is_written:  # the first table replaces that of an earlier worker, and must have all containers
+        if not self._has_taken_over:  # the first table replaces that of an earlier worker, and must have all containers
             self._driver.wait(self._lookup)
         if not self._driver.is_answered(self._lookup):
             return False
@@ -128,7 +133,7 @@ class PortGuard:
         self._senders.clear()
         self.containers = {}
         self._lookup = None
-        self._is_written = False
+        self._has_taken_over = False
         self._bound_interfaces = frozenset()
         self._table.remove()
 

@@ -53,6 +53,10 @@ class Firewall:
         """Whether no container came or went since the last apply(). Costs little."""
         return not plan.networks or self._port_guard.is_current()
 
+    def protects(self, family: Family) -> bool:
+        """Whether the last apply() wrote all rules that new containers with addresses of this IP version need."""
+        return self._routing[family].is_written and self._port_guard.is_written
+
     def close_overlays(self, plan: NetworkPlan, *, full: bool) -> None:
         """Write the guard, without which no VXLAN device may exist. Raises CommandError."""
         for network in plan.networks.values():  # all have the same; a device may outlive its network
@@ -71,6 +75,11 @@ class Firewall:
         steps.run(partial(self._port_guard.update, plan, full=full) if plan.networks else self._port_guard.remove)
         return all(routed)
 
+    def remove_unused(self, steps: Steps) -> None:
+        """Remove the rules that protected the last network of an IP version. Call it when no container is in that."""
+        for routing in self._routing.values():
+            steps.run(routing.remove_unused)
+
     def leave(self) -> None:
         """Remove the guard, when the node has no VXLAN device any more. Raises CommandError."""
         for table in self._guards.values():
@@ -84,26 +93,36 @@ class _Routing:
         """`mark` records until a reboot that the engine had rules: after a flush it looks like one that writes none."""
         self._family = family
         self._mark = mark
-        self._tables = (
-            (Table(forwarding.TABLE, family.nft), forwarding.forwarding),
+        self._forwarding = Table(forwarding.TABLE, family.nft)
+        self._redirections = (
             (Table(virtual_ips.TABLE, family.nft), virtual_ips.virtual_ips),
             (Table(ingress.TABLE, family.nft), ingress.ports),
         )
         self._networks: frozenset[str] | None = None  # None: those of an earlier worker, perhaps
+        self._has_unused_rules = False
+        self.is_written = False
         self.engine_rules_lost = False
 
     def apply(self, plan: NetworkPlan, steps: Steps, *, full: bool) -> bool:
         """Whether all tables were written."""
         networks = frozenset(plan.networks)
         if not networks:
-            return networks == self._networks or steps.run(self._remove)
-        written = True
-        for table, rules_of in self._tables:
-            written &= steps.run(partial(table.apply, rules_of(plan), verify=full))
+            return networks == self._networks or steps.run(self._remove_redirections)
+        self._has_unused_rules = False
+        self.is_written = steps.run(partial(self._forwarding.apply, forwarding.forwarding(plan), verify=full))
+        for table, rules_of in self._redirections:
+            self.is_written &= steps.run(partial(table.apply, rules_of(plan), verify=full))
         if full or networks != self._networks:  # the engine sorts its chains again when it creates a network
             steps.run(self._pass_other_firewalls)
             self._networks = networks
-        return written
+        return self.is_written
+
+    def remove_unused(self) -> None:
+        if self._has_unused_rules:
+            self._forwarding.remove()
+            forwarding.leave_other_firewalls(self._family)
+            self._mark.unlink(missing_ok=True)
+            self._has_unused_rules = self.engine_rules_lost = False
 
     def _pass_other_firewalls(self) -> None:
         engine_has_rules = forwarding.pass_other_firewalls(self._family)
@@ -117,10 +136,8 @@ class _Routing:
             self._mark.parent.mkdir(parents=True, exist_ok=True)
             self._mark.touch(0o600)
 
-    def _remove(self) -> None:
-        for table, _ in self._tables:
+    def _remove_redirections(self) -> None:
+        for table, _ in self._redirections:
             table.remove()
-        forwarding.leave_other_firewalls(self._family)
         self._networks = frozenset()
-        self._mark.unlink(missing_ok=True)
-        self.engine_rules_lost = False
+        self._has_unused_rules = True

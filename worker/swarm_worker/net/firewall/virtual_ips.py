@@ -2,7 +2,7 @@
 
     prerouting   bridge . virtual IP -> the service's chain, which rewrites the destination of a new connection to the
                  next endpoint. Bound to the bridge, so that no network reaches another network's services. (Packets
-                 between ports of one bridge arrive here because of bridge-nf-call-iptables, see sysctl.py.)
+                 between ports of one bridge arrive here because of br_netfilter, see kernel/sysctl.py.)
     postrouting  a client that is its own endpoint would see its own address as the source: it sees the gateway's
     input        refuses connections to a service without endpoints. They would otherwise reach the node's own programs
 

@@ -15,6 +15,13 @@ from swarm_worker.net.kernel.host import autoconfigured_interfaces
 _PROC = Path("/proc/sys/net")
 DEVICES = Path("/sys/class/net")
 _NEXT_SEGMENT_TIMEOUT_NS = 50_000
+_TUNING = {
+    # A TCP segment outside of the window is not translated otherwise, and its receiver resets the connection.
+    "netfilter/nf_conntrack_tcp_be_liberal": 1,
+    # All containers share one table of neighbours, by default for 1,024: 30 of them that reach 40 tasks fill it.
+    **{f"{version}/neigh/default/gc_thresh3": 65_536 for version in ("ipv4", "ipv6")},
+    **{f"{version}/neigh/default/gc_thresh2": 32_768 for version in ("ipv4", "ipv6")},
+}
 
 
 class MachineSettings:
@@ -25,22 +32,28 @@ class MachineSettings:
         self._file = file
 
     def ensure(self, family: Family) -> None:
-        """Forward packets, and let nftables see bridged ones: a virtual IP's client and endpoint may share a bridge.
+        """Forward packets, and have the module by which nftables sees bridged ones (`filters_packets`).
 
         Call it after the engine has made a network: what the engine sets for itself must not be restored.  Raises
         KernelError.
         """
-        forwarding = "ipv4/ip_forward" if family is IPV4 else "ipv6/conf/all/forwarding"
-        self._enable(forwarding, "published ports")
-        bridge_filter = f"bridge/bridge-nf-call-{family.iptables}"
-        if not (_PROC / bridge_filter).exists():
+        self._raise_to("ipv4/ip_forward" if family is IPV4 else "ipv6/conf/all/forwarding", 1, "published ports")
+        if not (_PROC / "bridge").exists():
             try:
                 run(["modprobe", "br_netfilter"])
             except CommandError as error:
                 raise KernelError(
-                    f"Virtual addresses do not work: the kernel has no br_netfilter module ({error})"
+                    f"Virtual IPs do not work: the kernel has no br_netfilter module ({error})"
                 ) from error
-        self._enable(bridge_filter, "virtual addresses of services")
+            # The module begins by filtering all bridges: Docker's FORWARD DROP would cut off virtual machines.
+            for setting in (_PROC / "bridge").glob("bridge-nf-call-*"):
+                _ensure(f"bridge/{setting.name}", "0", "the bridges of other programs")
+
+    def tune(self) -> None:
+        """Raise limits that a busy node reaches; networks work without that. Raises KernelError."""
+        for name, least in _TUNING.items():
+            if (_PROC / name).exists():  # some only in the machine's first network namespace, or with IPv6
+                self._raise_to(name, least, "busy networks")
 
     def restore(self) -> None:
         """Undo what `ensure` changed, also in earlier processes. Raises KernelError."""
@@ -48,13 +61,24 @@ class MachineSettings:
             _ensure(name, value, "the machine's other programs")
         self._file.unlink(missing_ok=True)
 
-    def _enable(self, name: str, purpose: str) -> None:
-        if (before := _ensure(name, "1", purpose)) != "1":
+    def _raise_to(self, name: str, least: int, purpose: str) -> None:
+        before = (_PROC / name).read_text().strip()
+        if int(before) < least:
+            _ensure(name, str(least), purpose)
             self._file.parent.mkdir(parents=True, exist_ok=True)
             write_private(self._file, json.dumps({name: before} | self._originals()).encode(), durable=False)
 
     def _originals(self) -> dict[str, str]:
         return json.loads(self._file.read_bytes()) if self._file.exists() else {}
+
+
+def filters_packets(bridge: str, family: Family) -> bool:
+    """Whether nftables sees packets between a bridge's ports: a virtual IP's client and endpoint may share it."""
+    switches = (
+        _PROC / f"bridge/bridge-nf-call-{family.iptables}",
+        DEVICES / bridge / f"bridge/nf_call_{family.iptables}",
+    )
+    return all(one.exists() for one in switches) and any(one.read_text() == "1\n" for one in switches)
 
 
 def has_ipv6() -> bool:
@@ -85,7 +109,7 @@ def ensure_ipv6_bridge(bridge: str) -> None:
 
 
 def ensure_localhost_routing(bridge: str) -> None:
-    """Accept answers to 127.0.0.1:PORT from this bridge. (guard.py keeps containers out of 127.0.0.0/8.)"""
+    """Accept answers to 127.0.0.1:PORT from this bridge. (firewall/guard.py keeps containers out.)"""
     _ensure(f"ipv4/conf/{bridge}/route_localnet", "1", "published ports on 127.0.0.1")
 
 
@@ -108,11 +132,10 @@ def merge_tunnelled_segments(device: str) -> None:
             (DEVICES / device / "gro_flush_timeout").write_text(str(_NEXT_SEGMENT_TIMEOUT_NS))
 
 
-def _ensure(name: str, value: str, purpose: str) -> str:
-    """Set it; return what it was."""
+def _ensure(name: str, value: str, purpose: str) -> None:
     path = _PROC / name
     try:
-        if (before := path.read_text().strip()) != value:
+        if path.read_text().strip() != value:
             path.write_text(value)
         now = path.read_text().strip()
     except OSError as error:
@@ -121,4 +144,3 @@ def _ensure(name: str, value: str, purpose: str) -> str:
         ) from error
     if now != value:
         raise KernelError(f"The kernel setting {path} stays {now}, but {purpose} need {value}.")
-    return before

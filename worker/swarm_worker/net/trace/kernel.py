@@ -1,7 +1,6 @@
 """Compares what a path needs with what the kernel has: devices, entries, addresses, rules.  Raises NetworkError."""
 
 import socket
-from pathlib import Path
 from typing import Any
 
 from swarm_api import naming
@@ -16,6 +15,7 @@ from swarm_worker.net.kernel import neighbours
 from swarm_worker.net.kernel.commands import run
 from swarm_worker.net.kernel.neighbours import Entry, Kind
 from swarm_worker.net.kernel.netlink import IPRoute, exists, kernel_errors
+from swarm_worker.net.kernel.sysctl import filters_packets
 from swarm_worker.net.plan import mac_of
 
 
@@ -31,9 +31,10 @@ def virtual_ip_state(network_id: str, address: str) -> VirtualIpState:
     link = _link_with(address)
     if link is None or link.get_attr("IFLA_IFNAME") != bridge:
         state.missing.append(f"the address {address} on the bridge {bridge}")
-    setting = Path(f"/proc/sys/net/bridge/bridge-nf-call-{family_of(address).iptables}")
-    if not setting.exists() or setting.read_text().strip() != "1":
-        state.missing.append(f"the setting net.bridge.{setting.name}=1")
+    if not filters_packets(bridge, family := family_of(address)):
+        state.missing.append(
+            f"the setting nf_call_{family.iptables} of the bridge {bridge}, or the module br_netfilter"
+        )
     return state
 
 
