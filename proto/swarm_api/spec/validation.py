@@ -144,8 +144,6 @@ def _ports(spec: ServiceSpec) -> Iterator[str]:
             yield f"The service publishes the target port {port.target_port}; ports are from 1 to 65535."
         if port.published_port > 65535:
             yield f"The service has the published port {port.published_port}; ports are from 1 to 65535."
-        if port.protocol == PortConfig.PROTOCOL_SCTP and port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS:
-            yield "An SCTP port cannot be published on every node; publish it with mode=host."
         if port.host_ip not in ("", LOOPBACK) and port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS:
             yield f"A port on the address {port.host_ip} cannot be published on every node; publish it with mode=host."
         if port.host_ip and not is_ip(port.host_ip):  # Docker would bind all addresses

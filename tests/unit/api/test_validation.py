@@ -90,10 +90,6 @@ def edit(text: str) -> Callable[[ServiceSpec], None]:
         ("s.task.networks.add(target='bridge')", "publish it with mode=host"),
         ("s.endpoint.ports.add(target_port=80, published_port=70000)", "the published port 70000"),
         ("s.endpoint.ports.add(target_port=81, published_port=8080)", "publishes the port 8080/tcp more than once"),
-        (
-            "s.endpoint.ports.add(target_port=81, protocol=Port.PROTOCOL_SCTP)",
-            "An SCTP port cannot be published on every node",
-        ),
         ("s.endpoint.ports.add(target_port=81, local=1, publish_mode=1)", "remove local"),
         ("s.endpoint.ports.add(target_port=81, local=7)", "must be off, prefer or only"),
         ("s.endpoint.session_affinity = 7", "must be none or client-ip"),
