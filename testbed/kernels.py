@@ -32,10 +32,10 @@ from testbed.roots import RELEASES
 DESCRIPTION = """\
 Run a command on the kernel of a Debian release, in a virtual machine. Needs root and amd64.
 
-  scripts/kernel bookworm scripts/demo --check
-  scripts/kernel trixie scripts/test integration -k encryption
+  scripts/kernel bookworm uname -r
 
-The command sees this machine's files and has no network. What it writes is discarded.
+The command sees this machine's files and has no network. What it writes is discarded. The processor is
+emulated, so that it works within virtual machines, too: everything takes about ten times as long.
 """
 _KERNEL = "linux-image-amd64"
 _BOOT_MODULES = ("virtio_pci", "virtio_console", "9pnet_virtio", "9p", "overlay")
@@ -94,8 +94,8 @@ def run_on(release: str, command: Sequence[str], memory_gib: int) -> int:
         script = _COMMAND.format(folder=shlex.quote(os.getcwd()), command=words, exchange=_EXCHANGE)
         (exchange / "command").write_text(script)
         qemu = [
-            *("qemu-system-x86_64", "-nodefaults", "-display", "none", "-no-reboot", "-accel", "tcg", "-cpu", "Nehalem"),
-            *("-smp", str(os.cpu_count()), "-m", f"{memory_gib}G"),
+            *("qemu-system-x86_64", "-nodefaults", "-display", "none", "-no-reboot"),
+            *("-accel", "tcg", "-cpu", "Nehalem", "-smp", str(os.cpu_count()), "-m", f"{memory_gib}G"),
             *("-kernel", str(next(kernel.glob("boot/vmlinuz-*"))), "-initrd", str(_initramfs(kernel, exchange))),
             *("-append", "console=ttyS0 quiet mitigations=off panic=-1", "-serial", f"file:{exchange}/console"),
             *("-chardev", "stdio,id=out", "-device", "virtio-serial", "-device", "virtconsole,chardev=out"),

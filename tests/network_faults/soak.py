@@ -5,6 +5,7 @@
   scripts/soak network --faults kill,power --seconds 60  only these
   scripts/soak firewalls                                 nodes with ufw and firewalld
   scripts/soak install                                   package, wheel and image on fresh machines with systemd
+  scripts/soak kernels                                   the networks on the kernels of Debian 12 and 13
   scripts/soak slow                                      the end-to-end tests that scripts/test leaves out
   scripts/soak ssh                                       cluster up through a jump host, cut links and Ctrl-C
   scripts/soak streams                                   faults and loads in the middle of exec, cp, logs, ...
