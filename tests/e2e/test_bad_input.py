@@ -45,6 +45,11 @@ def test_a_port_already_published_is_refused_and_names_its_owner(swarm: Swarm) -
     assert "second" not in swarm.cli("service", "ls").stdout  # nothing half-applied
 
 
+def test_no_service_gets_a_port_of_the_cluster(swarm: Swarm) -> None:
+    for port, purpose in (("2377:80", "API"), ("2378:80", "Raft"), ("4790:80/udp", "overlay"), ("22:80", "ssh")):
+        assert purpose in refused(swarm, "service", "create", "--name", "thief", "-p", port, "--force-port", IMAGE)
+
+
 def test_a_constraint_no_one_meets_says_which_nodes_failed_which_test(swarm: Swarm) -> None:
     constraint = "node.labels.disk==ssd"
     said = refused(

@@ -2,7 +2,7 @@
 
 n1   iptables-legacy, the userland proxy, FORWARD DROP
 n2   --iptables=false, FORWARD DROP
-n3   as Docker 29: the containerd image store, and no API version before 1.44
+n3   as Docker 29: the containerd image store, and no API version before 1.44; name servers in its settings
 
 In the cluster that `scripts/test` has, n1 is of the older version and the others of the newer one.
 """
@@ -52,7 +52,7 @@ def hosts(versions: list[str], testbed: Testbed) -> list[Host]:
     first.run(["ln", "-sf", "/usr/sbin/iptables-legacy", "/etc/alternatives/iptables"])
     first.engine.configure(["--userland-proxy=true"])
     second.engine.configure(["--iptables=false"])
-    third.engine.configure(environment=["DOCKER_MIN_API_VERSION=1.44"])
+    third.engine.configure(["--dns=192.0.2.1"], environment=["DOCKER_MIN_API_VERSION=1.44"])
     third.engine.use_containerd_store()
     in_parallel(Host.power_off, hosts)  # so that no rule of the first start remains
     in_parallel(testbed.power_on, hosts)
@@ -74,6 +74,15 @@ def test_the_settings_are_in_force(hosts: list[Host], versions: list[str]) -> No
     assert "io.containerd.snapshotter" in str(third.engine.request("GET", "/info")["DriverStatus"])
     with pytest.raises(EngineError, match="too old"):
         third.engine.request("GET", "/v1.43/info")
+
+
+def test_plain_containers_need_no_flag_where_the_engine_has_name_servers(swarm: Swarm) -> None:
+    swarm.cli("network", "create", "--attachable", "named")
+    swarm.cli("service", "create", "--name=found", "--network=named", "--init", "busybox:local", "httpd", "-fh", "/etc")
+    get = ["docker", "run", "--rm", "--network=named", "busybox:local", "wget", "-qO-", "http://found/hostname"]
+    swarm.wait(lambda: bool(swarm.hosts[2].run(get).stdout), "an answer", 30)
+    swarm.cli("service", "rm", "found")
+    swarm.cli("network", "rm", "named")
 
 
 @pytest.mark.timeout(600)

@@ -75,6 +75,13 @@ def inside(swarm: Swarm, task_name: str, command: str) -> str:
     return host.run(["docker", "exec", container_id, "sh", "-c", command]).stdout.strip()
 
 
+def restart_daemon(swarm: Swarm, host: Host) -> None:
+    """Have a node describe itself now, instead of within a minute."""
+    host.kill("swarm-worker")
+    swarm.wait(lambda: all(process.name != "swarm-worker" for process in host.processes()), "the end of the daemon", 30)
+    swarm.start_daemon(host)
+
+
 def test_a_sidecar_shares_the_network_of_its_partner(modes: Swarm) -> None:
     for slot in "12":
         host, web = container(modes, f"modes_web.{slot}")
@@ -170,12 +177,30 @@ def test_tasks_leave_a_node_that_cannot_set_up_their_network(swarm: Swarm) -> No
     assert [container(swarm, f"moved.{slot}")[0] for slot in "12"] == [n1, n1]
 
 
+def test_ranges_automatic_ports_and_the_port_of_a_program(swarm: Swarm) -> None:
+    n1, n2 = swarm.hosts
+    n2.run(["docker", "run", "-d", "--network=host", IMAGE, "httpd", "-f", "-p", "8101"])
+    swarm.wait(lambda: ":8101 " in n2.run(["ss", "-ltn"]).stdout, "the program's start", 30)
+    restart_daemon(swarm, n2)
+    swarm.wait(lambda: any(8101 in n["description"]["tcp_ports"] for n in swarm.nodes()), "the report", 60)
+    create = ["service", "create", "--name=ports", "-p", "8100-8102:80", "-p", "80", "-p", "8100:80/sctp", "--init"]
+    server = [IMAGE, "httpd", "-f", "-h", "/etc"]
+    assert "8101/tcp is in use by a program on node n2" in swarm.cli(*create, *server, check=False).stderr
+    swarm.cli(*create, "--force-port", *server)
+    ports = {port["published_port"] for port in swarm.ask("service", "inspect", "ports")[0]["endpoint"]["ports"]}
+    assert len(ports) == 4
+    for client, node in ((n1, n2), (n2, n1)):
+        curl = ["curl", "-fsS", "-m3", *(f"http://{node.address}:{port}/hostname" for port in ports)]
+        answers = 4 * [container(swarm, "ports.1")[1][:12]]
+        swarm.wait(lambda: client.run(curl).stdout.split() == answers, "answers on all ports", 30)  # noqa: B023
+        assert "port_sctp_8100" in node.run(["nft", "list", "map", "ip", "sw_ing", "ports"]).stdout
+    swarm.cli("service", "rm", "ports")
+
+
 def test_a_network_has_the_mtu_of_the_narrowest_path_on_all_nodes(swarm: Swarm) -> None:
     n1, n2 = swarm.hosts
     n2.run(["ip", "route", "add", n1.address, "dev", "eth0", "mtu", "1400"])
-    n2.kill("swarm-worker")  # it would look again within a minute
-    swarm.wait(lambda: all(process.name != "swarm-worker" for process in n2.processes()), "the end of the daemon", 30)
-    swarm.start_daemon(n2)
+    restart_daemon(swarm, n2)
     swarm.wait(lambda: any(node["description"]["path_mtu"] == 1400 for node in swarm.nodes()), "the report", 60)
     swarm.cli("network", "create", "narrow")
     swarm.cli("service", "create", "--name=big", "--mode=global", "--network=narrow", "--init", IMAGE, "sleep", "9999")
@@ -183,3 +208,16 @@ def test_a_network_has_the_mtu_of_the_narrowest_path_on_all_nodes(swarm: Swarm) 
     for task, other in zip(tasks, reversed(tasks), strict=True):
         assert inside(swarm, task, "cat /sys/class/net/eth0/mtu") == "1350"
         swarm.wait(lambda task=task, other=other: bool(inside(swarm, task, f"ping -c1 -s 4000 {other}")), "a ping", 30)
+
+
+@pytest.mark.soak
+def test_a_task_with_a_host_port_leaves_a_node_that_lost_dockers_rules(swarm: Swarm) -> None:
+    port = "--publish=mode=host,published=8110,target=80"
+    swarm.cli("network", "create", "flushed")
+    swarm.cli("service", "create", "--name=hosted", "--network=flushed", port, "--init", IMAGE, "httpd", "-fh", "/etc")
+    flushed, _ = container(swarm, "hosted.1")
+    (other,) = (host for host in swarm.hosts if host is not flushed)
+    flushed.run(["nft", "flush", "ruleset"])
+    swarm.wait(lambda: "systemctl restart docker" in swarm.cli("info").stdout, "the remedy", 60)
+    curl = ["curl", "-fsS", "-m3", f"http://{other.address}:8110/hostname"]
+    swarm.wait(lambda: bool(flushed.run(curl).stdout), "an answer of the other node", 150)

@@ -40,7 +40,7 @@ def resolver_pid(node: Node) -> str:
 
 
 def dig(node: Node, container: str, question: str) -> list[str]:
-    said = node.inside(container, f"dig +short +tries=1 +time=3 {question}").splitlines()
+    said = node.inside(container, f"dig +short +nocookie +tries=1 +time=3 {question}").splitlines()
     return sorted(line for line in said if not line.startswith(";;"))  # that it had to ask the next server
 
 
@@ -53,7 +53,9 @@ def status(node: Node, container: str, question: str) -> str:
 def web(cluster: Cluster) -> list[Endpoint]:
     """A service with a task on each node, and an idle client on node 1."""
     net = cluster.world.net(RED)
-    cluster.world.service(net, "shop_Web", net.address(100), ("web", "shop"))
+    service = cluster.world.service(net, "shop_Web", net.address(100), ("web", "shop"))
+    service.stack = "shop"
+    service.ports.add(name="http", target_port=80)
     cluster.world.service(net, "rr", "")
     tasks = [cluster.world.put(Endpoint(f"t{n}", net, net.address(10 + n), n, "shop_Web", n)) for n in (1, 2)]
     client = cluster.world.put(Endpoint("client", net, net.address(20), 1, "rr", 1))
@@ -72,6 +74,10 @@ def test_the_names_of_a_service(cluster: Cluster, web: list[Endpoint]) -> None:
     assert dig(n1, "task.client", "rr") == dig(n1, "task.client", "tasks.rr") == ["10.128.1.20"]
     assert dig(n1, "task.client", "shop_web.2") == [web[1].address]
     assert dig(n1, "task.client", f"-x {web[1].address}") == ["shop_web.2."]
+    assert dig(n1, "task.client", "2.web") == [web[1].address]
+    assert dig(n1, "task.client", "web.shop") == dig(n1, "task.client", "+domain=shop web") == ["10.128.1.100"]
+    assert dig(n1, "task.client", "-x 10.128.1.100") == ["shop_web."]
+    assert {record.split()[2] for record in dig(n1, "task.client", "_http._tcp.web SRV")} == {"80"}
     assert dig(n1, "task.client", "web AAAA") == []
     assert status(n1, "task.client", "web AAAA") == "NOERROR"
     assert status(n1, "task.client", "nobody") == status(n1, "task.client", "tasks.nobody") == "NXDOMAIN"
@@ -119,10 +125,13 @@ def test_other_names_are_forwarded_to_the_nodes_servers(cluster: Cluster, web: l
     n1, n2 = cluster.nodes
     assert status(n1, "task.client", "example.com") == "SERVFAIL"  # the testbed has no servers
     n2.host.spawn([sys.executable, "-c", OUTSIDE, n2.host.address], n2.host.folder / "outside.log")
+    servers = "\n".join(f"nameserver {one}" for one in (RED.gateway(1), RED.address(250), n2.host.address))
     try:
-        n1.sh(f"echo 'nameserver {RED.gateway(1)}\nnameserver {n2.host.address}' > /etc/resolv.conf")
+        n1.sh(f"echo '{servers}' > /etc/resolv.conf")
         wait_until(lambda: dig(n1, "task.client", "example.com") == ["192.0.2.7"], "an answer of the world", 10)
         assert dig(n1, "task.client", "web") == ["10.128.1.100"]
+        n2.sh("kill -9 $(cat /run/outside.pid) && rm /run/outside.pid")
+        assert dig(n1, "task.client", "example.com") == ["192.0.2.7"], "from the cache"
     finally:
         n1.sh("echo > /etc/resolv.conf")
         n2.sh("kill $(cat /run/outside.pid)")

@@ -135,6 +135,7 @@ def test_only_the_tunnel_leads_into_an_encrypted_network(cluster: Cluster, targe
     red, blue = replace(RED, encrypted=True), Net("blue000000000000000000000", "10.128.2", 5002, encrypted=True)
     cluster.world.nets[:] = [red, blue]
     cluster.apply()
+    n2.sh("nft flush chain ip sw_guard postrouting")  # as its thief would
     tunnel = tunnel_address(red.gateway(1))
     forge(n2, "clear", n1, target)
     forge(n2, "clear-as-from-the-tunnel", n1, target, source=tunnel_address(red.gateway(2)))
