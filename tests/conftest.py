@@ -2,7 +2,7 @@
 
 Tests below integration/ are marked `integration`, those below e2e/ `e2e`. They need root, and without it they fail
 with one sentence instead of being skipped: a test that quietly did not run proves nothing. Deselect them with
-`-m "not integration and not e2e"`, as `scripts/test unit` does.
+`-m "not integration and not e2e"`, as `scripts/test local` does.
 """
 
 from __future__ import annotations
@@ -52,4 +52,4 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     if os.geteuid() != 0 and any(item.get_closest_marker(mark) for mark in FOLDER_MARKS):
-        pytest.fail("this test needs root: run sudo scripts/test, or scripts/test unit without it", pytrace=False)
+        pytest.fail("this test needs root: run sudo scripts/test, or scripts/test local without it", pytrace=False)

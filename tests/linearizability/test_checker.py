@@ -79,6 +79,7 @@ def test_what_cannot_be_explained_is_refused(texts: tuple[str, ...]) -> None:
 # Known bugs, in histories of a size that a run of real managers has
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", [None, *Bug])
 def test_each_known_bug_is_found_and_sound_histories_are_accepted(bug: Bug | None) -> None:
     for seed in range(3):

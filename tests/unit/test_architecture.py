@@ -4,6 +4,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 TEXT = (ROOT / "docs" / "architecture.md").read_text()
 PACKAGES = ("manager/swarm_manager", "worker/swarm_worker", "cli/swarm_cli", "proto/swarm_api")
@@ -49,6 +51,7 @@ def test_every_file_that_the_index_names_exists() -> None:
     assert [name for name in named if not any((ROOT / top / name).exists() for top in tops)] == []
 
 
+@pytest.mark.long
 def test_every_python_file_that_the_documentation_names_exists() -> None:
     files = {str(path.relative_to(ROOT)) for path in ROOT.rglob("*.py") if ".venv" not in path.parts}
     pages = [*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")]

@@ -23,6 +23,8 @@ from tests.unit.manager.in_process_manager import door_to
 from tests.unit.manager.stores import MemoryStore, cluster, furnished, node
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.long
+
 TUNNEL = "/swarm.v1.Dispatcher/Tunnel"
 CHUNK = b"x" * 64 * 1024
 MANY = 1_000  # chunks: far more than the buffers of a connection hold

@@ -10,6 +10,8 @@ from hypothesis import strategies as st
 from swarm_api.security import age
 from swarm_api.security.age import CHUNK_BYTES, AgeError, NotAnAgeFileError, WrongPassphraseError
 
+pytestmark = pytest.mark.long
+
 PASSPHRASE = b"correct horse"
 
 
@@ -47,7 +49,6 @@ def test_another_implementation_reads_it(size: int) -> None:
     assert pyrage.passphrase.decrypt(data, PASSPHRASE.decode()) == plain
 
 
-@pytest.mark.long
 def test_it_reads_what_another_implementation_wrote() -> None:
     """Long: pyrage makes scrypt cost a second."""
     plain = b"state " * 30_000
@@ -122,7 +123,6 @@ def test_nothing_of_the_plaintext_is_in_the_file_and_no_two_are_alike() -> None:
     assert encrypted(b"state " * 30_000)[HEADER_BYTES:] != LONG[HEADER_BYTES:]
 
 
-@pytest.mark.long
 def test_the_cost_in_use_is_that_of_the_age_command() -> None:
     data = b"".join(age.encrypt([b"x"], PASSPHRASE))
     assert b" 18\n" in data

@@ -19,6 +19,8 @@ from tests.ports import free_port
 from tests.unit.api.conftest import Authority, Start
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 Endpoints = Callable[..., tuple[Endpoint, ...]]
 
 
@@ -48,7 +50,6 @@ def test_when_its_manager_dies_the_next_one_is_asked(start: Start, endpoints: En
     connection.close()
 
 
-@pytest.mark.long
 def test_a_manager_that_accepts_and_says_nothing_does_not_eat_the_whole_budget(
     start: Start, endpoints: Endpoints
 ) -> None:

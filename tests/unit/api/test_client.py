@@ -20,6 +20,8 @@ from tests.ports import free_port
 from tests.unit.api.conftest import Start
 from tests.unit.served_cluster import MANAGER, ServedCluster
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def cluster(local: tuple[ServedCluster, Endpoint]) -> ServedCluster:

@@ -48,6 +48,7 @@ def test_no_expression_keeps_the_leader_busy(pattern: str) -> None:
     parse_pattern(f"/^{pattern}$/").matches("a" * 40)
 
 
+@pytest.mark.long
 @given(st.text(max_size=30))
 def test_any_text_is_a_pattern_or_refused_in_a_sentence(text: str) -> None:
     try:

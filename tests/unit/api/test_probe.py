@@ -13,6 +13,8 @@ from swarm_api.client.probe import ProbeOutcome, first_reachable, probe
 from tests.ports import free_port
 from tests.unit.api.conftest import Authority, Start
 
+pytestmark = pytest.mark.long
+
 
 def deadline(seconds: float = 3.0) -> float:
     return time.monotonic() + seconds

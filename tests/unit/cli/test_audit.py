@@ -14,6 +14,8 @@ from swarm_manager.rpc.auth import LOCAL_ADMIN
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster, in_background
 
+pytestmark = pytest.mark.long
+
 PAGE = Path(__file__).parents[3] / "docs/operating/audit.md"
 
 

@@ -23,6 +23,8 @@ from tests.unit.cli.test_documented_commands import DOCS, commands
 from tests.unit.engines_with_images import EnginesWithImages
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 OLD, NEW = "sha256:" + "1" * 64, "sha256:" + "2" * 64
 RNN = DOCS.parent / "examples" / "rnn"
 

@@ -55,6 +55,7 @@ def test_rotating_the_ca_follows_the_steps(cluster: ServedCluster, swarm: Run, m
     assert cluster.cluster.root_ca.certificate_pem != before
 
 
+@pytest.mark.long
 def test_a_node_that_is_down_is_named_with_what_to_do(cluster: ServedCluster, swarm: Run) -> None:
     cluster.add_node("n2")
     assert "ca status" in swarm("ca", "rotate", "--detach").out

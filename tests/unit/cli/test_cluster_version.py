@@ -24,6 +24,8 @@ from tests.unit.cli.conftest import Run
 from tests.unit.manager import stores
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(autouse=True)
 def _half_upgraded(cluster: ServedCluster) -> None:

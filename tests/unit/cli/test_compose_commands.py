@@ -15,6 +15,8 @@ from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_documented_commands import commands
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 FILE = """\
 name: shop
 services:

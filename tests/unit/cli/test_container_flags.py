@@ -42,6 +42,7 @@ CREATE = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("words", "wanted"), CREATE)
 def test_create(words: str, wanted: str, cluster: ServedCluster, swarm: Run) -> None:
     cluster.allow_privileged()
@@ -64,6 +65,7 @@ UPDATE = [
 FIELDS = ("dns_config", "ulimits", "sysctls", "devices", "cap_add", "cap_drop", "privileged", "domainname")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("words", "wanted"), UPDATE)
 def test_update_changes_what_it_names(words: str, wanted: str, cluster: ServedCluster, swarm: Run) -> None:
     cluster.allow_privileged()

@@ -20,6 +20,8 @@ from swarm_manager.rpc.status import StatusError
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 Feed = Callable[[bytes], None]
 
 

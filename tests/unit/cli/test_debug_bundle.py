@@ -16,6 +16,8 @@ from tests.unit.cli.conftest import Run
 from tests.unit.container_logs import Frame
 from tests.unit.served_cluster import ServedCluster, on_loop
 
+pytestmark = pytest.mark.long
+
 SECRET = re.compile(r"hunter\w*", re.IGNORECASE)
 
 COMPOSE = """\

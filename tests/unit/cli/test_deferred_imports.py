@@ -60,6 +60,7 @@ def test_a_library_can_do_with_a_stand_in_what_it_does_with_a_module(use: str) -
         exec(use, {})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", [("exec", "web", "true"), ("cp", "web:/file", ".")])
 def test_commands_into_containers_import_nothing_that_is_slow_and_unused(
     cluster: ServedCluster, command: tuple[str, ...]
@@ -77,6 +78,7 @@ def test_commands_into_containers_import_nothing_that_is_slow_and_unused(
     assert not imported & {f"swarm_api.client.{part}" for part in ("convergence", "images", "log_merge", "volumes")}
 
 
+@pytest.mark.long
 def test_loading_a_command_does_not_import_asyncio() -> None:
     """It takes a quarter of the time of `node ls`."""
     code = (

@@ -27,6 +27,8 @@ from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_machine import FakeDaemon, no_systemd, node
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 __all__ = ["no_systemd", "node"]
 
 VARIABLE = "RAFTSWARM_BACKUP_PASSPHRASE"

@@ -9,6 +9,8 @@ import pytest
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 DOCS = Path(__file__).parents[3] / "docs"
 
 

@@ -27,6 +27,7 @@ def test_done_is_0(cluster: ServedCluster, swarm: Run) -> None:
     assert swarm("node", "ls").code == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("line", "hint"),
     [
@@ -88,6 +89,7 @@ def test_a_group_without_a_command_prints_its_help(swarm: Run) -> None:
     assert (done.code, done.err.splitlines()[0]) == (2, "Usage: swarm-cli node [OPTIONS] COMMAND [ARGS]...")
 
 
+@pytest.mark.long
 def test_no_manager_is_3(tmp_path: Path, swarm: Run, cluster: ServedCluster) -> None:
     cluster.fails_next = [NO_QUORUM] * 10_000
     began = time.monotonic()

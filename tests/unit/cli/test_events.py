@@ -12,6 +12,8 @@ from swarm_manager.rpc.status import StatusError
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 
 def web(cluster: ServedCluster, replicas: int = 1) -> None:
     cluster.put(Service(id="s1", spec=replicated("web", "nginx:1", replicas=replicas)))

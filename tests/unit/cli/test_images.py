@@ -21,6 +21,8 @@ from tests.unit.cli.test_documented_commands import DOCS
 from tests.unit.engines_with_images import EnginesWithImages
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 WEB, OLD, TOOL, NAMELESS = (f"sha256:{digits * 8}" for digits in ("abcd1111", "abcd2222", "db333333", "44444444"))
 PIN = f"shop-web:{OLD.replace(':', '-')}"
 SHORT_PIN = "shop-web:sha256-abcd2222abcd"

@@ -14,6 +14,8 @@ from swarm_cli.render.text import Column, Table, print_table
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def shop(cluster: ServedCluster, swarm: Run) -> ServedCluster:

@@ -29,6 +29,8 @@ from tests.unit.cli.conftest import Result, Run
 from tests.unit.manager.in_process_manager import CA
 from tests.unit.served_cluster import ServedCluster, Server
 
+pytestmark = pytest.mark.long
+
 SECRET = "correct horse battery"
 DIGEST = base36(int.from_bytes(ca_digest(CA.certificate_pem), "big"), 50)
 Typed = Callable[..., Result]

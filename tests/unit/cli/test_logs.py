@@ -23,6 +23,8 @@ from tests.unit.cli.conftest import Run
 from tests.unit.container_logs import STDERR, Frame
 from tests.unit.served_cluster import ServedCluster, on_loop
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(autouse=True)
 def web(cluster: ServedCluster, swarm: Run) -> None:

@@ -31,6 +31,7 @@ READINGS = (
 )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("words", READINGS, ids=" ".join)
 def test_every_reading_can_be_stale_and_says_how_old_it_is(
     words: tuple[str, ...], cluster: ServedCluster, swarm: Run

@@ -3,6 +3,7 @@
 import json
 import threading
 
+import pytest
 from swarm_api import control_pb2 as api
 from swarm_api.types_pb2 import NodeAvailability
 
@@ -30,6 +31,7 @@ def test_a_dry_run_shows_the_moves_and_asks_for_nothing_more(cluster: ServedClus
     assert not cluster.service("web").HasField("rebalance_asked_at")
 
 
+@pytest.mark.long
 def test_it_waits_until_the_managers_are_done_with_it(cluster: ServedCluster, swarm: Run) -> None:
     unbalance(cluster, swarm)
     cluster.seconds_a_write = 0
@@ -55,6 +57,7 @@ def test_what_cannot_be_moved_says_why(cluster: ServedCluster, swarm: Run) -> No
     assert done.out.startswith("Nothing to move")
 
 
+@pytest.mark.long
 def test_drain_waits_until_nothing_runs_there(cluster: ServedCluster, swarm: Run) -> None:
     swarm("service", "create", "-d", "--name", "web", "--update-order", "start-first", "nginx")
     stuck = swarm("node", "drain", "n1", "--wait", "--timeout", "0.1")

@@ -70,6 +70,7 @@ async def asked(port: int, text: bytes) -> bytes:
     return answer
 
 
+@pytest.mark.long
 async def test_many_connections_at_a_time_reach_the_task() -> None:
     async with asyncio.timeout(30), forwarded(Manager(b"a ")) as port:
         connections = []

@@ -189,6 +189,7 @@ def listed(cluster: ServedCluster, machine: Make, monkeypatch: pytest.MonkeyPatc
         yield up
 
 
+@pytest.mark.long
 def test_machines_that_are_down_removed_or_of_another_cluster_are_passed_over(listed: dict[str, Machine]) -> None:
     inventory = Inventory("default", "cluster", {"down": "down", "foreign": "was", "removed": "removed", "n1": ""})
     assert inventory.find_manager(Machines()).machine is listed["n1"]

@@ -30,6 +30,8 @@ from tests.unit.cli.conftest import Program, Run
 from tests.unit.cli.test_login import reachable
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 NEXT = f"{RELEASE.next}.0"
 NO_WAIT = "--timeout=0.000001"
 READY = {

@@ -30,6 +30,8 @@ from swarm_manager.store.interface import MemberStatus
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster, in_background
 
+pytestmark = pytest.mark.long
+
 
 def test_node_ls_shows_the_problems_of_nodes(cluster: ServedCluster, swarm: Run) -> None:
     cluster.add_node("n2")

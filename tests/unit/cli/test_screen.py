@@ -27,6 +27,8 @@ from textual.pilot import Pilot
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 DEADLINE_S = 30.0
 
 

@@ -12,6 +12,8 @@ from swarm_api.types_pb2 import EndpointSpec, TaskState
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 
 def last(cluster: ServedCluster, kind: type) -> object:
     return [request for request in cluster.requests if isinstance(request, kind)][-1]

@@ -11,6 +11,8 @@ from swarm_api.types_pb2 import TaskState
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 FILE = """\
 services:
   front:

@@ -125,6 +125,7 @@ class _Terminal(io.StringIO):
         return True
 
 
+@pytest.mark.long
 def test_no_control_character_reaches_the_terminal(
     poisoned: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:

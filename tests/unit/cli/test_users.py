@@ -20,6 +20,8 @@ from tests.unit.cli.conftest import Run
 from tests.unit.manager.in_process_manager import CA
 from tests.unit.served_cluster import ServedCluster, Server
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def port(cluster: ServedCluster) -> Iterator[str]:

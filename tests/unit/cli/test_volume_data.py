@@ -32,6 +32,8 @@ from tests.unit.manager.test_permitted import person
 from tests.unit.nodes_with_volumes import Node, NodesWithVolumes
 from tests.unit.served_cluster import ServedCluster, in_background
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(autouse=True)
 def nodes(

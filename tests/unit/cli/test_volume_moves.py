@@ -22,6 +22,8 @@ from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_documented_commands import commands
 from tests.unit.served_cluster import ServedCluster, in_background, on_loop
 
+pytestmark = pytest.mark.long
+
 NAMES = ("db_data", "db_log")
 MOUNTS = [f"--mount=source={name},target=/{name}" for name in NAMES]
 STEPS = 32  # before and after each of a move's calls
@@ -136,7 +138,6 @@ def move(swarm: Run, node: str) -> str:
     return swarm("volume", "move", "-d", *NAMES, node).err
 
 
-@pytest.mark.long
 def test_the_leader_dies_at_each_step(swarm: Run, nodes: Nodes) -> None:
     for step, target in zip(range(STEPS), itertools.cycle(["n3", "n2"])):
         nodes.steps, nodes.at_step = itertools.count(), {step: nodes.elect}
@@ -145,7 +146,6 @@ def test_the_leader_dies_at_each_step(swarm: Run, nodes: Nodes) -> None:
         assert not nodes.at_step
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("lost", ["source", "target"])
 def test_a_node_is_lost_at_each_step_and_returns(cluster: ServedCluster, swarm: Run, nodes: Nodes, lost: str) -> None:
     def lose() -> None:
@@ -192,7 +192,6 @@ def test_a_copy_that_passes_over_what_it_has_advances(
     nodes.ends_on("n3")
 
 
-@pytest.mark.long
 def test_a_move_is_cancelled_at_each_step(swarm: Run, nodes: Nodes) -> None:
     """The request is decided in the middle of the leader's call, so the last ones race its commit."""
     outcomes: list[int] = []

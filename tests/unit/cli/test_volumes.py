@@ -7,6 +7,8 @@ import pytest
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
+pytestmark = pytest.mark.long
+
 FILE = """\
 services:
   db: {image: postgres, volumes: ["data:/var/lib/postgresql"]}

@@ -8,6 +8,8 @@ from swarm_manager.core.cluster import absence
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def cluster() -> SimulatedCluster:

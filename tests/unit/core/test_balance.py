@@ -2,6 +2,7 @@
 
 from collections import Counter
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from swarm_api.objects_pb2 import Node, ObjectKind, Service, Task
@@ -9,6 +10,8 @@ from swarm_api.types_pb2 import NodeAvailability, NodeState, TaskState
 from swarm_manager.core.schedule.balance import Balance
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.transaction import Transaction
+
+pytestmark = pytest.mark.long
 
 NODES = tuple(f"n{number}" for number in range(6))
 

@@ -34,6 +34,7 @@ def test_waiting_tasks_have_the_placement_of_their_service(mistakes: tuple[str, 
     assert len(cluster.running("web")) == 3
 
 
+@pytest.mark.long
 def test_an_hour_of_crashes_without_a_delay_is_slowed_down_and_leaves_few_tasks() -> None:
     cluster = SimulatedCluster("n1")
     spec = service_spec("web")

@@ -224,6 +224,7 @@ def attachable(cluster: SimulatedCluster, subnet: str = "") -> str:
     return network.id
 
 
+@pytest.mark.long
 def test_each_node_has_a_part_of_an_attachable_network_for_plain_containers() -> None:
     cluster = SimulatedCluster("n1", "n2")
     network_id = attachable(cluster)

@@ -233,6 +233,7 @@ def recover(cluster: SimulatedCluster) -> None:
     cluster.run(1000)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("new_leaders", [False, True], ids=["one leader", "a new leader at every plan"])
 @settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(steps=STEPS)
@@ -336,6 +337,7 @@ def has_shared_address(view: Snapshot) -> bool:
     return len(taken) > len(set(taken))
 
 
+@pytest.mark.long
 @settings(max_examples=10 * EXAMPLES, deadline=None)
 @given(entries=st.lists(arbitrary_entries(), max_size=12))
 def test_apply_is_total_and_all_or_nothing(entries: list[ChangeSet]) -> None:
@@ -356,6 +358,7 @@ def test_apply_is_total_and_all_or_nothing(entries: list[ChangeSet]) -> None:
         snapshot = after
 
 
+@pytest.mark.long
 @settings(max_examples=5 * EXAMPLES, deadline=None)
 @given(entries=st.lists(arbitrary_entries(), max_size=12))
 def test_managers_that_apply_the_same_entries_have_the_same_state(entries: list[ChangeSet]) -> None:

@@ -23,6 +23,7 @@ from tests.unit.core.record_history import after_head, objects_of
 DATA = Path(__file__).parents[2] / "data"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", sorted(folder.name for folder in DATA.glob("schema*")))
 def test_a_recorded_history_gives_the_same_state(name: str) -> None:
     """All that follows the head of a snapshot is compared; the head names the schema's version, which has risen."""

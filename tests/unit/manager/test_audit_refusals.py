@@ -19,6 +19,8 @@ from swarm_manager.rpc.status import StatusError
 
 from tests.unit.manager.in_process_manager import InProcessManager
 
+pytestmark = pytest.mark.long
+
 THIEF = Caller(WORKER, "w1", address="ipv4:10.0.0.66:1")
 
 

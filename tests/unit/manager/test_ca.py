@@ -94,6 +94,7 @@ async def test_a_repeated_request_issues_one_certificate_to_a_user(rpcs: CaRpcs,
     assert len(ann.certificates) == 2
 
 
+@pytest.mark.long
 async def test_no_more_machines_join_when_many_have_not_reported(rpcs: CaRpcs, store: MemoryStore) -> None:
     """A thief of a permanent token needs no machine to make a node."""
     set_caller(joiner(store))

@@ -31,6 +31,7 @@ fuzz = settings(max_examples=EXAMPLES, deadline=None)
 PROOFS = st.sampled_from([WORKERS, ANOTHER, LOCAL_ROOT, b"", certificate("swarm-admin", ca=FOREIGN)]) | damaged(WORKERS)
 
 
+@pytest.mark.long
 @fuzz
 @given(
     proof=PROOFS,

@@ -19,6 +19,8 @@ from swarm_manager.rpc.status import StatusError
 from tests.unit.manager.plain_channels import Channels
 from tests.unit.manager.stores import cluster, furnished
 
+pytestmark = pytest.mark.long
+
 PATH = "/swarm.v1.Control/CreateService"
 RULE = read_rules()[PATH]
 ALICE = Caller("user", "alice", address="ipv4:10.0.0.9:5000", proof=b"her certificate")

@@ -29,6 +29,8 @@ from tests.unit.manager.in_process_manager import unchanged
 from tests.unit.manager.plain_channels import Channels
 from tests.unit.manager.stores import cluster, furnished
 
+pytestmark = pytest.mark.long
+
 LARGE = "x" * 100_000
 MANY = 5_000  # large messages: far more than the buffers of two connections hold
 

@@ -280,6 +280,7 @@ def first_change_set(settings: Settings) -> ChangeSet:
         return BootstrapFile(settings.bootstrap_file, key_file.open()).load()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("failure", [Killed(), OSError(errno.ENOSPC, "No space left on device")])
 @pytest.mark.parametrize("first", ["init", "restore"])
 def test_whatever_step_fails_the_next_attempt_succeeds(

@@ -65,6 +65,7 @@ async def test_each_sees_the_tasks_that_were_asked_for_and_may_be_seen() -> None
             await cluster.once("bob", "blog_web1w1")
 
 
+@pytest.mark.long
 async def test_a_node_that_cannot_be_asked_is_named_while_others_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("swarm_manager.dispatcher.tunnels.OPEN_TIMEOUT_S", 0.1)
     async with linked() as link:
@@ -76,6 +77,7 @@ async def test_a_node_that_cannot_be_asked_is_named_while_others_answer(monkeypa
         assert answers["w2"].problem.endswith(".")
 
 
+@pytest.mark.long
 async def test_with_a_period_a_node_that_gets_a_task_later_is_asked_too(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("swarm_manager.dispatcher.tunnels.OPEN_TIMEOUT_S", 0.1)
     monkeypatch.setattr("swarm_manager.containers.usage.POLL_INTERVAL_S", 0.01)

@@ -62,6 +62,7 @@ def write_until(replica: Replica, condition: Callable[[], bool]) -> None:
             replica.propose(b"%d" % next(_numbers), timeout_s=5).result()
 
 
+@pytest.mark.long
 def test_a_job_that_fails_is_reported_and_the_jobs_after_it_run(replica: Replica, disk: FaultyDisk) -> None:
     disk.is_faulty = True
     write_until(replica, lambda: "a fault in the program" in replica.status().snapshot_error)

@@ -7,6 +7,8 @@ from swarm_manager.raft import codec
 from swarm_manager.raft.config import Member, Membership
 from swarm_manager.raft.errors import WireError
 
+pytestmark = pytest.mark.long
+
 U64 = st.integers(0, 2**63 - 1)
 MEMBERS = st.lists(
     st.builds(

@@ -72,6 +72,7 @@ def damage_in_the_middle(valid: bytes) -> st.SearchStrategy[bytes]:
 PLAIN, LOCKED = Machine(), Machine(unlock_key=UNLOCK_KEY)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", [JOURNAL, "vote", "founding", "snapshot", "keys"])
 @pytest.mark.parametrize("machine", [PLAIN, LOCKED], ids=["keys in plain", "keys locked"])
 def test_a_damaged_file_is_refused_or_reads_as_it_was(machine: Machine, name: str) -> None:

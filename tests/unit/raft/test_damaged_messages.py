@@ -1,9 +1,12 @@
 """A snapshot that rots on the disk while its manager runs: named, no reason to stop, and replaced by the next one."""
 
+import pytest
 from swarm_manager.raft.config import Member
 
 from tests.sim.world import ADDRESS
 from tests.unit.raft.lab import leader, run_until, world, write
+
+pytestmark = pytest.mark.long
 
 
 def test_a_leader_with_a_damaged_snapshot_continues_and_serves_a_new_member_from_the_next() -> None:

@@ -18,6 +18,8 @@ from tests.sim.oracle import Violation
 from tests.sim.world import ADDRESS
 from tests.unit.raft.lab import leader, world, write
 
+pytestmark = pytest.mark.long
+
 COMMANDS = (b"\0x", b"\1", b"\2", b"\2\1\2m0", b"\2\xff", b"\7", b"\xff\xff")
 MESSAGES = 8
 

@@ -431,11 +431,13 @@ MITIGATIONS: dict[str, tuple[Check, Callable[[Patch], None]]] = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mitigation", MITIGATIONS)
 def test_with_it_the_check_holds(mitigation: str) -> None:
     MITIGATIONS[mitigation][0]()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mitigation", MITIGATIONS)
 def test_without_it_the_same_check_fails(mitigation: str, monkeypatch: Patch) -> None:
     check, take_away = MITIGATIONS[mitigation]

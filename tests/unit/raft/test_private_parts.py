@@ -229,6 +229,7 @@ def test_with_it_the_promise_holds(part: str) -> None:
     PARTS[part][0]()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("part", PARTS)
 def test_without_it_the_same_check_fails(part: str, monkeypatch: pytest.MonkeyPatch) -> None:
     check, take_away = PARTS[part]

@@ -11,6 +11,8 @@ from swarm_manager.raft.errors import CorruptData
 from tests.sim.world import SimMember, World
 from tests.unit.raft.test_private_parts import leader, run_until, world, write
 
+pytestmark = pytest.mark.long
+
 HELD_S = 3.0
 COMPACT_ENTRIES = 8
 _numbers = itertools.count()

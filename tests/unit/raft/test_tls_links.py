@@ -121,6 +121,7 @@ def test_the_links_survive_whatever_an_unknown_peer_sends(chunks: list[bytes], s
         assert one.told.frames == []
 
 
+@pytest.mark.long
 def test_managers_that_renew_their_certificates_together_replace_their_link_once() -> None:
     """When the CA is replaced, all do; each handshake takes the Raft thread's time on both sides."""
     now = 5.0
@@ -173,6 +174,7 @@ def send_and_compare(groups: list[list[bytes]]) -> None:
         assert one.told.frames == frames
 
 
+@pytest.mark.long
 @given(GROUPS)
 @settings(max_examples=20, deadline=None)
 def test_frames_come_out_as_they_went_in(groups: list[list[bytes]]) -> None:

@@ -17,6 +17,8 @@ from tests.unit.worker.test_node import Cluster, Machine, cluster, machine
 from tests.unit.worker.test_rejoin import files, make_node
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.long
+
 __all__ = ["cluster"]  # a fixture
 HERE, ELSEWHERE = "127.0.0.1:7777", "192.0.2.9:7777"  # no machine has the second
 

@@ -19,6 +19,8 @@ from swarm_worker.node.storage import NodeStore
 from tests.unit.worker.fake_ca import FakeCa, served
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.long
+
 
 @contextlib.asynccontextmanager
 async def renewing(

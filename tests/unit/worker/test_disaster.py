@@ -109,6 +109,7 @@ async def test_who_cannot_ask_the_others_for_their_quorum_gets_a_certificate_fir
     assert files(tmp_path) == before
 
 
+@pytest.mark.long
 async def test_a_recovery_that_fails_says_why_and_the_node_goes_on(tmp_path: Path) -> None:
     make_node(tmp_path, FakeCa(), NOWHERE, role=ROLE_MANAGER)
     before = files(tmp_path)
@@ -121,6 +122,7 @@ async def test_a_recovery_that_fails_says_why_and_the_node_goes_on(tmp_path: Pat
     assert files(tmp_path) == before
 
 
+@pytest.mark.long
 async def test_a_restore_that_fails_says_why_and_makes_no_node(tmp_path: Path) -> None:
     request = RestoreRequest(path=str(tmp_path / "none"), passphrase=b"x", advertise_address="127.0.0.1:7777")
     async with machine(tmp_path) as this:

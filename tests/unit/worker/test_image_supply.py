@@ -25,6 +25,8 @@ from swarm_worker.tasks.runtime import RefusedError, UnavailableError
 from tests.unit.worker.image_engine import Content, MemoryEngine, layer_with, service_of
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.long
+
 GOOD, EVIL = Content(layer_with("good")), Content(layer_with("evil"))
 NAME = "registry.example/web:1"
 

@@ -24,6 +24,8 @@ from swarm_worker.node import join as node_join
 
 from tests.unit.worker.fake_ca import FakeCa, served
 
+pytestmark = pytest.mark.long
+
 
 async def join(token: str, *addresses: str) -> node_join.Issued:
     return await asyncio.wait_for(node_join.join(token, addresses, "n7", NodeAvailability.NODE_AVAILABILITY_PAUSE), 30)

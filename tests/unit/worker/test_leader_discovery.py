@@ -7,6 +7,8 @@ import pytest
 from swarm_worker.errors import SessionError
 from swarm_worker.manager_link.leader_discovery import LeaderDiscovery, NotLeaderError
 
+pytestmark = pytest.mark.long
+
 
 def searching(**managers: Callable[[], Awaitable[str]]) -> tuple[LeaderDiscovery[str], list[str], list[str]]:
     """A search among these managers, the addresses it has asked, and the sessions it has discarded."""

@@ -9,6 +9,7 @@ from dataclasses import replace
 from random import Random
 
 import hypothesis.strategies as st
+import pytest
 from hypothesis import given, settings
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import TERMINAL
@@ -18,6 +19,8 @@ from swarm_worker.core.events import Container, Event, Health, Phase, Step
 from swarm_worker.core.machine import Machine
 
 from tests.unit.worker.story import make_task
+
+pytestmark = pytest.mark.long
 
 TASKS = ("t1", "t2", "t3")
 WISHES = (

@@ -33,6 +33,8 @@ from tests.unit.worker.fakes import FakeEngine, FakeLeader, FakeNetwork
 from tests.unit.worker.story import make_task
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.long
+
 
 @dataclass
 class Machine:

@@ -19,6 +19,8 @@ from tests.unit.worker.fake_ca import FakeCa, served
 from tests.unit.worker.test_node import Cluster, Machine, cluster, machine
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.long
+
 __all__ = ["cluster"]  # a fixture
 LONG_AGO = timedelta(days=100)
 

@@ -22,6 +22,8 @@ from tests.unit.worker.fakes import FakeEngine, FakeLeader, FakeNetwork, FilesOn
 from tests.unit.worker.story import make_task
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.long
+
 NOWHERE = "127.0.0.1:1"  # refuses connections
 
 

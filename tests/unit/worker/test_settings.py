@@ -145,6 +145,7 @@ class TestFiles:
         assert [entry.name for entry in (tmp_path / "files").iterdir()] == ["t1"]
 
 
+@pytest.mark.long
 def test_two_threads_never_import_the_engine_at_once(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A `join` while the daemon still imports it got a module that was not complete, in about one of ten tries."""
     lock = threading.Lock()

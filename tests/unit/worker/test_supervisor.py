@@ -13,6 +13,8 @@ from swarm_worker.node.supervisor import Process, Supervisor
 
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.long
+
 STEADY = "echo serving; while :; do sleep 0.1; done"
 
 

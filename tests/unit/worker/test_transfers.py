@@ -71,6 +71,7 @@ async def test_only_the_node_that_an_offer_is_for_reads_it_and_only_while_it_sta
             await read(node("b", relay), source)
 
 
+@pytest.mark.long
 async def test_an_impostor_is_not_asked_and_a_relay_resumes_after_breaks(relay: BadRelay) -> None:
     async with node("impostor", relay).offer("b", pieces) as source:
         assert await read(node("b", relay), source) == DATA

@@ -19,6 +19,8 @@ from swarm_worker.volumes.writer import write_chunk
 
 from tests.volume_files import described, fill
 
+pytestmark = pytest.mark.long
+
 TAR = ["tar", "--xattrs", "--xattrs-include=*", "--numeric-owner"]
 
 

@@ -7,6 +7,8 @@ from swarm_api.compose import MAX_PROBLEMS, ComposeError
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
 
+pytestmark = pytest.mark.long
+
 WEB = "services: {web: {image: x}}\n"
 CASES = {
     "a key is longer": WEB + f"x-a:\n  ? {'k' * 2000}\n  : 1",

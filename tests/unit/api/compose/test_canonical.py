@@ -92,6 +92,7 @@ def test_it_deploys_to_the_same_from_any_folder(project: Project, tmp_path: Path
     assert canonical(other) == canonical(project)
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not CORPUS.is_dir(), reason="the corpus is not next to this checkout")
 def test_public_files_deploy_to_the_same_when_written_out(tmp_path: Path) -> None:
     compared = 0

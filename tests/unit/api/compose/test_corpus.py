@@ -59,6 +59,7 @@ def verdict(path: Path) -> str:
     return "accepts"
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not CORPUS.is_dir(), reason="the corpus is not next to this checkout; the hard cases below are")
 def test_the_corpus_is_judged_as_docker_judges_it() -> None:
     with (CORPUS / "SOURCES.tsv").open() as file:

@@ -22,6 +22,8 @@ from swarm_worker.net.reconciler import NetworkReconciler
 from tests.unit.worker.fakes import FakeNetwork
 from tests.unit.worker.waiting import until
 
+pytestmark = pytest.mark.long
+
 
 class FakeWatch(FirewallWatch):
     """Announces what is written to its pipe: `!` concerns us, and `x` is a flush."""

@@ -96,6 +96,7 @@ async def test_names_of_the_network(responder: Responder, port: int) -> None:
     assert (await ask(port, "nobody", "AAAA")).rcode() == dns.rcode.NXDOMAIN
 
 
+@pytest.mark.long
 async def test_the_second_resolver_of_a_client_lets_the_first_answer(
     responder: Responder, port: int, world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

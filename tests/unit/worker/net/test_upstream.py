@@ -87,12 +87,14 @@ def code(answer: dns.message.Message | None) -> dns.rcode.Rcode | None:
     return answer.rcode() if answer else None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", [None, Server(None), Server(dns.rcode.SERVFAIL), Server(dns.rcode.REFUSED)])
 async def test_another_server_answers_for_one_that_does_not(world: World, first: Server | None) -> None:
     await world.serve(first, Server())
     assert code(await world.ask()) == dns.rcode.NOERROR
 
 
+@pytest.mark.long
 async def test_a_silent_server_is_not_asked_first_again(world: World) -> None:
     silent, well = Server(None), Server()
     await world.serve(silent, well)
