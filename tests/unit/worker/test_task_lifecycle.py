@@ -50,6 +50,16 @@ def test_a_container_starts_when_the_firewall_knows_its_addresses() -> None:
     assert story.networks("net1") == [Start("t1", "c1")]
 
 
+def test_a_prepared_container_does_not_start_without_the_rules_of_its_network() -> None:
+    story = Story()
+    story.networks("net1")
+    story.assigned(make_task(networks=["net1"]))
+    story.networks(**{"": "nft failed"})  # a problem of the whole node
+    assert story.happens(events.NodesKnow("t1")) + story.done(Step.PREPARE, container(Phase.CREATED)) == []
+    assert story.last.message == "waiting for its network: nft failed"
+    assert story.networks("net1") == [Start("t1", "c1")]
+
+
 def test_late_networking_delays_starts_but_no_stops() -> None:
     story = Story().brought_up(make_task())
     story.networks("net1")

@@ -97,10 +97,8 @@ def _prepare(record: TaskRecord, context: NodeContext) -> None:
 
 def _missing_requirement(record: TaskRecord, context: NodeContext) -> str:
     """What the container waits for, for people; empty when everything is there."""
-    for attachment in record.task.networks:
-        if attachment.network_id not in context.ready_networks:
-            problem = context.network_problems.get(attachment.network_id)
-            return f"waiting for its network: {problem}" if problem else "waiting for its network"
+    if waiting := _missing_network(record, context):
+        return waiting
     spec = record.task.spec.container
     keys = {f"secret/{s.secret_id}": s.secret_name for s in spec.secrets}
     keys |= {f"config/{c.config_id}": c.config_name for c in spec.configs}
@@ -108,12 +106,22 @@ def _missing_requirement(record: TaskRecord, context: NodeContext) -> str:
     return f"waiting for {', '.join(missing)}" if missing else ""
 
 
+def _missing_network(record: TaskRecord, context: NodeContext) -> str:
+    for attachment in record.task.networks:
+        if attachment.network_id not in context.ready_networks:
+            problems = context.network_problems  # "": of the whole node
+            problem = problems.get(attachment.network_id) or problems.get("")
+            return f"waiting for its network: {problem}" if problem else "waiting for its network"
+    return ""
+
+
 def _start(record: TaskRecord, container: Container, context: NodeContext) -> None:
     if record.half_made:
         _remove(record, container)
         return
-    record.advance(TaskState.TASK_STATE_READY, "prepared")
-    if record.addresses is Addresses.AWAITED or (record.task.spec.one_off and not record.has_user):
+    waiting = _missing_network(record, context)
+    record.advance(TaskState.TASK_STATE_READY, waiting or "prepared")
+    if waiting or record.addresses is Addresses.AWAITED or (record.task.spec.one_off and not record.has_user):
         return
     if record.task.networks and (context.networking_is_late or context.network_generation < record.network_generation):
         return  # the firewall does not know its addresses yet, and would drop its first packets
