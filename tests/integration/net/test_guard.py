@@ -41,7 +41,8 @@ frame = bytes([2, 0x42]) + address + bytes([2, 0x42, 0, 0, 0, 1, 8, 0]) + ip + u
 vxlan = struct.pack("!II", 0x08000000, int(vni) << 8) + frame
 if text == b"reflected":
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
-        client.bind(("", 4790))
+        client.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
+        client.bind(("" if source == "own" else source, 4790))
         client.sendto(vxlan, (node, 7007))
 elif source == "own":
     socket.socket(socket.AF_INET, socket.SOCK_DGRAM).sendto(vxlan, (node, 4790))
@@ -115,14 +116,18 @@ def test_no_server_of_another_node_reflects_a_container_into_an_overlay(cluster:
     cluster.apply()
     serve = "import socket; s = socket.socket(type=2); s.bind(('', 7))\nwhile True: s.sendto(*s.recvfrom(999))"
     n2.run_alongside(n2.idle(echo), ["python3", "-c", serve])
-    n1.sh("docker run -d --name plain tools:local sleep infinity")
+    cluster.on_each(lambda node: node.sh("docker run -d --name plain tools:local sleep infinity"))
+    second_address = n1.host.address.rpartition(".")[0] + ".249"
+    n1.sh(f"ip address add {second_address}/32 dev eth0")
 
     def echoes() -> bool:
         return n1.sh(f"timeout 2 bash -c 'exec <>/dev/udp/{n2.host.address}/7007; echo x >&0; head -c 1'") == "x"
 
     wait_until(echoes, "the server's start", 20)
     forge(n1, "reflected", n2, target, container="plain")
+    forge(n2, "reflected", n2, target, source=second_address, container="plain")
     assert echoes()
+    n1.sh(f"ip address del {second_address}/32 dev eth0")
     forge(n2, "node", n1, target)
     heard = n1.host.folder / "heard"
     wait_until(lambda: heard.exists() and "node\n" in heard.read_text(), "what a node sent", 10)

@@ -1,4 +1,4 @@
-"""Keeps strangers and containers out of the overlay networks, and from using up the managers' memory.
+"""Keeps other hosts and containers out of the overlay networks, and from using up the managers' memory.
 
 Every node has this table, also without networks; it is written before any VXLAN device exists.
 
@@ -14,7 +14,7 @@ So packets to this port are accepted only from nodes that share a network with t
     postrouting  drops what containers send through this node, whose address NAT would give them
 
 A server's answer comes from its node, too, and goes to the port that the client chose.  So no request passes between
-nodes with the overlays' port as its source.
+nodes with the overlays' port as its source, and no container's answer goes to it.
 
 Packets of an encrypted network are accepted only from the tunnel addresses of its nodes, and these only from the
 WireGuard device, which knows who may use them.  They leave by no other device, also while that one cannot be set up.
@@ -42,6 +42,7 @@ TABLE = "sw_guard"
 _VXLAN_ID = "@th,96,24"  # in a packet: 24 bits after the UDP header and the first half of VXLAN's
 #: A bridge hands these frames to the node as if their port belonged to no bridge, so they pass all rules for bridges.
 _FOR_THE_BRIDGE = "meta pkttype multicast ether daddr 01:80:c2:00:00:00-01:80:c2:00:00:0f"
+_FORGED_BY_A_CONTAINER = 'meta iifkind "bridge" fib saddr . iif oif missing'
 PROBE_BYTES = 12  # of a datagram of `swarm-cli doctor`, with its UDP header: too short for VXLAN's
 MAX_CONNECTIONS = 200  # to a node's manager and worker, from one address
 
@@ -77,7 +78,7 @@ class Guard(Rules):
                 f'    {ip} daddr {self.family.loopback} iifname "{BRIDGE_PREFIX}*" drop',
                 "    meta l4proto tcp accept",
                 f"    {_FOR_THE_BRIDGE} drop",
-                f'    udp dport {self.overlay_port} meta iifkind "bridge" fib saddr . iif oif missing drop',
+                *(f"    udp {port} {self.overlay_port} {_FORGED_BY_A_CONTAINER} drop" for port in ("sport", "dport")),
                 f"    udp dport {self.overlay_port} {ip} saddr @nodes fib daddr type local notrack",
                 f"    udp sport {self.overlay_port} udp dport != {self.overlay_port} {ip} saddr @nodes drop",
                 "  }",
@@ -94,6 +95,7 @@ class Guard(Rules):
                 "  chain postrouting {",
                 "    type filter hook postrouting priority 110;",
                 f"    udp dport {self.overlay_port} ct status & (snat | dnat) == snat drop",
+                f"    udp dport {self.overlay_port} {ip} daddr @nodes ct direction reply ct status dnat drop",
                 f"    udp sport {self.overlay_port} {ip} daddr @nodes ct direction original ct status snat drop",
                 *(
                     f'    udp dport {self.overlay_port} {_VXLAN_ID} {vni} oifname != "{WIREGUARD_DEVICE}" drop'
