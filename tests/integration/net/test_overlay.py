@@ -82,6 +82,20 @@ def test_an_internal_network_works_and_leads_nowhere_else(cluster: Cluster) -> N
         assert refused.startswith("curl: (7)"), "also while the network is being removed"
 
 
+def test_an_internal_network_that_is_being_removed_reaches_no_published_port(cluster: Cluster) -> None:
+    n1, _ = cluster.nodes
+    inner, ingress = cluster.world.net(replace(RED, internal=True)), cluster.world.net(replace(BLUE, ingress=True))
+    cluster.world.publish(ingress, "web", 8080, 80)
+    here = cluster.world.put(Endpoint("here", inner, inner.address(11), 1, "a"))
+    web = cluster.world.put(Endpoint("web", ingress, ingress.address(11), 1, "web"))
+    cluster.apply()
+    n1.idle(here)
+    n1.serve(web)
+    cluster.world.nets.remove(inner)
+    cluster.apply(problems=True)
+    assert n1.get("task.here", f"http://{inner.gateway(1)}:8080/")[0].startswith("curl: (")
+
+
 def test_an_address_that_moves_between_nodes_is_reached_at_once(cluster: Cluster) -> None:
     net = cluster.world.net(RED)
     clients = [cluster.world.put(Endpoint(f"c{n}", net, net.address(20 + n), n, "c")) for n in (1, 2)]

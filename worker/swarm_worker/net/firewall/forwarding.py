@@ -41,8 +41,7 @@ _NO_REDIRECTS = (
 _NO_PROGRAMS_OF_NODES = (
     "  chain input {",
     "    type filter hook input priority -5;",
-    f'    iifname != "{BRIDGE_PREFIX}*" accept',
-    "    iifname @external accept",
+    "    iifname != @internal iifname != @removed accept",
     "    meta l4proto { icmp, ipv6-icmp } accept",
     "    meta l4proto { tcp, udp } th dport 53 fib daddr . iif type local accept",
     "    ct state new reject",
@@ -72,12 +71,13 @@ class Forwarding(Rules):
     family: Family = IPV4
     ingress: str = ""  # the bridge of the ingress network
     gateways: frozenset[str] = frozenset()  # of all nodes in it
+    removed: frozenset[str] = frozenset()  # bridges that wait for their last container to leave, internal or not
 
     def full(self) -> str:
         ip, address_type = self.family.nft, self.family.address_type
         within = frozenset(f'"{bridge}" . "{bridge}"' for bridge in self.bridges)
         internal = frozenset(f'"{bridge}"' for bridge in self.internal)
-        external = frozenset(f'"{bridge}"' for bridge in self.bridges - self.internal)
+        removed = frozenset(f'"{bridge}"' for bridge in self.removed)
         return "\n".join(
             [
                 f"table {ip} {TABLE}",
@@ -85,7 +85,7 @@ class Forwarding(Rules):
                 f"table {ip} {TABLE} {{",
                 f"  set within {{ type ifname . ifname;{elements(within)} }}",
                 f"  set internal {{ type ifname;{elements(internal)} }}",
-                f"  set external {{ type ifname;{elements(external)} }}",
+                f"  set removed {{ type ifname;{elements(removed)} }}",
                 f"  set subnets {{ type {address_type}; flags interval;{elements(self.subnets)} }}",
                 f"  set gateways {{ type {address_type};{elements(self.gateways)} }}",
                 "  chain prerouting {",
@@ -103,11 +103,12 @@ class Forwarding(Rules):
                 "    ct state established accept",  # most packets, without a lookup
                 *([f"    {self._between_published_tasks()} drop"] if self.ingress else ()),
                 "    iifname . oifname @within accept",
+                *(["    iifname @removed ct status dnat drop"] if removed else []),
                 f'    oifname "{BRIDGE_PREFIX}*" ct state {{ invalid, untracked }} drop',
                 f'    oifname "{BRIDGE_PREFIX}*" ct state new ct status & dnat == 0 drop',
                 f"    {_TO_HOST_PORTS} ct original {ip} daddr != {self.family.loopback} ct mark set {MARK}",
                 "  }",
-                *_NO_PROGRAMS_OF_NODES,
+                *(_NO_PROGRAMS_OF_NODES if internal or removed else ()),
                 *(_NO_REDIRECTS if self.family is IPV6 else ()),
                 "  chain postrouting {",
                 "    type nat hook postrouting priority 95;",
@@ -129,8 +130,8 @@ class Forwarding(Rules):
         return "" if self == old else self.full()  # it holds no state, and changes only with networks and nodes
 
 
-def forwarding(plan: NetworkPlan) -> Forwarding:
-    """What a node with this plan forwards."""
+def forwarding(plan: NetworkPlan, existing: frozenset[str] = frozenset()) -> Forwarding:
+    """What a node with this plan and these `existing` overlay bridges forwards."""
     networks = plan.networks.values()
     ingress = next((network for network in networks if network.ingress), None)
     return Forwarding(
@@ -141,6 +142,7 @@ def forwarding(plan: NetworkPlan) -> Forwarding:
         family=plan.family,
         ingress=ingress.bridge if ingress else "",
         gateways=ingress.gateway_addresses if ingress else frozenset(),
+        removed=existing - {network.bridge for network in networks},
     )
 
 

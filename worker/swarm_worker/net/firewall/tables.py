@@ -22,6 +22,7 @@ from swarm_worker.net.families import FAMILIES, IPV4, IPV6, Family
 from swarm_worker.net.firewall import forwarding, guard, ingress, virtual_ips
 from swarm_worker.net.firewall.nftables import Table
 from swarm_worker.net.firewall.port_guard import PortGuard
+from swarm_worker.net.kernel.host import overlay_bridges
 from swarm_worker.net.kernel.sysctl import has_ipv6
 from swarm_worker.net.plan import NetworkPlan
 from swarm_worker.net.steps import Steps
@@ -109,7 +110,9 @@ class _Routing:
         if not networks:
             return networks == self._networks or steps.run(self._remove_redirections)
         self._has_unused_rules = False
-        self.is_written = steps.run(partial(self._forwarding.apply, forwarding.forwarding(plan), verify=full))
+        self.is_written = steps.run(
+            partial(self._forwarding.apply, forwarding.forwarding(plan, overlay_bridges()), verify=full)
+        )
         for table, rules_of in self._redirections:
             self.is_written &= steps.run(partial(table.apply, rules_of(plan), verify=full))
         if full or networks != self._networks:  # the engine sorts its chains again when it creates a network
