@@ -97,3 +97,22 @@ def test_a_late_segment_resets_no_connection(cluster: Cluster, server: list[Endp
     n1, _ = cluster.nodes
     client = ["nsenter", "-t", pid(n1, "task.client"), "-n", "python3", "-c", CLIENT, "late", RED.address(_VIP), "99"]
     assert n1.host.run(client, timeout_s=30).stdout == "hello\n"
+
+
+def test_a_workers_restart_spares_connections_to_the_node(cluster: Cluster, server: list[Endpoint]) -> None:
+    """Lookups of plain containers are redirected to the gateway, as if that were an endpoint."""
+    n1, _ = cluster.nodes
+    client, gateway = RED.address(12), RED.gateway(1)
+    question, answer = f"-s {client} -d 192.0.2.1 --sport 5000 --dport 53", f"--dst-nat {gateway}"
+    n1.host.run(f"conntrack -I -p udp -t 600 {question} {answer}".split())
+    n1.stop()
+    cluster.apply()
+    assert f"src={gateway}" in n1.sh("conntrack -L -d 192.0.2.1")
+
+
+def test_a_bridge_that_was_down_has_its_ipv6_addresses_again(cluster: Cluster, server: list[Endpoint]) -> None:
+    n1, _ = cluster.nodes
+    n1.sh("ip link set sw-red0000000 down")
+    cluster.apply()
+    assert {"fd00:1::4/64", "fd00:1::64/128"} <= set(n1.sh("ip -6 address show sw-red0000000").split())
+    assert RED.ipv6_subnet in n1.sh("ip -6 route")

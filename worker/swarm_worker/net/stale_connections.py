@@ -45,8 +45,10 @@ class StaleConnections:
             self._has_orphans &= not confirmed
 
     def _orphans(self, plan: NetworkPlan, known: frozenset[str]) -> set[str]:
-        """Addresses that connections lead to, and that neither endpoints nor plain containers have."""
+        """Addresses that connections lead to, and that no endpoint, gateway or plain container has."""
         parts = (part for n in plan.networks.values() for part in (n.attachable_range, n.ipv6(n.attachable_range)))
         plain = [ip_network(part) for part in parts if part]
-        subnets = (network.subnet for network in plan.of_family(self._family).networks.values())
+        networks = plan.of_family(self._family).networks.values()
+        subnets = (network.subnet for network in networks)
+        known |= {network.gateway for network in networks}  # plain containers' lookups are redirected there
         return {orphan for orphan in conntrack.orphans(self._family, subnets, known) if not is_in(orphan, plain)}

@@ -104,7 +104,8 @@ def prepare_ipv6() -> None:
 
 
 def ensure_ipv6_bridge(bridge: str) -> None:
-    """Use the bridge's addresses at once: the managers made them unique."""
+    """Use the bridge's addresses at once: the managers made them unique. Keep them while it is down."""
+    _ensure(f"ipv6/conf/{bridge}/keep_addr_on_down", "1", "networks with IPv6")
     _ensure(f"ipv6/conf/{bridge}/accept_dad", "0", "networks with IPv6")
 
 
