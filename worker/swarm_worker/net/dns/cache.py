@@ -9,7 +9,7 @@ _MAX_AGE_S = 3600
 
 
 @dataclass(frozen=True, slots=True)
-class _Kept:
+class _Entry:
     answer: bytes
     since: float
     until: float
@@ -19,26 +19,26 @@ class Cache:
     """A bounded number of answers; the oldest goes first."""
 
     def __init__(self) -> None:
-        self._kept: dict[object, _Kept] = {}
+        self._entries: dict[object, _Entry] = {}
 
     def clear(self) -> None:
-        self._kept.clear()
+        self._entries.clear()
 
     def put(self, key: object, answer: bytes, now: float) -> None:
         """Keep an answer, unless it may not be used a second time."""
         lifetime_s = min(wire.lifetime_s(answer), _MAX_AGE_S)
         if lifetime_s > 0 and len(answer) <= _MAX_ANSWER_BYTES:
-            self._kept.pop(key, None)
-            self._kept[key] = _Kept(answer, now, now + lifetime_s)
-            if len(self._kept) > _MAX_ANSWERS:
-                del self._kept[next(iter(self._kept))]
+            self._entries.pop(key, None)
+            self._entries[key] = _Entry(answer, now, now + lifetime_s)
+            if len(self._entries) > _MAX_ANSWERS:
+                del self._entries[next(iter(self._entries))]
 
     def get(self, key: object, now: float) -> bytes | None:
         """The answer with the lifetimes that its records have left."""
-        kept = self._kept.get(key)
-        if kept is None:
+        entry = self._entries.get(key)
+        if entry is None:
             return None
-        if now >= kept.until:
-            del self._kept[key]
+        if now >= entry.until:
+            del self._entries[key]
             return None
-        return wire.aged(kept.answer, int(now - kept.since))
+        return wire.aged(entry.answer, int(now - entry.since))

@@ -1,4 +1,4 @@
 """The node's rules in nftables and iptables; `tables.py` lists them, and says which module writes each.
 
-May import kernel, the plan and the engine's driver.
+May import kernel, the plan, the engine's driver, and what these import.
 """

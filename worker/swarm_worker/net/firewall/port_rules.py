@@ -9,8 +9,8 @@ Overlay networks have nothing but IP and ARP.  Other frames are dropped, because
 rules do not see and receivers accept, such as a VLAN tag with the id 0.  In IPv6 a container advertises only its own
 addresses to its neighbours, and sends nothing that routers send.
 
-VXLAN devices are free: each node guards its own containers.  Frames for a bridge itself, such as LLDP's, pass none of
-its hooks: the bridge learns nothing from them (overlay.py), and the node takes no packets from them (guard.py).
+VXLAN devices are not filtered: each node guards its own containers.  Frames for a bridge itself, such as LLDP's, pass
+none of its hooks: it learns nothing from them (net/overlay.py), and the node takes no packets from them (guard.py).
 """
 
 from collections.abc import Iterator
