@@ -37,6 +37,19 @@ def with_service(replicas: int = 3) -> SimulatedCluster:
     return cluster
 
 
+@pytest.mark.parametrize(("fixed", "chosen"), [(8080, 30001), (30001, 30002)])
+def test_an_automatic_port_is_none_that_a_service_names(fixed: int, chosen: int) -> None:
+    cluster = SimulatedCluster("n1")
+    other, spec = service_spec("other"), service_spec("web")
+    other.endpoint.ports.add(published_port=30000, target_port=80, publish_mode="PUBLISH_MODE_HOST")
+    spec.endpoint.ports.add(published_port=fixed, target_port=80)
+    spec.endpoint.ports.add(target_port=80)
+    cluster.create(other)
+    cluster.create(spec)
+    cluster.run()
+    assert [port.published_port for port in cluster.service("web").endpoint.ports] == [fixed, chosen]
+
+
 def test_a_subnet_is_used_again_when_every_node_has_let_go_of_it() -> None:
     cluster = with_service(replicas=2)
     cluster.run()

@@ -25,7 +25,7 @@ from swarm_api.types_pb2 import TASK_STATE_PENDING, EndpointSpec, PortConfig
 
 from swarm_manager.core.allocate.addresses import free_address, free_count, pool_of
 from swarm_manager.core.allocate.gateways import kept_for_gateways, release_idle_gateways
-from swarm_manager.core.allocate.port_ledger import cluster_ports, ports_in_use
+from swarm_manager.core.allocate.port_ledger import cluster_ports, host_port_owners, ports_in_use
 from swarm_manager.core.allocate.subnets import free_subnet, free_vni, ipv6_subnet_for
 from swarm_manager.core.state.objects import copy_of, port_key
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -116,7 +116,7 @@ def _allocated_ports(view: View, service: Service) -> list[PortConfig]:
 
     Ports are left out if none is free. For host-mode ports without a number the engine chooses one.
     """
-    taken: set[str] = set()
+    taken = {port_key(port) for port in service.spec.endpoint.ports}
     allocated = []
     for port in service.spec.endpoint.ports:
         if port.published_port or port.publish_mode == PortConfig.PUBLISH_MODE_HOST:
@@ -140,11 +140,11 @@ def _port_candidates(view: View, service: Service, port: PortConfig) -> Iterator
     for earlier in service.endpoint.ports:
         if (earlier.target_port, earlier.protocol) == (port.target_port, port.protocol) and earlier.published_port:
             yield candidate(earlier.published_port)
-    of_cluster, in_use = cluster_ports(view), ports_in_use(view)
+    reserved, in_use = {*cluster_ports(view), *host_port_owners(view, service.id)}, ports_in_use(view)
     for is_last_resort in (False, True):
         for new in map(candidate, range(PUBLISHED_PORTS[0], PUBLISHED_PORTS[1] + 1)):
             key = port_key(new)
-            if key not in of_cluster and (key in in_use) == is_last_resort:
+            if key not in reserved and (key in in_use) == is_last_resort:
                 yield new
 
 
