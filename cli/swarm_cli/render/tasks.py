@@ -142,7 +142,7 @@ def _continues(before: list[PortConfig], port: PortConfig) -> bool:
     return (
         last.published_port != 0
         and port.published_port == last.published_port + 1
-        and port.protocol == last.protocol
+        and (port.protocol, port.host_ip) == (last.protocol, last.host_ip)
         and step in (0, 1)
         and last.target_port - first.target_port == step * (len(before) - 1)
     )
@@ -150,7 +150,14 @@ def _continues(before: list[PortConfig], port: PortConfig) -> bool:
 
 def _range_text(first: PortConfig, last: PortConfig) -> str:
     published = _span(first.published_port, last.published_port) if first.published_port else "?"
-    return f"*:{published}->{_span(first.target_port, last.target_port)}/{label(PortConfig.Protocol, first.protocol)}"
+    target = f"{_span(first.target_port, last.target_port)}/{label(PortConfig.Protocol, first.protocol)}"
+    return f"{_address_text(first.host_ip)}:{published}->{target}"
+
+
+def _address_text(host_ip: str) -> str:
+    if host_ip in ("", "0.0.0.0", "::"):  # noqa: S104 - only shown
+        return "*"
+    return f"[{host_ip}]" if ":" in host_ip else host_ip
 
 
 def _span(first: int, last: int) -> str:

@@ -57,6 +57,12 @@ def test_published_ports_that_follow_each_other_are_a_range(published: list[tupl
     assert ports_text([PortConfig(published_port=port, target_port=target) for port, target in published]) == text
 
 
+def test_a_port_on_one_address_shows_it() -> None:
+    addresses = enumerate(["", "127.0.0.1", "::1", "0.0.0.0"], 80)
+    ports = [PortConfig(published_port=port, target_port=80, host_ip=address) for port, address in addresses]
+    assert ports_text(ports) == "*:80->80/tcp, 127.0.0.1:81->80/tcp, [::1]:82->80/tcp, *:83->80/tcp"
+
+
 def test_a_document_is_what_protobuf_reads_back() -> None:
     service = Service(id="x", pending_delete=True)
     service.meta.created_at.seconds = 5
