@@ -317,6 +317,20 @@ async def test_a_draining_node_removes_all_tasks_and_accepts_no_more(tmp_path: P
         assert worker.network.log[-3:] == ["invalidate", "apply 0", "leave"]
 
 
+async def test_a_node_that_drains_right_after_its_start_removes_its_containers(tmp_path: Path) -> None:
+    """`swarm-cli leave` starts a daemon that does not run."""
+    engine = FakeEngine()
+    async with at_work(tmp_path, engine) as worker:
+        worker.assign(make_task())
+        await until(lambda: worker.state() == TaskState.TASK_STATE_RUNNING)
+    again = Node(tmp_path, engine, FakeNetwork(), only_pull, only_pull)
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(again.agent.run())
+        assert await again.agent.drain(15)
+        assert not engine.containers
+        running.cancel()
+
+
 async def test_templates_are_expanded_with_this_node_s_values(tmp_path: Path) -> None:
     async with at_work(tmp_path) as worker:
         task = make_task()

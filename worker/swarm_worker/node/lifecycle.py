@@ -243,7 +243,7 @@ class NodeLifecycle:
                 if not force:
                     raise ManagerError(f"{error} Use --force to leave anyway.") from error
                 log.warning("leaving by force", reason=str(error))
-            drained = await services.leave_tasks(DRAIN_S if services.agent.engine_up else 0.0)
+            drained = await services.leave_tasks(DRAIN_S)
             if not drained:
                 log.warning("left with containers that could not be removed")
             await self.stop()

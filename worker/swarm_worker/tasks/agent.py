@@ -94,6 +94,7 @@ class Agent:
         self._saves_at_once = asyncio.Event()  # a task that leaves load balancing waits for the file
         self._files_swept = False
         self._draining = False
+        self._engine_checked = asyncio.Event()
         self._step_finished = asyncio.Condition()
 
     @property
@@ -172,6 +173,8 @@ class Agent:
         """Stop, report and remove all tasks of this node and accept no new ones; whether all were gone in time."""
         self._draining = True
         self.drain_barrier.release()
+        with contextlib.suppress(TimeoutError):  # a daemon that has just started does not know its containers yet
+            await asyncio.wait_for(self._engine_checked.wait(), timeout_s)
         removed = {}
         for task_id, record in self._machine.records.items():
             removed[task_id] = Task()
@@ -179,7 +182,7 @@ class Agent:
             removed[task_id].desired_state = TaskState.TASK_STATE_REMOVE
         self.post(events.TasksAssigned(removed, self.assignments.generation))
         try:
-            async with asyncio.timeout(timeout_s), self._step_finished:
+            async with asyncio.timeout(timeout_s if self.engine_up else 0), self._step_finished:
                 await self._step_finished.wait_for(lambda: self._machine.idle)
         except TimeoutError:
             return False
@@ -293,6 +296,8 @@ class Agent:
     def _on_runtime(self, event: RuntimeEvent) -> None:
         was_up = self._machine.engine_up
         self.post(event)
+        if isinstance(event, events.EngineUp | events.EngineDown):
+            self._engine_checked.set()
         if isinstance(event, events.ContainerExited):  # it never starts again, and stays only for its log
             self._spawn(self._executor.forget_files(event.task_id))
         if isinstance(event, events.EngineUp) and not was_up:
