@@ -104,3 +104,8 @@ def bridge_name(network_id: str) -> str:
 def vxlan_name(network_id: str) -> str:
     """The VXLAN device of an overlay network on each node (at most 15 characters)."""
     return f"{VXLAN_PREFIX}{network_id[:10]}"
+
+
+def bridge_of(vxlan_device: str) -> str:
+    """The bridge of the same network."""
+    return bridge_name(vxlan_device.removeprefix(VXLAN_PREFIX))

@@ -144,6 +144,17 @@ def test_a_network_with_containers_stays_until_they_are_gone(cluster: Cluster) -
     assert "swx-" not in n1.sh("ip -br link")
 
 
+def test_a_bridge_that_the_engine_made_and_does_not_know_is_removed(cluster: Cluster) -> None:
+    """Docker 28 leaves it when it cannot write a new network's rules."""
+    n1, _ = cluster.nodes
+    cluster.world.net(RED)
+    cluster.apply()
+    n1.sh(f"docker network rm red000.{RED.id} && ip link add sw-red0000000 type bridge")
+    cluster.world.nets.clear()
+    cluster.apply()
+    assert "sw-red" not in n1.sh("ip -br link")
+
+
 def test_everything_is_back_after_a_power_loss(cluster: Cluster) -> None:
     n1, n2 = cluster.nodes
     net = cluster.world.net(RED)

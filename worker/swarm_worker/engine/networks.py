@@ -42,8 +42,10 @@ class DockerNetworks:
                 found = None
             if not found:
                 self._create(docker_name, network)
-        except EngineError as problem:
+        except UnavailableError as problem:
             raise DriverError(str(problem)) from problem
+        except EngineError as problem:
+            raise DriverError(f"Docker could not create the network {network.name}: {problem}") from problem
         with self._lock:
             self._names[network.network_id] = str(found["Name"]) if found else docker_name
 

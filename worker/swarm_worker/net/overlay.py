@@ -264,10 +264,13 @@ class Overlays:
         self._applied[spec.network_id] = (spec, underlay)
 
     def remove(self, device: str) -> None:
-        """Remove a VXLAN device; its entries go with it. Raises KernelError."""
+        """Remove the VXLAN device of a network that the engine does not have. Raises KernelError.
+
+        Its bridge goes, too: the engine leaves that behind when it fails to create a network.
+        """
         with kernel_errors(f"remove the VXLAN device {device}"):
-            if exists(device):
-                self._ip.link("del", index=socket.if_nametoindex(device))
+            for name in filter(exists, (naming.bridge_of(device), device)):
+                self._ip.link("del", index=socket.if_nametoindex(name))
 
     def devices(self) -> set[str]:
         """The names of all VXLAN devices that the worker created, wanted or not. Raises KernelError."""

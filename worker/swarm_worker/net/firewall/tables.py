@@ -132,8 +132,8 @@ class _Routing:
         self.engine_rules_lost = not engine_has_rules and self._mark.exists()
         if self.engine_rules_lost:
             raise CommandError(
-                "Another program removed Docker's firewall rules, so ports in host mode do not answer: restart the "
-                "engine (systemctl restart docker)."
+                "Another program removed Docker's firewall rules, so ports in host mode do not answer and new networks "
+                "may fail: restart the engine (systemctl restart docker)."
             )
         if engine_has_rules:
             self._mark.parent.mkdir(parents=True, exist_ok=True)

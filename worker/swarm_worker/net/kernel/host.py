@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from swarm_api.addresses import join_address
 from swarm_api.defaults import MAX_ROUTES, VXLAN_PORT
-from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX, WIREGUARD_DEVICE, bridge_name
+from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX, WIREGUARD_DEVICE, bridge_of
 
 from swarm_worker.net.families import family_of
 from swarm_worker.net.kernel.commands import run
@@ -86,8 +86,7 @@ def _largest(subnets: Iterable[_Subnet]) -> list[str]:
 
 def overlay_bridges() -> frozenset[str]:
     """The names of the bridges that have a VXLAN device of ours."""
-    devices = (name for _, name in socket.if_nameindex() if name.startswith(VXLAN_PREFIX))
-    return frozenset(bridge_name(device.removeprefix(VXLAN_PREFIX)) for device in devices)
+    return frozenset(bridge_of(name) for _, name in socket.if_nameindex() if name.startswith(VXLAN_PREFIX))
 
 
 def has_overlay_devices() -> bool:
