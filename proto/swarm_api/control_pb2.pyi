@@ -258,6 +258,7 @@ class GetInfoResponse(_message.Message):
     JOURNAL_ERROR_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     SNAPSHOT_ERROR_FIELD_NUMBER: _builtins.int
+    ENCRYPTED_OVERLAYS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     cluster_name: _builtins.str
     node_id: _builtins.str
@@ -278,6 +279,8 @@ class GetInfoResponse(_message.Message):
     """why this manager's journal refuses writes; empty: it accepts them"""
     snapshot_error: _builtins.str
     """why this manager cannot compact its log; empty: it can"""
+    encrypted_overlays: _builtins.bool
+    """all overlay networks are encrypted; release 0.1 does not say"""
     @_builtins.property
     def managers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ManagerInfo]: ...
     @_builtins.property
@@ -304,12 +307,15 @@ class GetInfoResponse(_message.Message):
         journal_error: _builtins.str = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         snapshot_error: _builtins.str = ...,
+        encrypted_overlays: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays", "encrypted_overlays", b"encrypted_overlays"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "commit_index", b"commit_index", "journal_error", b"journal_error", "leader_id", b"leader_id", "managers", b"managers", "node_id", b"node_id", "nodes", b"nodes", "nodes_ready", b"nodes_ready", "services", b"services", "snapshot_error", b"snapshot_error", "tasks", b"tasks", "tasks_running", b"tasks_running", "term", b"term", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays", "applied_index", b"applied_index", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "commit_index", b"commit_index", "encrypted_overlays", b"encrypted_overlays", "journal_error", b"journal_error", "leader_id", b"leader_id", "managers", b"managers", "node_id", b"node_id", "nodes", b"nodes", "nodes_ready", b"nodes_ready", "services", b"services", "snapshot_error", b"snapshot_error", "tasks", b"tasks", "tasks_running", b"tasks_running", "term", b"term", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__encrypted_overlays: _TypeAlias = _typing.Literal["encrypted_overlays"]  # noqa: Y015
+    _WhichOneofArgType__encrypted_overlays: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__encrypted_overlays) -> _WhichOneofReturnType__encrypted_overlays | None: ...
 
 Global___GetInfoResponse: _TypeAlias = GetInfoResponse  # noqa: Y015
 

@@ -117,6 +117,9 @@ def _facts(answer: GetInfoResponse) -> list[tuple[str, str | Cell]]:
         ("Raft", f"{term}, committed {answer.commit_index}, applied {answer.applied_index}"),
         ("Version", answer.version),
     ]
+    if answer.HasField("encrypted_overlays"):
+        state = "encrypted by WireGuard" if answer.encrypted_overlays else "not encrypted, except with --opt encrypted"
+        facts.append(("Overlays", state))
     if answer.journal_error:
         facts.append(("Journal", Cell(answer.journal_error, "red")))
     if answer.snapshot_error:

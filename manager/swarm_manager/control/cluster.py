@@ -59,6 +59,7 @@ class ClusterRpcs(ServicerBase):
             version=VERSION,
             journal_error=raft.journal_error,
             snapshot_error=raft.snapshot_error,
+            encrypted_overlays=view.cluster.spec.encrypted_overlays if view.cluster is not None else None,
             warnings=[
                 *cluster_warnings(view, health(raft), time.time_ns(), self._store.clock.problems),
                 *port_warnings(view, visible(view, SERVICE)),

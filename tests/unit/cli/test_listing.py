@@ -10,6 +10,7 @@ from swarm_cli.errors import InputError
 from swarm_cli.main import cli
 from swarm_cli.render import template
 from swarm_cli.render.text import Column, Table, print_table
+from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
@@ -213,3 +214,11 @@ def test_an_absurd_template_is_refused(text: str) -> None:
 
 def test_the_columns_inside_a_condition_have_titles() -> None:
     assert template.parse(r"table {{if .Name}}{{.Name}}\t{{.ID}}{{end}}").titles == ["NAME", "ID"]
+
+
+def test_info_says_whether_networks_are_encrypted(cluster: ServedCluster, swarm: Run) -> None:
+    assert "not encrypted, except with --opt encrypted" in swarm("info").out
+    settings = copy_of(cluster.cluster)
+    settings.spec.encrypted_overlays = True
+    cluster.put(settings)
+    assert "encrypted by WireGuard" in swarm("info").out
