@@ -126,6 +126,7 @@ class Host:
         """Power loss: kill -9 of everything at once, frozen or not. Nothing happens when it is off."""
         init = self.init()
         if init is not None:
+            self._switch.unplug(self.name)  # first: the kernel would close the dying processes' connections
             init.kill()
         self.cgroup.thaw()  # a frozen process dies only when it thaws, and then before it runs a step further
         self._clear_remains()
