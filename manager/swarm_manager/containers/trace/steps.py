@@ -72,7 +72,7 @@ def of_name(scope: Scope, name: str, found: NameLookup) -> TraceStep:
     silent = f"no answer comes from the name server {' or '.join(found.silent_servers)}"
     open_dns = f"Let containers reach port 53 of their name servers in the firewall of {scope.node(scope.source)}."
     if found.addresses:
-        meaning = f"{name} is {first_few(sorted(found.addresses))}, says {found.source}"
+        meaning = f"{name} is {first_few(sorted(found.addresses))} (answer from {found.source})"
         return warning(NAME, f"{meaning}, but {silent}.", open_dns) if found.silent_servers else ok(NAME, f"{meaning}.")
     meant = scope.services_meant(name)
     near = [service for service in meant if any(map(scope.is_joined, scope.networks(service)))]
