@@ -315,3 +315,22 @@ def test_a_client_that_was_reset_connects_again_from_the_same_port() -> None:
                         client.recv(1)
 
     alone(work)
+
+
+def test_all_connections_from_one_port_of_a_client_are_reset() -> None:
+    def work() -> None:
+        own_addresses()
+        Table(ingress.TABLE).apply(ingress.Ports({}, *3 * [frozenset()]))  # turns on tracking and NAT
+        with socket.create_server(("0.0.0.0", 80)), socket.socket() as one, socket.socket() as other:
+            clients = {"10.128.1.2": one, "10.128.1.3": other}
+            for endpoint, client in clients.items():
+                client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                client.settimeout(10)
+                client.bind(("10.128.1.9", 5000))
+                client.connect((endpoint, 80))
+            conntrack.cut(IPV4, dict.fromkeys(clients, "10.128.1.1"))
+            for client in clients.values():
+                with pytest.raises(ConnectionResetError):
+                    client.recv(1)
+
+    alone(work)

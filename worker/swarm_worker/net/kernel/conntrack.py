@@ -12,6 +12,7 @@ import contextlib
 import errno
 import re
 import socket
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_network
 
@@ -28,10 +29,10 @@ _ADDRESSES, _PORTS = 1, 2  # of each of its directions
 _SOURCE, _DESTINATION = {IPV4: 1, IPV6: 3}, {IPV4: 2, IPV6: 4}
 _PROTOCOL, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
 _TCP, _TCP_STATE, _ESTABLISHED = 1, 1, b"\3"  # in its protocol info
+_ANY_SEQUENCE_NUMBER = {4: b"\x08\x08", 5: b"\x08\x08"}  # IP_CT_TCP_FLAG_BE_LIBERAL and its mask, in both directions
 _NAT_ADDRESS, _NAT_PORTS, _NAT_PORT = {IPV4: 1, IPV6: 4}, 3, 1
 _SOURCE_NAT, _DESTINATION_NAT = 1 << 4, 1 << 5  # in its status
 
-_CLOSED_PORT = (1).to_bytes(2)  # if a program listens there, the kernel resets an unknown connection all the same
 _ENTRY_TIMEOUT_S = 5
 
 _Connection = dict[int, bytes]
@@ -45,21 +46,23 @@ def cut(family: Family, gateways: Mapping[str, str]) -> None:
     packed = {ip_address(endpoint).packed: ip_address(own).packed for endpoint, own in gateways.items()}
     if not packed:
         return
-    tickles, entries, used = [], [], []
+    tickles, entries, temporary = [], [], []
+    uses = Counter[End]()
     for connection in filter(_is_established, _delete(family, packed, lambda one: _endpoint(one) in packed)):
         client, server = _ends(family, connection[_ORIGINAL])
         if server.address in packed:  # the entry leads the client's answer to this node
-            source = End(packed[server.address], _CLOSED_PORT)
+            uses[client] += 1  # it may use one port for several endpoints, and any of ours resets it
+            source = End(packed[server.address], (uses[client] % 2**16).to_bytes(2))
         else:  # a virtual IP or a published port: the entry only keeps Docker from masquerading the segment
             source = server
-            used.append(_header(family) + attribute(NESTED | _ORIGINAL, _direction(family, source, client)))
+            temporary.append(_header(family) + attribute(NESTED | _ORIGINAL, _direction(family, source, client)))
         entries.append(_entry(family, source, client, seen_as=server))
         tickles.append((source, client))
     if tickles:
         with _table() as table:
             table.change(_NEW, entries, flags=CREATE, ignore=[errno.EEXIST])  # that client has sent a packet meanwhile
             tickle(family, tickles)
-            table.change(_DELETE, used, ignore=[errno.ENOENT])  # they would refuse a new connection from the same port
+            table.change(_DELETE, temporary, ignore=[errno.ENOENT])  # they would block the client's port
 
 
 def forget_udp_ports(family: Family, ports: Collection[int], endpoints: Collection[str]) -> None:
@@ -130,6 +133,7 @@ def _entry(family: Family, source: End, destination: End, *, seen_as: End) -> by
             NESTED | _ORIGINAL: _direction(family, source, destination),
             NESTED | _REPLY: _direction(family, destination, source),
             NESTED | _NAT_OF_SOURCE: _encoded(translation),
+            NESTED | _PROTOCOL_INFO: attribute(NESTED | _TCP, _encoded(_ANY_SEQUENCE_NUMBER)),
             _TIMEOUT: _ENTRY_TIMEOUT_S.to_bytes(4),
         }
     )
