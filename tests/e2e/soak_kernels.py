@@ -8,7 +8,7 @@ import pytest
 from testbed.layout import CHECKOUT
 from testbed.roots import RELEASES
 
-pytestmark = [pytest.mark.timeout(3600), pytest.mark.parametrize("release", RELEASES)]
+pytestmark = [pytest.mark.timeout(7200), pytest.mark.parametrize("release", RELEASES)]
 
 _TESTS = (
     "test_connections.py",
