@@ -2,6 +2,7 @@
 
 import contextlib
 import random
+import socket
 from collections.abc import Callable
 from typing import Any
 
@@ -277,3 +278,7 @@ def test_settings_are_all_known_to_pysyncobj() -> None:
     assert set(vars(config)) == set(vars(SyncObjConf()))
     assert (config.leaderFallbackTimeout, config.appendEntriesPeriod) == (2.0, 0.19)
     assert not (config.useFork or config.autoTick or config.dynamicMembershipChange)
+
+
+def test_the_standard_library_works_after_the_import() -> None:
+    assert socket.inet_ntop(socket.AF_INET, bytes([127, 0, 0, 1])) == "127.0.0.1"

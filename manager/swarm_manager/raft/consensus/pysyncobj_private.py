@@ -31,8 +31,10 @@ Read or written through the properties and methods below
                                to step down, to replicate at once, to load a snapshot that was verified
 """
 
+import _socket
 import contextlib
 import random
+import socket
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
@@ -46,6 +48,9 @@ from swarm_manager.raft.config import Membership, RaftConfig
 from swarm_manager.raft.errors import InvalidConfig
 from swarm_manager.raft.storage.journal import Journal
 from swarm_manager.raft.storage.snapshot import SnapshotStore
+
+# Importing PySyncObj replaces it, on every platform, by a function that only works on Windows.
+socket.inet_ntop = _socket.inet_ntop
 
 SUPPORTED_VERSION = "0.3.17"
 FOLLOWER, CANDIDATE, LEADER = 0, 1, 2
