@@ -32,6 +32,13 @@ class FaultyDisk(LocalDisk):
         super().remove(name)
 
 
+class OneChunkMachine(LogMachine):
+    """A member pauses after each chunk. With one for each entry, every snapshot took four times as long as the last."""
+
+    def dump(self, image: object) -> Iterator[bytes]:
+        yield b"".join(super().dump(image))
+
+
 @pytest.fixture
 def disk(tmp_path: Path) -> FaultyDisk:
     return FaultyDisk(tmp_path)
@@ -48,7 +55,7 @@ def replica(disk: FaultyDisk) -> Iterator[Replica]:
     address = f"127.0.0.1:{free_ports(1)[0]}"
     members = (Member("m1", address),)
     config = RaftConfig("m1", address, address, "c", members, compact_entries=COMPACT_ENTRIES)
-    member = Replica(config, LogMachine("m1", LogWorkload()), identity, disk=disk)
+    member = Replica(config, OneChunkMachine("m1", LogWorkload()), identity, disk=disk)
     member.start()
     yield member
     member.stop()
