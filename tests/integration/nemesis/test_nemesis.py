@@ -46,9 +46,10 @@ def test_every_promise_is_kept_under_every_kind_of_fault(cluster: Cluster, tmp_p
 
 def test_stale_reads_taken_for_fresh_ones_are_found(cluster: Cluster, tmp_path: Path) -> None:
     cut_off = Fault(Kind.PARTITION, at_s=0.5, lasts_s=4.5, target="any", number=2, toss=0.0)
-    order = Order(SEED + 1, seconds=6, stale_reads=True, has_workers=False)
-    report = harass(cluster, order, tmp_path, lambda nemesis: nemesis.run([cut_off], print))
-    assert any(UNEXPLAINED in fault for fault in report.faults), report.faults
+    # A history has no stale read if every client first sends a write to the manager that is cut off, and waits there.
+    orders = (Order(SEED + 10 + number, seconds=6, stale_reads=True, has_workers=False) for number in range(5))
+    reports = (harass(cluster, order, tmp_path, lambda nemesis: nemesis.run([cut_off], print)) for order in orders)
+    assert any(UNEXPLAINED in fault for report in reports for fault in report.faults)
 
 
 def test_disks_that_lie_about_what_they_saved_are_found(cluster: Cluster, tmp_path: Path) -> None:
