@@ -26,6 +26,9 @@ CLUSTER_ID_LABEL = "swarm.cluster.id"
 VOLUME_COPY_LABEL = "swarm.volume.copy"  # the id of the move that brought a volume to its node
 NETWORK_ID_LABEL = "swarm.network.id"
 
+#: How the keys of the assignments that a worker looks up begin; an id follows (for a registry, the task's).
+TASK_KEY, SECRET_KEY, CONFIG_KEY, REGISTRY_KEY = "task/", "secret/", "config/", "registry/"
+
 INGRESS_NETWORK = "ingress"
 BRIDGE_PREFIX = "sw-"  # no other interfaces begin with it, but for the one of WireGuard
 VXLAN_PREFIX = "swx-"

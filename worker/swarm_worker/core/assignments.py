@@ -9,6 +9,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, SessionMessage
+from swarm_api.naming import CONFIG_KEY, REGISTRY_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Task
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import RegistrySource
@@ -96,11 +97,11 @@ class AssignmentSet:
 
     def registry_sources(self, task_id: str) -> Sequence[RegistrySource]:
         """Where a task's image is pulled from; empty: from its registry, without a login of the cluster."""
-        return self.items.get(f"registry/{task_id}", Assignment()).registry.sources
+        return self.items.get(REGISTRY_KEY + task_id, Assignment()).registry.sources
 
     def files(self) -> frozenset[str]:
         """Keys of the secrets and configs in the set."""
-        return frozenset(key for key in self.items if key.startswith(("secret/", "config/")))
+        return frozenset(key for key in self.items if key.startswith((SECRET_KEY, CONFIG_KEY)))
 
     def _merge(self, message: SessionMessage) -> None:
         if not (message.full or message.set or message.removed):

@@ -28,6 +28,7 @@ Theory of operation
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.states import UNHEALTHY
 from swarm_api.types_pb2 import TaskState
 
@@ -100,8 +101,8 @@ def _missing_requirement(record: TaskRecord, context: NodeContext) -> str:
     if waiting := _missing_network(record, context):
         return waiting
     spec = record.task.spec.container
-    keys = {f"secret/{s.secret_id}": s.secret_name for s in spec.secrets}
-    keys |= {f"config/{c.config_id}": c.config_name for c in spec.configs}
+    keys = {SECRET_KEY + s.secret_id: s.secret_name for s in spec.secrets}
+    keys |= {CONFIG_KEY + c.config_id: c.config_name for c in spec.configs}
     missing = sorted(name for key, name in keys.items() if key not in context.files)
     return f"waiting for {', '.join(missing)}" if missing else ""
 

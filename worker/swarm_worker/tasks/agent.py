@@ -13,6 +13,7 @@ from typing import Any
 import structlog
 from swarm_api.defaults import MAX_DRAIN_S, MAX_PROBLEM_LENGTH, MAX_PROBLEMS, MAX_START_DELAY_S
 from swarm_api.dispatcher_pb2 import SessionMessage
+from swarm_api.naming import CONFIG_KEY, SECRET_KEY, TASK_KEY
 from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage, Task, TaskStatus
 from swarm_api.runtime.latencies import Latencies
 from swarm_api.states import state_name
@@ -157,7 +158,7 @@ class Agent:
             self._saves_at_once.set()
         if verdict is not Verdict.APPLIED or self._draining:
             return verdict
-        if message.full or any(key.startswith(("task/", "secret/", "config/")) for key in keys):
+        if message.full or any(key.startswith((TASK_KEY, SECRET_KEY, CONFIG_KEY)) for key in keys):
             self._post_assignments(repeat=message.full)
         if message.full or keys:
             self._reconciler.trigger()

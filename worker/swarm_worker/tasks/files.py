@@ -12,6 +12,7 @@ import subprocess
 from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
+from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import FileTarget
 
@@ -129,10 +130,10 @@ def _wanted(task: Task) -> Iterator[tuple[str, str, FileTarget]]:
     spec = task.spec.container
     for secret in spec.secrets:
         name = secret.target.name or secret.secret_name
-        yield f"secret/{secret.secret_id}", str(SECRETS_FOLDER / name), secret.target
+        yield SECRET_KEY + secret.secret_id, str(SECRETS_FOLDER / name), secret.target
     for config in spec.configs:
         name = config.target.name or config.config_name
-        yield f"config/{config.config_id}", str(PurePosixPath("/") / name), config.target
+        yield CONFIG_KEY + config.config_id, str(PurePosixPath("/") / name), config.target
 
 
 def _write(path: Path, data: bytes, target: FileTarget) -> None:

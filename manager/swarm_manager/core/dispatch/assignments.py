@@ -22,7 +22,7 @@ from swarm_api.dispatcher_pb2 import (
     SecretAssignment,
     ServiceAssignment,
 )
-from swarm_api.naming import STACK_LABEL, name_in_file
+from swarm_api.naming import CONFIG_KEY, REGISTRY_KEY, SECRET_KEY, STACK_LABEL, TASK_KEY, name_in_file
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task, TaskStatus
 from swarm_api.spec.networks import ipv4_config, is_macvlan
@@ -73,7 +73,7 @@ class Assignments:
             return NOTHING
         assigned = [task for task in view.tasks_on_node(node_id).values() if is_assigned(task)]
         tasks = [task for task in assigned if is_live(task)]
-        keyed_tasks = {f"task/{task.id}": task for task in assigned if is_live(task) or is_kept(task)}
+        keyed_tasks = {TASK_KEY + task.id: task for task in assigned if is_live(task) or is_kept(task)}
         own = {
             key: before.own[key] if before.tasks.get(key) is task else Assignment(key=key, task=as_sent(task))
             for key, task in keyed_tasks.items()
@@ -137,12 +137,12 @@ def _files(view: View, tasks: list[Task]) -> Iterator[Assignment]:
         if (secret := view.secrets.get(secret_id)) is not None:
             item = SecretAssignment(id=secret_id, name=secret.spec.annotations.name)
             item.data, item.templating = secret.spec.data, secret.spec.templating
-            yield Assignment(key=f"secret/{secret_id}", secret=item)
+            yield Assignment(key=SECRET_KEY + secret_id, secret=item)
     for config_id in {reference.config_id for container in containers for reference in container.configs}:
         if (config := view.configs.get(config_id)) is not None:
             file = ConfigAssignment(id=config_id, name=config.spec.annotations.name)
             file.data, file.templating = config.spec.data, config.spec.templating
-            yield Assignment(key=f"config/{config_id}", config=file)
+            yield Assignment(key=CONFIG_KEY + config_id, config=file)
 
 
 def _registries(view: View, tasks: list[Task]) -> Iterator[Assignment]:
@@ -155,7 +155,7 @@ def _registries(view: View, tasks: list[Task]) -> Iterator[Assignment]:
         if task.spec.container.pull_policy != ContainerSpec.PULL_POLICY_NEVER:
             found = sources(task.service_annotations.name, task.spec.container.image)
             if len(found.sources) > 1 or found.sources[0].username or found.sources[0].insecure:
-                yield Assignment(key=f"registry/{task.id}", registry=found)
+                yield Assignment(key=REGISTRY_KEY + task.id, registry=found)
 
 
 def _network(view: View, network: Network, node_id: str) -> Assignment:
