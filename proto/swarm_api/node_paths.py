@@ -102,6 +102,11 @@ class NodePaths:
         return self.state_dir / "log"
 
     @property
+    def manager_log_file(self) -> Path:
+        """What this node's manager prints."""
+        return self.log_dir / "manager.log"
+
+    @property
     def node_socket(self) -> Path:
         """Where the daemon (swarm-worker) listens; only root may open it."""
         return self.run_dir / "node.sock"
@@ -147,3 +152,8 @@ class NodePaths:
         self.bootstrap_file.unlink(missing_ok=True)
         if self.new_raft_dir.exists():
             shutil.rmtree(self.new_raft_dir)
+
+
+def rotated(log_file: Path) -> Path:
+    """The older part of a log."""
+    return log_file.with_suffix(".log.1")

@@ -48,7 +48,7 @@ async def test_the_log_of_a_terminal_gets_frames(step: int) -> None:
 async def read(folder: Path, wanted: LogRead) -> list[bytes]:
     """The lines of the manager's log."""
     request = _requests(wanted)
-    return lines(b"".join([answer.chunk.frames async for answer in read_node_log(request, folder)]))
+    return lines(b"".join([answer.chunk.frames async for answer in read_node_log(request, folder / "manager.log")]))
 
 
 async def _requests(wanted: LogRead) -> AsyncIterator[ReadLogsRequest]:
@@ -73,7 +73,10 @@ async def test_a_manager_s_log_is_read_with_its_older_part(tmp_path: Path) -> No
 async def test_a_log_is_followed_through_its_rotation(tmp_path: Path) -> None:
     log = tmp_path / "manager.log"
     log.write_text(EVENTS)
-    async with asyncio.timeout(20), aclosing(read_node_log(_requests(LogRead(follow=True)), tmp_path)) as answers:
+    async with (
+        asyncio.timeout(20),
+        aclosing(read_node_log(_requests(LogRead(follow=True)), tmp_path / "manager.log")) as answers,
+    ):
         assert len(lines((await anext(answers)).chunk.frames)) == 4
         with log.open("a") as file:
             file.write("more\n")

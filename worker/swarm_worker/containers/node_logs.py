@@ -15,6 +15,7 @@ from pathlib import Path
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import LogChunk, LogRead, ReadLogsRequest, ReadLogsResponse
 from swarm_api.defaults import SYSTEMD_UNIT
+from swarm_api.node_paths import rotated
 
 from swarm_worker.containers.logs import frame
 from swarm_worker.tasks.runtime import RefusedError
@@ -32,12 +33,14 @@ _TIME = re.compile(rb'(?:"timestamp": "|^)(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\.?(\d
 _NO_TIME = b"1970-01-01T00:00:00.000000000Z"
 
 
-async def read_node_log(requests: AsyncIterator[ReadLogsRequest], log_dir: Path) -> AsyncGenerator[ReadLogsResponse]:
+async def read_node_log(
+    requests: AsyncIterator[ReadLogsRequest], manager_log: Path
+) -> AsyncGenerator[ReadLogsResponse]:
     """The log of the worker or the manager, in chunks."""
     read = (await anext(requests)).read
     lines = _Lines(read)
     last: deque[bytes] = deque(maxlen=read.tail)
-    async with _output_of(_command(read.log.rpartition("/")[2], log_dir, follow=read.follow)) as output:
+    async with _output_of(_command(read.log.rpartition("/")[2], manager_log, follow=read.follow)) as output:
         rest = b""
         while block := await output.read(_BLOCK_BYTES):
             *complete, rest = (rest + block).split(b"\n")
@@ -101,15 +104,14 @@ def _logs_to_journal() -> bool:
     return os.environ.get("JOURNAL_STREAM") == f"{stderr.st_dev}:{stderr.st_ino}"
 
 
-def _command(program: str, log_dir: Path, *, follow: bool) -> list[str]:
+def _command(program: str, manager_log: Path, *, follow: bool) -> list[str]:
     """What prints the log."""
     if program == "network":
         return ["sh", "-c", "; ".join(f"echo '$ {command}'; {command} 2>&1" for command in _NETWORK)]
     if program == "worker" and _logs_to_journal():
         return [*_JOURNAL, "--follow"] if follow else list(_JOURNAL)
-    log = log_dir / "manager.log" if program == "manager" else Path("/proc/self/fd/2").readlink()
+    log = manager_log if program == "manager" else Path("/proc/self/fd/2").readlink()
     if not log.is_file():
         raise RefusedError(f"The {program} on this node writes its log to no file that is there: {log}")
-    older = log.with_suffix(".log.1")
-    files = [str(one) for one in (older, log) if one.is_file()]
+    files = [str(one) for one in (rotated(log), log) if one.is_file()]
     return ["tail", "--quiet", "--lines=+1", "--follow=name", "--retry", str(log)] if follow else ["cat", *files]

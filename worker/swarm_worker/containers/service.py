@@ -68,7 +68,7 @@ class ContainerService(
 
     def ReadNodeLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse]:
         """What Raftswarm's own programs log on this node."""
-        return read_node_log(requests, self._paths.log_dir)
+        return read_node_log(requests, self._paths.manager_log_file)
 
     async def answer(self, name: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         """The serialized answers of an RPC; CallError when it fails."""

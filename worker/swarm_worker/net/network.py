@@ -81,6 +81,7 @@ class NodeNetwork:
 
         `cluster_ports` are the TCP ports of this node's transfers, and of its manager if it has or gets one.
         """
+        paths = NodePaths(state_dir, run_dir)
         self._node_id = node_id
         self._clock = clock
         self._node_address = node_address
@@ -91,13 +92,13 @@ class NodeNetwork:
         self.firewall_watch = FirewallWatch()
         self.port_watch = PortWatch()
         self._overlays: Overlays | None = None
-        self._keys = OverlayKeys(NodePaths(state_dir).overlay_key_file)
+        self._keys = OverlayKeys(paths.overlay_key_file)
         self._wireguard: WireGuard | None = None
-        self._wireguard_log = state_dir / "log" / "wireguard.log"
+        self._wireguard_log = paths.log_dir / "wireguard.log"
         self._engine_networks = EngineNetworks(self._driver)
         self._settings = sysctl.MachineSettings(run_dir / "sysctls.json")
-        self._ipv6_transit = Ipv6Transit(NodePaths(state_dir).no_router_mark)
-        self._resolver = ResolverProcess(run_dir, state_dir / "log" / "resolver.log", resolv_conf)
+        self._ipv6_transit = Ipv6Transit(paths.no_router_mark)
+        self._resolver = ResolverProcess(run_dir, paths.log_dir / "resolver.log", resolv_conf)
         self._stale_connections = [StaleConnections(family) for family in FAMILIES]
         self._confirmed = False
         self._lock = threading.Lock()

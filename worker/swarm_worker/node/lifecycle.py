@@ -153,7 +153,7 @@ class NodeLifecycle:
             words = services.supervisor.last_words() if services.supervisor else services.session.last_error
             raise ManagerError(
                 f"The cluster was made, but its manager does not lead after {LEAD_S:.0f} s ({words}). 'swarm-cli info' "
-                f"shows when it does; if it never does, see {self._config.log_dir / 'manager.log'}."
+                f"shows when it does; if it never does, see {self._config.manager_log_file}."
             )
 
     async def _wait_until_usable(self) -> None:

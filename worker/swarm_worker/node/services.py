@@ -198,7 +198,7 @@ class NodeServices:
         if self.identity.node.is_manager and self.supervisor is None:
             config = self._config
             command = manager_command(config, "run")
-            self.supervisor = Supervisor(command, config.log_dir / "manager.log", config.manager_pid_file)
+            self.supervisor = Supervisor(command, config.manager_log_file, config.manager_pid_file)
             self._supervising = self._group.create_task(self.supervisor.run(), name="manager")
         elif not self.identity.node.is_manager and self.supervisor is not None:
             log.info("this node is not a manager any more")

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import structlog
 from swarm_api.files.atomic_file import open_log, write_private
+from swarm_api.node_paths import rotated
 from swarm_api.releases import VERSION
 
 BACKOFF_S = (0.2, 10.0)  # before a restart: first and longest
@@ -164,7 +165,7 @@ class Supervisor:
     def _rotate(self) -> None:
         """Keep one older part. The manager appends, so it continues at the start of the truncated file."""
         if self._log_file.stat().st_size > LOG_LIMIT_BYTES:
-            shutil.copy(self._log_file, self._log_file.with_suffix(".log.1"))
+            shutil.copy(self._log_file, rotated(self._log_file))
             os.truncate(self._log_file, 0)
 
 
