@@ -15,6 +15,7 @@ from pathlib import Path
 
 from swarm_api.defaults import RUN_DIR, STATE_DIR
 
+RESOLV_CONF = Path("/etc/resolv.conf")  # the machine's own
 _STATE_DIR_VARIABLE = "RAFTSWARM_STATE_DIR"
 _RUN_DIR_VARIABLE = "RAFTSWARM_RUN_DIR"
 

@@ -16,7 +16,7 @@ from tests.unit.worker.story import make_task
 def nodes_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file = tmp_path / "resolv.conf"
     file.write_text("domain old\nnameserver 192.0.2.1\nsearch corp.example lab.example\noptions rotate ndots:3\n")
-    monkeypatch.setattr(resolv_conf, "_NODES_OWN", file)
+    monkeypatch.setattr(resolv_conf, "RESOLV_CONF", file)
 
 
 @pytest.mark.parametrize(

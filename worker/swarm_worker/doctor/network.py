@@ -9,11 +9,11 @@ from base64 import b64encode
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address, ip_network
-from pathlib import Path
 
 from swarm_api.addresses import is_ip, is_ipv6, split_address
 from swarm_api.naming import VXLAN_PREFIX
 from swarm_api.node_doctor_pb2 import Prober
+from swarm_api.node_paths import RESOLV_CONF
 from swarm_api.trace_pb2 import Probe
 
 from swarm_worker.doctor.findings import Findings, Machine, Port, failure, listed, ok, warning
@@ -26,14 +26,13 @@ from swarm_worker.net.kernel.commands import run
 from swarm_worker.net.kernel.host import has_overlay_devices, interface_addresses, routed_ipv6_subnets, routed_subnets
 from swarm_worker.net.trace import lookup, probes
 
-_RESOLV_CONF = Path("/etc/resolv.conf")
 _ANY_NAME = "raftswarm.invalid."  # that it does not exist is an answer, too
 
 
 def dns(_: Machine) -> Findings:
     """Whether the name servers answer, which containers ask for names outside of the cluster."""
-    resolv_conf = _RESOLV_CONF.read_text(errors="replace") if _RESOLV_CONF.exists() else ""
-    edit = f"${{EDITOR:-vi}} {_RESOLV_CONF}"
+    resolv_conf = RESOLV_CONF.read_text(errors="replace") if RESOLV_CONF.exists() else ""
+    edit = f"${{EDITOR:-vi}} {RESOLV_CONF}"
     if not name_servers(resolv_conf, ()):
         yield warning("This machine has no name server, so containers find only the cluster's own names.", edit)
         return

@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING
 from swarm_api import naming
 from swarm_api.defaults import API_PORT, MAX_PLAIN_CONTAINER_NAMES, MAX_PLAIN_CONTAINERS, MIN_IPV6_MTU, RAFT_PORT_OFFSET
 from swarm_api.dispatcher_pb2 import Assignment
-from swarm_api.node_paths import NodePaths
+from swarm_api.node_paths import RESOLV_CONF, NodePaths
 from swarm_api.objects_pb2 import NetworkFaults, NodeDescription, PlainContainer, Task
 from swarm_api.spec.networks import PARENT_OPTION
 from swarm_api.tunnel_addresses import tunnel_address
@@ -74,7 +74,7 @@ class NodeNetwork:
         run_dir: Path,
         *,
         cluster_ports: frozenset[int] = frozenset({API_PORT, API_PORT + RAFT_PORT_OFFSET}),
-        resolv_conf: Path = Path("/etc/resolv.conf"),
+        resolv_conf: Path = RESOLV_CONF,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """`node_address` is the IP address that other nodes send overlay traffic to.

@@ -8,17 +8,17 @@ from collections.abc import Sequence
 from ipaddress import ip_address
 from pathlib import Path
 
+from swarm_api.node_paths import RESOLV_CONF
 from swarm_api.specs_pb2 import DnsConfig
 
 PATH_IN_CONTAINER = "/etc/resolv.conf"
-_NODES_OWN = Path("/etc/resolv.conf")
 _NO_DOMAIN = "."  # as a search domain: none, not even the node's
 
 
 def resolv_conf(resolvers: Sequence[str], wanted: DnsConfig) -> str:
     """The content of the file; `resolvers` are addresses of nodes, the container's own node's first."""
     inside = [server for server in wanted.nameservers if _is_loopback(server)]  # run by the container itself
-    search = [domain for domain in wanted.search or _search_domains(_NODES_OWN) if domain != _NO_DOMAIN]
+    search = [domain for domain in wanted.search or _search_domains(RESOLV_CONF) if domain != _NO_DOMAIN]
     options = list(wanted.options)
     if not any(option.startswith("ndots:") for option in options):
         options.append("ndots:0")  # `web` is a service first, and only then a host in a search domain

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.files.atomic_file import open_log, write_private
+from swarm_api.node_paths import RESOLV_CONF
 
 from swarm_worker.net.dns import resolver
 from swarm_worker.net.dns.zones import Zones
@@ -31,9 +32,7 @@ _STABLE_AFTER_S = 30.0  # a resolver that dies sooner is not restarted at once
 class ResolverProcess:
     """The resolver process of a run directory, seen from the worker."""
 
-    def __init__(
-        self, run_dir: Path, log_file: Path, resolv_conf: Path = Path("/etc/resolv.conf"), port: int = 53
-    ) -> None:
+    def __init__(self, run_dir: Path, log_file: Path, resolv_conf: Path = RESOLV_CONF, port: int = 53) -> None:
         self._run_dir = run_dir
         self._log_file = log_file
         self._arguments = [str(run_dir), str(resolv_conf), str(port)]
