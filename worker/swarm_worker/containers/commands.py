@@ -23,6 +23,7 @@ from swarm_api.containers_pb2 import (
 )
 from swarm_api.types_pb2 import TaskState
 
+from swarm_worker import procfs
 from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.containers.hang_up import hang_up, mark
 from swarm_worker.containers.streams import Input, outputs
@@ -222,7 +223,7 @@ class CommandRpcs(ContainerRpcs):
                     await asyncio.sleep(_START_POLL_INTERVAL_S)
                     found = await self._engine.get(f"{path}/json")
                     if pid := found.get("Pid"):
-                        is_there = found["Running"] and _is_in(pid, found["ContainerID"])
+                        is_there = found["Running"] and pid > 1 and procfs.is_in_container(pid, found["ContainerID"])
                         return mark(self._paths.commands_dir, pid) if is_there else None
         return None
 
@@ -235,11 +236,6 @@ async def _hang_up(marking: "asyncio.Task[Path | None]") -> None:
 async def _inputs(requests: AsyncIterator[ExecRequest] | AsyncIterator[AttachRequest]) -> AsyncIterator[ProcessInput]:
     async for request in requests:
         yield request.input
-
-
-def _is_in(pid: int, container_id: str) -> bool:
-    """Whether this process, as the node numbers them, belongs to the container."""
-    return pid > 1 and container_id in Path(f"/proc/{pid}/cgroup").read_text()
 
 
 def _exited(code: int) -> ProcessEnd:

@@ -10,8 +10,9 @@ import os
 import signal
 from pathlib import Path
 
+from swarm_worker import procfs
+
 GRACE_S = 10.0
-_START_TIME = 19  # in /proc/PID/stat, among the fields after the program's name
 
 
 def mark(folder: Path, pid: int) -> Path:
@@ -42,5 +43,4 @@ def _signal(file: Path, number: int) -> bool:
 
 def _name(pid: int) -> str:
     """`PID.START`, which a later process with the same number does not have."""
-    fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-    return f"{pid}.{int(fields[_START_TIME])}"
+    return f"{pid}.{procfs.stat(pid).start_time}"

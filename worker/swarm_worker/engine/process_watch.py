@@ -8,10 +8,10 @@ import os
 import select
 import threading
 from collections.abc import Callable
-from pathlib import Path
 
 import structlog
 
+from swarm_worker import procfs
 from swarm_worker.core.events import Container, ProcessEnded
 
 log = structlog.get_logger(__name__)
@@ -36,8 +36,7 @@ class ProcessWatch:
             if not container.pid or self._poll.closed or event in self._watched.values():
                 return
             try:
-                # In another pid namespace than the engine's, the number means another process.
-                if container.id in Path(f"/proc/{container.pid}/cgroup").read_text():
+                if procfs.is_in_container(container.pid, container.id):
                     process = os.pidfd_open(container.pid)
                     self._watched[process] = event
                     self._poll.register(process, select.EPOLLIN)

@@ -20,6 +20,8 @@ from swarm_api.files.atomic_file import open_log, write_private
 from swarm_api.node_paths import rotated
 from swarm_api.releases import VERSION
 
+from swarm_worker import procfs
+
 BACKOFF_S = (0.2, 10.0)  # before a restart: first and longest
 STABLE_S = 30.0  # a manager that ran this long is restarted after the shortest pause again
 STOP_GRACE_S = 10.0
@@ -34,16 +36,16 @@ class Process:
     """A running manager, our child or not; its start time tells it from a later process with the same id."""
 
     pid: int
-    started: str
+    started: int
 
     @staticmethod
     def of(pid: int) -> "Process | None":
         """The process with this id, if there is one that is not a zombie."""
         try:
-            fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+            state, started = procfs.stat(pid)
         except OSError:
             return None
-        return None if fields[0] in "ZX" else Process(pid, fields[19])
+        return None if state in "ZX" else Process(pid, started)
 
     @property
     def alive(self) -> bool:

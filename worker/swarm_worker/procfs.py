@@ -1,0 +1,22 @@
+"""What /proc says of a process. Everything raises OSError when there is none with that id."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+
+class Stat(NamedTuple):
+    """Fields of /proc/PID/stat: see proc(5)."""
+
+    state: str
+    start_time: int  # tells a process from a later one with the same id
+
+
+def stat(pid: int) -> Stat:
+    """The state of a process, and when it started."""
+    fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()  # its name may have any bytes
+    return Stat(state=fields[0].decode(), start_time=int(fields[19]))
+
+
+def is_in_container(pid: int, container_id: str) -> bool:
+    """Whether a process is the container's: in another pid namespace than the engine's, its id means another one."""
+    return container_id in Path(f"/proc/{pid}/cgroup").read_text()
