@@ -13,12 +13,12 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import LogChunk, LogRead, ReadLogsRequest, ReadLogsResponse
 
 from swarm_worker.containers.base import ContainerRpcs
+from swarm_worker.engine.frames import frame
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
 
 _POLL_INTERVAL_S = 0.1
 _BATCH_WINDOW_S, _SMALL_BYTES = 0.01, 16 * 1024
 _UNREADABLE = "does not support reading"  # Docker's words for a log driver that only sends lines elsewhere
-_STDOUT = 1
 #: Docker's time of a line, and the space after it.
 _TIME = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z ")
 _TIME_LENGTH = 31
@@ -131,8 +131,3 @@ def _split(text: bytes) -> tuple[list[bytes], bytes]:
             return lines, text[start:]
         lines.append(text[start:end])
         start = end
-
-
-def frame(line: bytes) -> bytes:
-    """A line with its time in Docker's framing."""
-    return bytes((_STDOUT, 0, 0, 0)) + len(line).to_bytes(4, "big") + line

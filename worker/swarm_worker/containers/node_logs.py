@@ -17,7 +17,7 @@ from swarm_api.containers_pb2 import LogChunk, LogRead, ReadLogsRequest, ReadLog
 from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.node_paths import rotated
 
-from swarm_worker.containers.logs import frame
+from swarm_worker.engine.frames import frame
 from swarm_worker.tasks.runtime import RefusedError
 
 _BLOCK_BYTES = 64 * 1024

@@ -4,7 +4,7 @@ import asyncio
 import struct
 from collections.abc import AsyncIterator
 
-STDERR = 2
+STDOUT, STDERR = 1, 2
 _HEADER = struct.Struct(">BxxxI")  # which stream, and how many bytes follow
 _CHUNK_BYTES = 256 * 1024
 
@@ -34,4 +34,9 @@ async def demultiplexed(reader: asyncio.StreamReader) -> AsyncIterator[tuple[int
 async def unframed(reader: asyncio.StreamReader) -> AsyncIterator[tuple[int, bytes]]:
     """The output of a process with a terminal, which has one stream."""
     while data := await reader.read(_CHUNK_BYTES):
-        yield 1, data
+        yield STDOUT, data
+
+
+def frame(data: bytes) -> bytes:
+    """A frame of standard output."""
+    return _HEADER.pack(STDOUT, len(data)) + data
