@@ -16,6 +16,11 @@ def short_id(object_id: str) -> str:
     return object_id[:12]
 
 
+def short_digest(digest: str) -> str:
+    """As messages show the digest of a layer."""
+    return short_id(digest.removeprefix("sha256:"))
+
+
 def base36(number: int, width: int) -> str:
     """`number` in base 36, padded with zeros to `width` characters."""
     digits = []

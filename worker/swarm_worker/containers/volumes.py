@@ -18,7 +18,7 @@ import grpc
 from swarm_api.containers_pb2 import DeleteVolumeDataRequest, DeleteVolumeDataResponse
 from swarm_api.files.atomic_file import write_private
 from swarm_api.files.machine_files import on_machine
-from swarm_api.ids import new_id
+from swarm_api.ids import new_id, short_id
 from swarm_api.naming import TASK_ID_LABEL, VOLUME_COPY_LABEL
 from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
 from swarm_api.transfers_pb2 import TransferSource
@@ -165,7 +165,7 @@ class VolumeRpcs(ContainerRpcs):
     async def _discard(self, copy: VolumeCopy, folder: Path) -> None:
         containers = await self._containers_with(copy.volume)
         if others := [one["Id"] for one in containers if TASK_ID_LABEL not in one["Labels"]]:
-            raise RefusedError(f"It is in use by the container {others[0][:12]}; remove that.")
+            raise RefusedError(f"It is in use by the container {short_id(others[0])}; remove that.")
         # A deletion that broke off has changed the files, too.
         mark = folder.with_name(f"discarded.{quote(copy.fingerprint, safe='')}")
         if copy.fingerprint and not mark.exists() and await _on_thread(fingerprint, folder) != copy.fingerprint:
@@ -270,7 +270,7 @@ class VolumeRpcs(ContainerRpcs):
             if not running and self._live_containers() <= live:
                 return
             if running and time.monotonic() > deadline:
-                raise RefusedError(f"Container {running[0][:12]} runs with the volume {name}; stop it first.")
+                raise RefusedError(f"Container {short_id(running[0])} runs with the volume {name}; stop it first.")
             await asyncio.sleep(_POLL_INTERVAL_S)
 
     def _live_containers(self) -> set[str]:

@@ -20,6 +20,7 @@ from typing import Any
 
 import structlog
 from swarm_api import naming
+from swarm_api.ids import short_id
 
 from swarm_worker.core.events import (
     Container,
@@ -184,7 +185,7 @@ class EngineWatch:
     def _on_event(self, event: dict[str, Any]) -> None:
         container_id, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
         task_id, action = attributes.get(naming.TASK_ID_LABEL, ""), str(event["Action"])
-        log.debug("container event", action=action, container_id=container_id[:12], task_id=task_id)
+        log.debug("container event", action=action, container_id=short_id(container_id), task_id=task_id)
         if _ends(event):
             self._signaled.add(container_id)
         elif action == "die":

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import structlog
 from google.protobuf.message import DecodeError
+from swarm_api.ids import short_digest
 from swarm_api.images.image_archive import MAX_MANIFEST_BYTES, BadImageError
 from swarm_api.images.image_names import digest_of
 from swarm_api.images_pb2 import ImageManifest
@@ -60,12 +61,12 @@ class Layer:
         """Take pieces until it is complete.  BadImageError: they end early, or are wrong; then it is empty again."""
         while self.offset < self.size_bytes:
             if not (data := await anext(pieces, b"")):
-                raise BadImageError(f"layer {self.digest[7:19]} is incomplete")
+                raise BadImageError(f"layer {short_digest(self.digest)} is incomplete")
             await in_thread(self._append, data)
         if f"sha256:{self._hash.hexdigest()}" != self.digest:
             await in_thread(self.path.write_bytes, b"")
             self._hash, self.offset = hashlib.sha256(), 0
-            raise BadImageError(f"layer {self.digest[7:19]} does not match its digest")
+            raise BadImageError(f"layer {short_digest(self.digest)} does not match its digest")
 
     def _append(self, data: bytes) -> None:
         with self.path.open("r+b") as file:
@@ -148,7 +149,7 @@ class Download:
             while pending:
                 done, pending = await asyncio.wait(pending, timeout=PROGRESS_INTERVAL_S)
                 await asyncio.gather(*done)
-                each = ((one.digest[7:19], one.offset, one.size_bytes) for one in self._layers)
+                each = ((short_digest(one.digest), one.offset, one.size_bytes) for one in self._layers)
                 progress(f"{self._amount()}, {layers_progress(each, len(tasks) - len(pending), len(tasks))}")
         finally:
             for task in pending:

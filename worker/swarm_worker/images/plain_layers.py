@@ -15,6 +15,7 @@ from pathlib import Path
 from tarfile import BLOCKSIZE
 from typing import IO
 
+from swarm_api.ids import short_digest
 from swarm_api.images.image_archive import BadImageError, layers_of
 from swarm_api.images.image_names import digest_of
 
@@ -31,7 +32,7 @@ def require_distinct_layers(config: bytes) -> None:
     """Raise BadImageError if an image repeats a layer: that is sent once, and unpacked each time."""
     for digest, count in Counter(layers_of(config)).items():
         if count > 1 and digest != _EMPTY_LAYER:
-            raise BadImageError(f"the image has layer {digest[7:19]} {count} times")
+            raise BadImageError(f"the image has layer {short_digest(digest)} {count} times")
 
 
 def require_plain_layer(path: Path) -> None:
@@ -47,7 +48,7 @@ def require_plain_layer(path: Path) -> None:
                     raise tarfile.TarError("its names have too many folders")
                 before = parts
     except (tarfile.TarError, ValueError) as error:
-        raise BadImageError(f"layer {path.name[7:19]} is not a plain tar file ({error})") from error
+        raise BadImageError(f"layer {short_digest(path.name)} is not a plain tar file ({error})") from error
 
 
 def _names(file: IO[bytes]) -> Iterator[bytes]:
