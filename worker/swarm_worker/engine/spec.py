@@ -15,6 +15,7 @@ from swarm_api.spec.privileges import split_option
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.types_pb2 import HealthConfig, Mount, PortConfig
 
+from swarm_worker.net.plan import PROTOCOLS
 from swarm_worker.tasks.runtime import CreateOrder
 
 ApiVersion = tuple[int, int]
@@ -29,7 +30,6 @@ _MOUNT_TYPES = {
     Mount.TYPE_TMPFS: "tmpfs",
     Mount.TYPE_IMAGE: "image",
 }
-_PROTOCOLS = {PortConfig.PROTOCOL_TCP: "tcp", PortConfig.PROTOCOL_UDP: "udp", PortConfig.PROTOCOL_SCTP: "sctp"}
 
 
 def create_body(order: CreateOrder, networks: Mapping[str, str], version: ApiVersion, partner: str = "") -> Json:
@@ -225,7 +225,7 @@ def _port_bindings(task: Task) -> dict[str, list[Json]]:
     bindings: dict[str, list[Json]] = {}
     for port in task.endpoint.ports:
         if port.publish_mode == PortConfig.PUBLISH_MODE_HOST:
-            key = f"{port.target_port}/{_PROTOCOLS[port.protocol]}"
+            key = f"{port.target_port}/{PROTOCOLS[port.protocol]}"
             bindings.setdefault(key, []).append(
                 _without_empty(HostIp=port.host_ip) | {"HostPort": str(port.published_port or "")}
             )

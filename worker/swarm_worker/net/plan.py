@@ -22,7 +22,7 @@ from swarm_api.types_pb2 import EndpointSpec, PortConfig
 
 from swarm_worker.net.families import IPV4, IPV6, Family, family_of
 
-_PROTOCOLS = {PortConfig.PROTOCOL_TCP: "tcp", PortConfig.PROTOCOL_UDP: "udp", PortConfig.PROTOCOL_SCTP: "sctp"}
+PROTOCOLS = {PortConfig.PROTOCOL_TCP: "tcp", PortConfig.PROTOCOL_UDP: "udp", PortConfig.PROTOCOL_SCTP: "sctp"}
 _LABEL = re.compile("[A-Za-z0-9_-]{1,63}")
 
 
@@ -382,7 +382,7 @@ class _NetworkBuilder:
                 self.endpoints.append(_endpoint(assignment.endpoint, underlay))
             case "service":
                 service = assignment.service
-                ports = tuple(sorted((one.name, _PROTOCOLS[one.protocol], one.target_port) for one in service.ports))
+                ports = tuple(sorted((one.name, PROTOCOLS[one.protocol], one.target_port) for one in service.ports))
                 aliases = tuple(sorted(set(service.aliases)))
                 virtual_ip = _address(service.virtual_ip) if service.virtual_ip else ""
                 affinity = service.session_affinity == EndpointSpec.SESSION_AFFINITY_CLIENT_IP
@@ -449,7 +449,7 @@ def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: st
     is_local = item.port.local == only or (item.port.local == prefer and bool(own))
     return PublishedPort(
         published_port=item.port.published_port,
-        protocol=_PROTOCOLS[item.port.protocol],
+        protocol=PROTOCOLS[item.port.protocol],
         target_port=item.port.target_port,
         service_id=item.service_id,
         network_id=item.network_id,

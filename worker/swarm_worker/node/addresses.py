@@ -17,6 +17,7 @@ from swarm_api.node_pb2 import InitRequest, JoinRequest, RestoreRequest
 
 from swarm_worker.errors import JoinError
 from swarm_worker.net.errors import CommandError
+from swarm_worker.net.families import family_of
 from swarm_worker.net.kernel.host import interface_addresses
 
 
@@ -97,8 +98,7 @@ def complete_addresses(request: InitRequest | JoinRequest | RestoreRequest, mana
 def is_on_this_machine(address: str) -> bool:
     """Whether an interface of this machine has the address of HOST:PORT."""
     host, _ = split_address(address)
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as probe:
+    with socket.socket(family_of(host).socket_family, socket.SOCK_DGRAM) as probe:
         try:
             probe.bind((host, 0))
         except OSError:
