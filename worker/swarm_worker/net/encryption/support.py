@@ -24,4 +24,9 @@ def kernel_has_wireguard() -> bool:
 
 def latest_handshakes() -> dict[str, str]:
     """The Unix time of the last handshake with each peer, by its key; NEVER if there was none. Raises CommandError."""
-    return dict(line.split() for line in run(["wg", "show", WIREGUARD_DEVICE, "latest-handshakes"]).splitlines())
+    return by_peer("latest-handshakes")
+
+
+def by_peer(field: str) -> dict[str, str]:
+    """A field of `wg show` that has one value for each peer, by the peer's key. Raises CommandError."""
+    return dict(line.split() for line in run(["wg", "show", WIREGUARD_DEVICE, field]).splitlines())

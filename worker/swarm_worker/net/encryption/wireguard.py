@@ -21,7 +21,7 @@ from swarm_api.naming import WIREGUARD_DEVICE
 from swarm_api.tunnel_addresses import ALL_TUNNELS
 
 from swarm_worker.net.encryption.keys import OverlayKeys
-from swarm_worker.net.encryption.support import NEVER, PROGRAM, latest_handshakes, missing_support
+from swarm_worker.net.encryption.support import NEVER, PROGRAM, by_peer, latest_handshakes, missing_support
 from swarm_worker.net.encryption.tunnels import Handshakes, Tunnels
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.kernel.commands import ENVIRONMENT, run
@@ -84,7 +84,7 @@ class WireGuard:
         handshakes = latest_handshakes()
         if stuck := self._handshakes.overdue(handshakes, now_s):
             # Behind NAT a peer is reached only where it was last heard from. If that fails, too, its address is next.
-            endpoints = dict(line.split() for line in run(["wg", "show", WIREGUARD_DEVICE, "endpoints"]).splitlines())
+            endpoints = by_peer("endpoints")
             heard = [peer for peer in stuck if handshakes[peer] != NEVER]
             removals = (word for peer in stuck for word in ("peer", peer, "remove"))
             additions = (word for peer in heard for word in ("peer", peer, "endpoint", endpoints[peer]))
