@@ -10,7 +10,7 @@ from ipaddress import ip_address
 import pytest
 from swarm_worker.net.firewall.nftables import Table
 from swarm_worker.net.firewall.port_rules import TABLE, Sender, Senders
-from swarm_worker.net.firewall.vacancies import Vacancy
+from swarm_worker.net.firewall.unbound_addresses import UnboundAddress
 from swarm_worker.net.kernel.commands import run
 from swarm_worker.net.kernel.port_watch import PortChange, PortWatch
 from swarm_worker.net.plan import mac_of
@@ -32,7 +32,7 @@ def ipv6(address: str) -> str:
 RULES = Senders(
     frozenset({Sender("veth9", mac_of(RUNNING), RUNNING), Sender("veth9", mac_of(RUNNING), ipv6(RUNNING))}),
     frozenset({"10.128.1.0/24", "fd00::/64"}),
-    frozenset(Vacancy(address, mac_of(address), ipv6(address), address == PLAIN) for address in (NEW, PLAIN)),
+    frozenset(UnboundAddress(address, mac_of(address), ipv6(address), address == PLAIN) for address in (NEW, PLAIN)),
 )
 
 
@@ -88,7 +88,7 @@ FORGED = {
     **{f"the tag {tag}": arp(RANDOM_MAC, RUNNING, tag=tag) for tag in ("81000000", "88a8e000", "81000000 81000000")},
     "a source outside": ip(RANDOM_MAC, OUTSIDE),
     "an advertisement from a link-local address": advertisement(RANDOM_MAC, RUNNING, source="fe80::1"),
-    "an advertisement from a vacant address": advertisement(RANDOM_MAC, RUNNING, source=ipv6(PLAIN)),
+    "an advertisement from an unbound address": advertisement(RANDOM_MAC, RUNNING, source=ipv6(PLAIN)),
     "a router": icmpv6(RANDOM_MAC, "fe80::1", f"86000000 40082328 {'00' * 8}"),
 }
 
@@ -125,7 +125,7 @@ def arriving(frames: dict[str, str], rules: Senders | None) -> set[str]:
         return found
 
 
-def test_a_port_that_is_not_bound_sends_only_under_vacant_addresses() -> None:
+def test_a_port_that_is_not_bound_sends_only_under_unbound_addresses() -> None:
     assert alone(partial(arriving, HONEST | FORGED, RULES)) == set(HONEST)
 
 

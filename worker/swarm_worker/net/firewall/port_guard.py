@@ -5,7 +5,7 @@ The engine knows a container's addresses and process; the kernel knows which por
 namespace of that process.  What a container says of itself is not used.  The rules are in port_rules.py.
 
 A port can be bound only after its container has started.  Until then it may send under the addresses that wait for a
-container (vacancies.py): no first packet is lost, and no address that is in use can be claimed.
+container (unbound_addresses.py): no first packet is lost, and no address that is in use can be claimed.
 """
 
 import socket
@@ -19,7 +19,7 @@ from swarm_worker.net.engine_networks import Attachment, NetworkDriver
 from swarm_worker.net.errors import NetworkError
 from swarm_worker.net.firewall.nftables import Table
 from swarm_worker.net.firewall.port_rules import PORT_PREFIX, TABLE, Sender, Senders
-from swarm_worker.net.firewall.vacancies import vacancies
+from swarm_worker.net.firewall.unbound_addresses import unbound_addresses
 from swarm_worker.net.plan import NetworkPlan
 from swarm_worker.net.timeout_driver import Call, TimeoutDriver
 
@@ -70,13 +70,13 @@ class PortGuard:
     def _write(self, plan: NetworkPlan, *, verify: bool) -> None:
         senders = frozenset(sender for found in self._senders.values() for sender in found)
         subnets = (subnet for network in plan.networks.values() for subnet in (network.subnet, network.ipv6_subnet))
-        vacant = vacancies(plan, {sender.address for sender in senders})
-        self._table.apply(Senders(senders, frozenset(filter(None, subnets)), vacant, self._foreign), verify=verify)
+        unbound = unbound_addresses(plan, {sender.address for sender in senders})
+        self._table.apply(Senders(senders, frozenset(filter(None, subnets)), unbound, self._foreign), verify=verify)
         self._has_taken_over = True
         if new := {(sender.port, sender.mac) for sender in senders} - self._pinned:
             from swarm_worker.net.kernel.bridge_ports import pin
 
-            pin(new)  # the bridge may have learned them from another port while they were vacant
+            pin(new)  # the bridge may have learned them from another port while they were unbound
         self._pinned = {(sender.port, sender.mac) for sender in senders}
 
     def _forget_all_but(self, ports: set[str]) -> None:

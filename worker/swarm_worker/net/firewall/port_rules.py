@@ -1,7 +1,7 @@
 """The table that decides under which addresses a port of a bridge may send; port_guard.py keeps it up to date.
 
     port       a bound port sends under its container's addresses
-    unbound    any other port of an overlay's bridge sends under vacant addresses, each with its own MAC address
+    unbound    any other port of an overlay's bridge sends under unbound addresses, each with its own MAC address
     unknown    finds the frames for `unbound`.  Not every kernel can match the bridge of a frame, so these are the ones
                from or to an address of an overlay, unless their port is known to belong to another bridge
 
@@ -21,7 +21,7 @@ from typing import NamedTuple
 from swarm_api import naming
 
 from swarm_worker.net.firewall.nftables import Rules, elements
-from swarm_worker.net.firewall.vacancies import Vacancy
+from swarm_worker.net.firewall.unbound_addresses import UnboundAddress
 from swarm_worker.net.plan import mac_of
 
 TABLE = "sw_ports"
@@ -51,7 +51,7 @@ class Senders(Rules):
 
     senders: frozenset[Sender]
     subnets: frozenset[str] = frozenset()  # of the overlays, in both IP versions
-    vacancies: frozenset[Vacancy] = frozenset()
+    unbound: frozenset[UnboundAddress] = frozenset()
     foreign: frozenset[str] = frozenset()  # the ports of other bridges
 
     def full(self) -> str:
@@ -74,7 +74,7 @@ class Senders(Rules):
 
     def _sets(self) -> dict[str, tuple[str, frozenset[str]]]:
         """The type and the elements of each."""
-        bound, vacant = self.senders, self.vacancies
+        bound, unbound = self.senders, self.unbound
         sets = {
             "macs": ("ifname . ether_addr", {f'"{s.port}" . {s.mac}' for s in bound}),
             "senders": (
@@ -84,10 +84,10 @@ class Senders(Rules):
             "ipv6_addresses": ("ifname . ipv6_addr", {f'"{s.port}" . {s.address}' for s in bound if s.is_ipv6}),
             "ports": ("ifname", {f'"{s.port}"' for s in bound}),
             "bound_macs": ("ether_addr", {s.mac for s in bound}),
-            "vacant": ("ether_addr . ipv4_addr", {f"{v.mac} . {v.address}" for v in vacant}),
-            "vacant_macs": ("ether_addr", {v.mac for v in vacant}),
-            "vacant_ipv6": ("ipv6_addr", {v.ipv6_address for v in vacant if v.ipv6_address}),
-            "vacant_plain": ("ipv4_addr", {v.address for v in vacant if v.is_plain}),
+            "vacant": ("ether_addr . ipv4_addr", {f"{u.mac} . {u.address}" for u in unbound}),
+            "vacant_macs": ("ether_addr", {u.mac for u in unbound}),
+            "vacant_ipv6": ("ipv6_addr", {u.ipv6_address for u in unbound if u.ipv6_address}),
+            "vacant_plain": ("ipv4_addr", {u.address for u in unbound if u.is_plain}),
             "foreign": ("ifname", {f'"{port}"' for port in self.foreign}),
         }
         return {name: (kind, frozenset(items)) for name, (kind, items) in sets.items()}
@@ -144,8 +144,8 @@ class Senders(Rules):
         }
 
     def _discovery(self) -> Iterator[str]:
-        """Rules that accept what a container says of its vacant IPv6 address, as Linux does."""
-        for one in sorted(vacancy for vacancy in self.vacancies if vacancy.ipv6_address):
+        """Rules that accept what a container says of its unbound IPv6 address, as Linux does."""
+        for one in sorted(one for one in self.unbound if one.ipv6_address):
             target = f"{_ADVERTISES} {_ADVERTISED_ADDRESS} {_number(one.ipv6_address)}"
             for message, option in ((_SOLICITS, "0x0101"), (target, "0x0201")):
                 names_mac = "" if one.is_plain else f"{_ONLY_OPTION} {option}{one.mac.replace(':', '')} "

@@ -1,7 +1,7 @@
 """Notices at once when an interface comes or goes, such as a container's port of a bridge.
 
 Nothing else announces a plain container.  A new one needs its names published and its port bound.  The engine gives
-the address of a removed one to the next, which can send only when it is vacant again.
+the address of a removed one to the next, which can send only when it is unbound again.
 """
 
 import socket

@@ -10,8 +10,8 @@ from typing import NamedTuple
 from swarm_worker.net.plan import NetworkPlan, mac_of
 
 
-class Vacancy(NamedTuple):
-    """An address that a new container may have."""
+class UnboundAddress(NamedTuple):
+    """An address that is bound to no port yet, and that a new container may have."""
 
     address: str
     mac: str
@@ -19,7 +19,7 @@ class Vacancy(NamedTuple):
     is_plain: bool = False  # for a plain container, whose engine may choose another MAC address
 
 
-def vacancies(plan: NetworkPlan, taken: AbstractSet[str]) -> frozenset[Vacancy]:
+def unbound_addresses(plan: NetworkPlan, taken: AbstractSet[str]) -> frozenset[UnboundAddress]:
     """The addresses of the node's tasks and those for its plain containers, except the `taken` ones."""
     found = set()
     for network_id, network in plan.networks.items():
@@ -28,7 +28,7 @@ def vacancies(plan: NetworkPlan, taken: AbstractSet[str]) -> frozenset[Vacancy]:
         # The address of a task that has ended may have a new owner.
         others = network.virtual_ips() | {network.gateway}
         found |= {
-            Vacancy(address, mac_of(address), network.ipv6(address), address not in of_tasks)
+            UnboundAddress(address, mac_of(address), network.ipv6(address), address not in of_tasks)
             for address in (of_tasks | plain) - taken - others
             if address not in network.peers
         }
