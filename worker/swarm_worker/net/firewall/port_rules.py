@@ -84,10 +84,10 @@ class Senders(Rules):
             "ipv6_addresses": ("ifname . ipv6_addr", {f'"{s.port}" . {s.address}' for s in bound if s.is_ipv6}),
             "ports": ("ifname", {f'"{s.port}"' for s in bound}),
             "bound_macs": ("ether_addr", {s.mac for s in bound}),
-            "vacant": ("ether_addr . ipv4_addr", {f"{u.mac} . {u.address}" for u in unbound}),
-            "vacant_macs": ("ether_addr", {u.mac for u in unbound}),
-            "vacant_ipv6": ("ipv6_addr", {u.ipv6_address for u in unbound if u.ipv6_address}),
-            "vacant_plain": ("ipv4_addr", {u.address for u in unbound if u.is_plain}),
+            "unbound_senders": ("ether_addr . ipv4_addr", {f"{u.mac} . {u.address}" for u in unbound}),
+            "unbound_macs": ("ether_addr", {u.mac for u in unbound}),
+            "unbound_ipv6": ("ipv6_addr", {u.ipv6_address for u in unbound if u.ipv6_address}),
+            "unbound_plain": ("ipv4_addr", {u.address for u in unbound if u.is_plain}),
             "foreign": ("ifname", {f'"{port}"' for port in self.foreign}),
         }
         return {name: (kind, frozenset(items)) for name, (kind, items) in sets.items()}
@@ -131,14 +131,14 @@ class Senders(Rules):
             ],
             "unbound": [
                 "ether saddr @bound_macs drop",
-                *(f"ether saddr {span} ether saddr != @vacant_macs drop" for span in macs),
-                "ether saddr . ip saddr @vacant accept",
-                "arp saddr ether . arp saddr ip @vacant accept",
-                "ip saddr @vacant_plain accept",
-                "arp saddr ip @vacant_plain accept",
+                *(f"ether saddr {span} ether saddr != @unbound_macs drop" for span in macs),
+                "ether saddr . ip saddr @unbound_senders accept",
+                "arp saddr ether . arp saddr ip @unbound_senders accept",
+                "ip saddr @unbound_plain accept",
+                "arp saddr ip @unbound_plain accept",
                 *self._discovery(),
                 "icmpv6 type 133-137 drop",  # the rest of neighbour discovery
-                "ip6 saddr @vacant_ipv6 accept",
+                "ip6 saddr @unbound_ipv6 accept",
                 "drop",
             ],
         }
