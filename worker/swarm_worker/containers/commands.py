@@ -1,4 +1,4 @@
-"""Processes in containers that people start, or connect to."""
+"""Processes in containers that people start, list, or connect to."""
 
 import asyncio
 import contextlib
@@ -12,6 +12,8 @@ from swarm_api.containers_pb2 import (
     AttachRequest,
     ExecRequest,
     ExecStart,
+    ListProcessesRequest,
+    ListProcessesResponse,
     PauseTaskRequest,
     PauseTaskResponse,
     ProcessEnd,
@@ -42,7 +44,7 @@ _POLL_INTERVAL_S = 1.0
 
 
 class CommandRpcs(ContainerRpcs):
-    """Exec, Attach, SignalTask and PauseTask."""
+    """Exec, Attach, SignalTask, PauseTask and ListProcesses."""
 
     async def Exec(self, requests: AsyncIterator[ExecRequest]) -> AsyncGenerator[ProcessOutput, None]:
         """Run a command; it is hung up when the caller leaves before its end."""
@@ -125,6 +127,13 @@ class CommandRpcs(ContainerRpcs):
         if (await self._engine.get(f"{path}/json"))["State"]["Paused"] != request.paused:
             await self._engine.post(f"{path}/{'pause' if request.paused else 'unpause'}")
         return PauseTaskResponse()
+
+    async def ListProcesses(self, request: ListProcessesRequest) -> ListProcessesResponse:
+        """What `ps` prints for the container."""
+        container = self._container(request.task_id)
+        found = await self._engine.get(f"/containers/{container.id}/top", ps_args=request.ps_options or "-efww")
+        lines = [ListProcessesResponse.Process(values=values) for values in found["Processes"] or ()]
+        return ListProcessesResponse(titles=found["Titles"], processes=lines)
 
     async def _create(self, start: ExecStart) -> str:
         """Prepare the command; its path in the engine's API."""

@@ -17,7 +17,6 @@ from swarm_worker.containers.images import ImageRpcs
 from swarm_worker.containers.logs import LogRpcs
 from swarm_worker.containers.node_logs import read_node_log
 from swarm_worker.containers.ports import PortRpcs
-from swarm_worker.containers.processes import ProcessRpcs
 from swarm_worker.containers.registries import RegistryRpcs
 from swarm_worker.containers.trace import TraceRpcs
 from swarm_worker.containers.usage import UsageRpcs
@@ -58,7 +57,6 @@ class ContainerService(
     ImageRpcs,
     LogRpcs,
     PortRpcs,
-    ProcessRpcs,
     RegistryRpcs,
     TraceRpcs,
     UsageRpcs,
