@@ -3,9 +3,13 @@
 import asyncio
 import contextlib
 import socket
+from datetime import datetime
 
 import grpc
 import structlog
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.addresses import split_address
+from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import (
     InitRequest,
     InitResponse,
@@ -20,6 +24,7 @@ from swarm_api.node_pb2 import (
     RestoreResponse,
     StatusResponse,
 )
+from swarm_api.types_pb2 import NodeRole
 
 from swarm_worker.config import Config
 from swarm_worker.errors import ManagerError, NodeStateError, StateError, WorkerError
@@ -30,7 +35,6 @@ from swarm_worker.node.addresses import complete, complete_addresses, is_on_this
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.quorum_check import refuse_if_quorum
 from swarm_worker.node.services import EngineFactory, NodeServices
-from swarm_worker.node.status import status_of, status_while_waiting
 from swarm_worker.node.storage import NodeStore
 from swarm_worker.tasks.files import TaskFiles
 
@@ -91,8 +95,8 @@ class NodeLifecycle:
     def status(self) -> StatusResponse:
         """What this machine is and does at the moment."""
         if self.services is not None:
-            return status_of(self.services)
-        return status_while_waiting(self._waiting) if self._waiting else StatusResponse(last_error=self._damage)
+            return _status_of(self.services)
+        return _status_while_waiting(self._waiting) if self._waiting else StatusResponse(last_error=self._damage)
 
     # ----------------------------------------------------------------------------------------- becoming a node
 
@@ -344,3 +348,47 @@ def _decided(wanted: OverlayEncryption.ValueType) -> OverlayEncryption.ValueType
         return wanted
     in_kernel = not error and kernel_has_wireguard()
     return OverlayEncryption.OVERLAY_ENCRYPTION_ON if in_kernel else OverlayEncryption.OVERLAY_ENCRYPTION_OFF
+
+
+def _status_of(services: NodeServices) -> StatusResponse:
+    """The status of a node whose services run."""
+    node = services.identity.node
+    return StatusResponse(
+        node_id=node.node_id,
+        cluster_id=node.cluster_id,
+        role=_role(node),
+        connected=services.session.connected.is_set(),
+        leader_address=services.session.leader,
+        manager_state=services.manager_state,
+        locked=services.manager_is_locked,
+        engine_error=services.agent.description.engine_error,
+        managers=node.managers,
+        tasks=services.agent.task_count,
+        last_error=services.identity.expiry_error() or services.session.last_error,
+        certificate_ends=_timestamp(services.identity.certificate_ends),
+    )
+
+
+def _status_while_waiting(identity: NodeIdentity) -> StatusResponse:
+    """The status of a node that waits for its machine to have its address."""
+    node = identity.node
+    here = split_address(node.advertise_address)[0]
+    return StatusResponse(
+        node_id=node.node_id,
+        cluster_id=node.cluster_id,
+        role=_role(node),
+        managers=node.managers,
+        last_error=f"This machine does not have its address {here}: the node waits for it a little, then looks for its "
+        "managers from the address that there is.",
+        certificate_ends=_timestamp(identity.certificate_ends),
+    )
+
+
+def _role(node: NodeFile) -> NodeRole.ValueType:
+    return NodeRole.NODE_ROLE_MANAGER if node.is_manager else NodeRole.NODE_ROLE_WORKER
+
+
+def _timestamp(moment: datetime) -> Timestamp:
+    stamp = Timestamp()
+    stamp.FromDatetime(moment)
+    return stamp
