@@ -25,7 +25,7 @@ from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.errors import CallError
 from swarm_worker.images.service import ImageService
-from swarm_worker.manager_link.rpc_methods import call_method
+from swarm_worker.manager_link.tunnels import call_method
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, UnavailableError
 from swarm_worker.transfers.service import Transfers
 

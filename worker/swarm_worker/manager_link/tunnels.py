@@ -16,6 +16,8 @@ from typing import Any
 
 import grpc
 import structlog
+from google.protobuf.descriptor import MethodDescriptor
+from google.protobuf.message_factory import GetMessageClass
 from swarm_api.dispatcher_pb2 import Dial, TunnelDownward, TunnelStatus, TunnelUpward
 from swarm_api.runtime.background_tasks import BackgroundTasks
 from swarm_api.streams.payloads import carrying
@@ -33,6 +35,25 @@ log = structlog.get_logger(__name__)
 
 #: The node's serialized answers to an RPC of containers.proto with these requests; CallError when it fails.
 Answer = Callable[[str, AsyncIterator[bytes]], AsyncGenerator[bytes, None]]
+
+
+async def call_method(
+    servicer: object, rpc: MethodDescriptor, requests: AsyncIterator[bytes]
+) -> AsyncGenerator[bytes, None]:
+    """The serialized answers of the method that has the name of the RPC.
+
+    It takes a request or a stream of them, and returns or yields messages. What it yields may be serialized already.
+    """
+    request_type = GetMessageClass(rpc.input_type)
+    messages = (request_type.FromString(raw) async for raw in requests)
+    request: Any = messages if rpc.client_streaming else await anext(messages)
+    method = getattr(servicer, rpc.name)
+    if rpc.server_streaming:
+        async with aclosing(method(request)) as answers:
+            async for message in answers:
+                yield message if isinstance(message, bytes) else message.SerializeToString()
+    else:
+        yield (await method(request)).SerializeToString()
 
 
 class Tunnels:

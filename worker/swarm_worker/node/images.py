@@ -16,7 +16,7 @@ from swarm_api.objects_pb2 import ReportedImage
 
 from swarm_worker.config import Config
 from swarm_worker.errors import CallError
-from swarm_worker.manager_link.rpc_methods import call_method
+from swarm_worker.manager_link.tunnels import call_method
 from swarm_worker.tasks.runtime import EngineError
 from swarm_worker.transfers.service import Transfers
 

@@ -24,9 +24,8 @@ from swarm_worker.config import Config, metrics_endpoint
 from swarm_worker.containers.hang_up import hang_up
 from swarm_worker.errors import ManagerError
 from swarm_worker.manager_link.channels import ChannelPool, open_channel, open_tunnel_channel
-from swarm_worker.manager_link.rpc_methods import call_method
 from swarm_worker.manager_link.session import SESSION_CONNECT_TIMEOUT_S, Session
-from swarm_worker.manager_link.tunnels import Tunnels
+from swarm_worker.manager_link.tunnels import Tunnels, call_method
 from swarm_worker.net.reconciler import Network
 from swarm_worker.node.certificates import Certificates
 from swarm_worker.node.identity import NodeIdentity
