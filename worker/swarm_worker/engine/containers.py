@@ -14,10 +14,9 @@ from swarm_worker.core.events import Container, Phase
 from swarm_worker.engine import parse, registry, spec
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.images import DockerImages
-from swarm_worker.engine.last_output import with_last_output
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.node_description import describe
-from swarm_worker.engine.watch import PING_TIMEOUT_S, EngineWatch
+from swarm_worker.engine.watch import PING_TIMEOUT_S, EngineWatch, with_last_output
 from swarm_worker.net.kernel.host import LastingPorts
 from swarm_worker.net.plan import mac_of
 from swarm_worker.tasks.binds import refuse_detour

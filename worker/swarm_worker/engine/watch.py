@@ -36,7 +36,6 @@ from swarm_worker.core.events import (
 )
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
-from swarm_worker.engine.last_output import with_last_output
 from swarm_worker.engine.process_watch import ProcessWatch
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RuntimeEvent
 
@@ -44,6 +43,7 @@ MIN_BACKOFF_S = 0.05
 MAX_BACKOFF_S = 2.0
 PING_INTERVAL_S = 5.0
 PING_TIMEOUT_S = 10
+_LAST_OUTPUT_TIMEOUT_S = 5  # the report of a failure waits for it
 
 #: Signals by which people have a program do something other than end: HUP, USR1, USR2, CHLD, CONT, WINCH.
 _NOT_TO_END = frozenset({"1", "10", "12", "17", "18", "28"})
@@ -229,6 +229,16 @@ class EngineWatch:
         else:
             self._interrupted.pop(container_id, None)
         return container
+
+
+def with_last_output(api: DockerApi, container: Container) -> Container:
+    """The container with its last lines, if it failed and its log driver can be read; else as it is."""
+    if container.phase is not Phase.EXITED or not container.exit_code:
+        return container
+    with contextlib.suppress(EngineError), api.call(_LAST_OUTPUT_TIMEOUT_S) as client:
+        log = client.logs(container.id, tail=parse.LAST_LINES)
+        return replace(container, last_output=parse.last_lines(log))
+    return container
 
 
 def _ends(event: dict[str, Any]) -> bool:
