@@ -33,22 +33,18 @@ class LogRpcs(ContainerRpcs):
         read = (await anext(requests)).read
         container_id = self._container(read.log).id
         try:
-            async for frames in self._log(container_id, read):
-                yield ReadLogsResponse(chunk=LogChunk(log=read.log, frames=frames))
+            state = await self._started(container_id, wait=read.follow)
+            try:
+                async for frames in self._frames(container_id, read, is_terminal=state["Config"]["Tty"]):
+                    yield ReadLogsResponse(chunk=LogChunk(log=read.log, frames=frames))
+            except RefusedError as error:
+                if _UNREADABLE in str(error):
+                    raise _unreadable(state) from error
+                raise
+            if read.follow and (await self._inspect(container_id))["State"]["Running"]:
+                raise UnavailableError("Docker ended the log while the container runs; it may be restarting.")
         except NotFoundError as error:
             raise NotFoundError("Its container was removed, and its log with it.") from error
-
-    async def _log(self, container_id: str, read: LogRead) -> AsyncIterator[bytes]:
-        state = await self._started(container_id, wait=read.follow)
-        try:
-            async for frames in self._frames(container_id, read, is_terminal=state["Config"]["Tty"]):
-                yield frames
-        except RefusedError as error:
-            if _UNREADABLE in str(error):
-                raise _unreadable(state) from error
-            raise
-        if read.follow and (await self._inspect(container_id))["State"]["Running"]:
-            raise UnavailableError("Docker ended the log while the container runs; it may be restarting.")
 
     async def _inspect(self, container_id: str) -> Any:
         return await self._engine.get(f"/containers/{container_id}/json")

@@ -49,7 +49,11 @@ class Supply:
         try:
             await self._search(pull, trusts_workers=trusts_workers)
         finally:
-            await self._discard_unconfirmed()
+            for image_id in self._unconfirmed:
+                try:
+                    await self._images.discard(image_id, self._name)
+                except EngineError as error:
+                    log.info("unconfirmed copy stays until it is garbage", id=image_id, reason=str(error))
 
     async def _search(self, pull: Callable[[], Awaitable[None]], *, trusts_workers: bool) -> None:
         for searches_left in reversed(range(_SEARCHES)):
@@ -97,13 +101,6 @@ class Supply:
                 await self._images.fetch(found.id, found.sources, self._progress, is_trusted=False)
         except (EngineError, TimeoutError) as error:  # if the engine is down, the pull tells
             log.info("unconfirmed copy not loaded", image=self._name, reason=str(error) or "it takes too long")
-
-    async def _discard_unconfirmed(self) -> None:
-        for image_id in self._unconfirmed:
-            try:
-                await self._images.discard(image_id, self._name)
-            except EngineError as error:
-                log.info("unconfirmed copy stays until it is garbage", id=image_id, reason=str(error))
 
     @asynccontextmanager
     async def _found(self, *, everywhere: bool) -> AsyncIterator[FindImageResponse]:

@@ -31,11 +31,6 @@ from swarm_worker.node.lifecycle import NodeLifecycle
 
 R = TypeVar("R")
 
-_CODES: tuple[tuple[type[WorkerError], grpc.StatusCode], ...] = (
-    (JoinError, grpc.StatusCode.INVALID_ARGUMENT),
-    (WorkerError, grpc.StatusCode.FAILED_PRECONDITION),
-)
-
 log = structlog.get_logger(__name__)
 
 
@@ -81,7 +76,12 @@ async def _answer(work: Awaitable[R], context: Any) -> R:
         return await work
     except (WorkerError, OSError) as error:
         log.warning("request refused", reason=str(error))
-        code = next((code for kind, code in _CODES if isinstance(error, kind)), grpc.StatusCode.INTERNAL)
+        if isinstance(error, JoinError):
+            code = grpc.StatusCode.INVALID_ARGUMENT
+        elif isinstance(error, WorkerError):
+            code = grpc.StatusCode.FAILED_PRECONDITION
+        else:
+            code = grpc.StatusCode.INTERNAL
         await context.abort(code, str(error))
         raise
 

@@ -117,28 +117,25 @@ class NodeServices:
     async def run(self) -> None:
         """Run the services until cancelled. Containers and the manager keep running."""
         try:
-            await self._run()
+            async with self._group:
+                self._match_role()
+                for command in self._config.commands_dir.glob("*"):  # their users were the last worker's
+                    self._spawn(hang_up(command))
+                for note in self._config.restores_dir.glob("*"):  # likewise
+                    from swarm_worker.volumes.staging import clear_noted  # most nodes never need it
+
+                    self._spawn(asyncio.to_thread(clear_noted, note))
+                self._group.create_task(self.agent.run(), name="agent")
+                self._group.create_task(self._certificates.run(), name="certificates")
+                self._group.create_task(self._images.collect_garbage(), name="images")
+                self._session_task = self._group.create_task(self.session.run(), name="session")
+                if endpoint := metrics_endpoint(self._config):
+                    from swarm_worker.node.metrics import serve  # most nodes do without, and it takes 10 MB
+
+                    serving = serve(endpoint, self._config, self.agent, self.session)
+                    self._group.create_task(serving, name="metrics")
         finally:
             await self._tunnels.close()
-
-    async def _run(self) -> None:
-        async with self._group:
-            self._match_role()
-            for command in self._config.commands_dir.glob("*"):  # their users were connected to the worker before
-                self._spawn(hang_up(command))
-            for note in self._config.restores_dir.glob("*"):  # likewise
-                from swarm_worker.volumes.staging import clear_noted  # most nodes never need it
-
-                self._spawn(asyncio.to_thread(clear_noted, note))
-            self._group.create_task(self.agent.run(), name="agent")
-            self._group.create_task(self._certificates.run(), name="certificates")
-            self._group.create_task(self._images.collect_garbage(), name="images")
-            self._session_task = self._group.create_task(self.session.run(), name="session")
-            if endpoint := metrics_endpoint(self._config):
-                from swarm_worker.node.metrics import serve  # most nodes do without, and it takes 10 MB
-
-                serving = serve(endpoint, self._config, self.agent, self.session)
-                self._group.create_task(serving, name="metrics")
 
     async def _answer(self, rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         """This node's answers to an RPC that came through a tunnel."""

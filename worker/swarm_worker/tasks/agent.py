@@ -127,10 +127,15 @@ class Agent:
     async def run(self) -> None:
         """Work until cancelled. Containers keep running afterwards."""
         loop = asyncio.get_running_loop()
+
+        def from_thread(event: RuntimeEvent) -> None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed: the daemon is ending
+                loop.call_soon_threadsafe(self._on_runtime, event)
+
         self.assignments.restore(self._assignments_file.load())
         self._post_assignments(repeat=False)
         self._reconciler.trigger()
-        self._runtime.watch(lambda event: _call_from_thread(loop, self._on_runtime, event))
+        self._runtime.watch(from_thread)
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._reconciler.run(), name="networks")
@@ -369,13 +374,6 @@ class Agent:
             if record:
                 item.task.status.CopyFrom(record.status())
         return message
-
-
-def _call_from_thread(
-    loop: asyncio.AbstractEventLoop, handler: Callable[[RuntimeEvent], None], event: RuntimeEvent
-) -> None:
-    with contextlib.suppress(RuntimeError):  # the loop is closed: the daemon is ending
-        loop.call_soon_threadsafe(handler, event)
 
 
 def _is_about_the_same(disk: Disk, reported: Disk) -> bool:

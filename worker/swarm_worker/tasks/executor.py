@@ -287,7 +287,7 @@ class TaskExecutor:
             self._post(PullAdvanced(task_id, is_complete=True))
 
     async def _run_in(self, pool: ThreadPoolExecutor, function: Callable[..., T], *args: object) -> T:
-        return await asyncio.get_running_loop().run_in_executor(pool, functools.partial(function, *args))
+        return await asyncio.get_running_loop().run_in_executor(pool, function, *args)
 
 
 def _expand_templates(task: Task, values: Values) -> Task:

@@ -54,9 +54,18 @@ class Query:
 def parse(packet: bytes) -> Query:
     """Read a query. Raises MalformedPacketError."""
     try:
-        return _parse(packet)
+        identity, flags, questions, answers, authorities, additionals = _HEADER.unpack_from(packet)
+        if flags & _RESPONSE or questions != 1:
+            raise MalformedPacketError("not a query with one question")
+        labels, end = _labels(packet, _HEADER.size)
+        qtype, qclass = _TYPE_CLASS.unpack_from(packet, end)
+        end += _TYPE_CLASS.size
+        question = packet[_HEADER.size : end]
+        size = _edns_size(packet, end, answers + authorities + additionals)
+        name = b".".join(labels).decode("ascii").lower()
     except (struct.error, IndexError, UnicodeDecodeError) as error:
         raise MalformedPacketError(str(error)) from error
+    return Query(identity, flags, name, qtype, qclass, question, size, (flags & _OPCODE) >> 11, packet)
 
 
 def question(name: str, qtype: int) -> Query:
@@ -66,19 +75,6 @@ def question(name: str, qtype: int) -> Query:
         return parse(header + _encoded(name.rstrip(".")) + _TYPE_CLASS.pack(qtype, _IN))
     except ValueError as error:
         raise MalformedPacketError(str(error)) from error
-
-
-def _parse(packet: bytes) -> Query:
-    identity, flags, questions, answers, authorities, additionals = _HEADER.unpack_from(packet)
-    if flags & _RESPONSE or questions != 1:
-        raise MalformedPacketError("not a query with one question")
-    labels, end = _labels(packet, _HEADER.size)
-    qtype, qclass = _TYPE_CLASS.unpack_from(packet, end)
-    end += _TYPE_CLASS.size
-    question = packet[_HEADER.size : end]
-    size = _edns_size(packet, end, answers + authorities + additionals)
-    name = b".".join(labels).decode("ascii").lower()
-    return Query(identity, flags, name, qtype, qclass, question, size, (flags & _OPCODE) >> 11, packet)
 
 
 def _labels(packet: bytes, at: int) -> tuple[list[bytes], int]:
