@@ -1,6 +1,6 @@
 """The Python client of a Raftswarm cluster: synchronous, typed, and tolerant of failing managers.
 
-    from swarm_api.client import Client
+    from swarm_api.client.client import Client, replicated
 
     with Client.connect(context="prod") as client:
         service = client.services.create(replicated("web", "nginx:1", replicas=3))
