@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.ids import short_id
 from swarm_api.objects_pb2 import Service, UpdateStatus
-from swarm_api.spec.modes import is_job
+from swarm_api.spec.modes import is_job, is_stopped
 from swarm_api.types_pb2 import PortConfig, RestartPolicy
 
 from swarm_cli.render.runs import next_run
@@ -55,7 +55,7 @@ def replicas(service: Service, progress: ServiceProgress | None) -> Cell:
     if service.spec.HasField("schedule") and not progress.wanted:
         return Cell("scheduled")  # it has not run yet
     text, reached = f"{progress.running}/{progress.wanted}", progress.running
-    if service.spec.replicated.stopped_replicas and not progress.wanted:
+    if is_stopped(service.spec) and not progress.wanted:
         return Cell(f"{text} (stopped)", "yellow")
     if is_job(service.spec):
         text, reached = f"{text} ({progress.completed} completed)", progress.completed

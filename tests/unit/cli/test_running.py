@@ -22,6 +22,12 @@ def ids(cluster: ServedCluster) -> set[str]:
     return {task.id for task in cluster.running("web")}
 
 
+def test_a_stopped_global_service_is_listed_as_stopped(cluster: ServedCluster, swarm: Run) -> None:
+    swarm("service", "create", "--name", "web", "--mode", "global", "nginx:1")
+    swarm("service", "stop", "web")
+    assert swarm("service", "ls", "--format", "{{.Replicas}}").out == "0/0 (stopped)\n"
+
+
 def test_stop_and_start_return_to_the_number_of_tasks(web: ServedCluster, swarm: Run) -> None:
     assert swarm("service", "stop", "web").out == "web\n"
     assert not ids(web)
