@@ -10,14 +10,10 @@ from swarm_api.naming import node_name
 if TYPE_CHECKING:
     from swarm_api.client.client import Client
 
-    _ParamType = click.ParamType[str]
-else:
-    _ParamType = click.ParamType  # generic in new releases of click only
-
 _COMPLETION_BUDGET_S = 1.0  # completion must feel immediate
 
 
-class ObjectName(_ParamType):
+class ObjectName(click.ParamType[str]):
     """The name, the id or a unique prefix of the id of an object."""
 
     def __init__(self, kind: str, names: Callable[["Client"], Iterable[str]]) -> None:

@@ -1,14 +1,9 @@
 """The type of `--format`.  It imports little, because `swarm-cli --help` needs it."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from click.shell_completion import CompletionItem
-
-if TYPE_CHECKING:
-    _ParamType = click.ParamType[str]
-else:
-    _ParamType = click.ParamType  # generic in new releases of click only
 
 FORMATS = ("table", "json", "yaml")
 #: What others write, and what to write instead.
@@ -19,7 +14,7 @@ _OF_OTHERS = {
 }
 
 
-class _OutputFormat(_ParamType):
+class _OutputFormat(click.ParamType[str]):
     """`table`, `json`, `yaml`, a template, or `jsonpath=...`; kubectl's `name` is the template `{{.Name}}`."""
 
     name = "format"

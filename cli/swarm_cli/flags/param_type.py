@@ -3,17 +3,12 @@
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from swarm_api.syntax.csv_fields import split_pair
 from swarm_api.syntax.quantities import parse_duration, parse_duration_ns, parse_nano_cpus, parse_size
 from swarm_api.text.enums import choices
-
-if TYPE_CHECKING:
-    _ParamType = click.ParamType[Any]
-else:
-    _ParamType = click.ParamType  # generic in new releases of click only
 
 
 def enum_choice(enum: Any) -> "click.Choice[str]":
@@ -27,7 +22,7 @@ class Number(click.IntRange):
     name = "number"
 
 
-class ParamType(_ParamType):
+class ParamType(click.ParamType[Any]):
     """A click type made of a function that parses text; its ValueError becomes the usage error."""
 
     def __init__(self, name: str, parse: Callable[[str], Any]) -> None:
