@@ -4,7 +4,15 @@ import json
 from pathlib import Path
 
 import click
-from swarm_api.client.access import Context, contexts_folder, current_context, find_access, parse_addresses
+from swarm_api.client.access import (
+    CONTEXT_FILE,
+    Context,
+    Credentials,
+    contexts_folder,
+    current_context,
+    find_access,
+    parse_addresses,
+)
 from swarm_api.client.access import context as find_context
 from swarm_api.files.bounded_file import read_bounded
 
@@ -48,9 +56,7 @@ def create(name: str, user: str | None) -> None:
     session = current()
     issued = session.client.user_certificate(csr_pem, user or "", f"context {name}")
     addresses = parse_addresses(session.managers) or tuple(peer.address for peer in issued.managers)
-    contexts.store(
-        made, addresses, {"ca.crt": issued.ca_pem, "client.crt": issued.certificate_pem, "client.key": key_pem}
-    )
+    contexts.store(made, addresses, Credentials(issued.ca_pem, issued.certificate_pem, key_pem))
     echo(f"Context {name} created; use it with --context {name}, or 'swarm-cli context use {name}'.")
 
 
@@ -67,7 +73,7 @@ def list_() -> None:
     """List contexts; '*' marks the current one."""
     chosen = current_context()
     try:
-        folders = sorted(folder for folder in contexts_folder().iterdir() if (folder / "context.toml").is_file())
+        folders = sorted(folder for folder in contexts_folder().iterdir() if (folder / CONTEXT_FILE).is_file())
     except OSError:
         folders = []
     found = [find_context(folder.name) for folder in folders]
@@ -180,11 +186,11 @@ def import_(name: str, file: str) -> None:
     _refuse_existing(made)
     try:
         document = json.loads(read_bounded(file, _EXPORTED_BYTES))
-        files = {part: str(document[part]).encode() for part in contexts.FILES}
+        credentials = Credentials(*(str(document[part]).encode() for part in contexts.FILES))
         addresses = parse_addresses([str(address) for address in document["managers"]])
     except OSError as error:
         raise CliError(f"{file} cannot be read: {error.strerror}.") from error
     except (ValueError, KeyError, TypeError):
         raise CliError(f"{file} is not an exported context; 'swarm-cli context export NAME FILE' writes one.") from None
-    contexts.store(made, addresses, files)
+    contexts.store(made, addresses, credentials)
     echo(f"Context {name} created; use it with --context {name}, or 'swarm-cli context use {name}'.")

@@ -5,7 +5,7 @@ import sys
 
 import click
 from swarm_api.addresses import split_address
-from swarm_api.client.access import Context, parse_addresses
+from swarm_api.client.access import Context, Credentials, parse_addresses
 from swarm_api.client.access import context as find_context
 from swarm_api.ids import base36
 from swarm_api.security.join_token import DIGEST_DIGITS
@@ -45,7 +45,7 @@ def login(address: str, user: str | None, name: str | None, ca_digest: str | Non
     key_pem = known[2] if known else new_key()
     issued = log_in(address, ca_pem, user, read_password(from_stdin=password_stdin), key_pem)
     addresses = tuple(dict.fromkeys([address, *(peer.address for peer in issued.managers)]))
-    store(chosen, addresses, {"ca.crt": issued.ca_pem, "client.crt": issued.certificate_pem, "client.key": key_pem})
+    store(chosen, addresses, Credentials(issued.ca_pem, issued.certificate_pem, key_pem))
     echo(f"Logged in for a day as {user}; use --context {chosen.name}, or 'swarm-cli context use {chosen.name}'.")
 
 

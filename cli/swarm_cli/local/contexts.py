@@ -2,24 +2,31 @@
 
 import json
 import shutil
+from dataclasses import astuple
 
-from swarm_api.client.access import Context, contexts_folder, current_context
+from swarm_api.client.access import (
+    CONTEXT_FILE,
+    Context,
+    Credentials,
+    current_context,
+    current_context_file,
+)
 
 from swarm_cli.errors import CliError
 
-FILES = ("ca.crt", "client.crt", "client.key")
+FILES = ("ca.crt", "client.crt", "client.key")  # in the order of the fields of Credentials
 
 
-def store(made: Context, addresses: tuple[str, ...], files: dict[str, bytes]) -> None:
+def store(made: Context, addresses: tuple[str, ...], credentials: Credentials) -> None:
     """Write a context's folder, 0700, its files 0600; of one that exists, replace the files."""
     from swarm_api.files.atomic_file import write_private
 
     is_new = not made.folder.exists()
     try:
         made.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for name in FILES:
-            write_private(made.folder / name, files[name])
-        write_private(made.folder / "context.toml", f"managers = {json.dumps(list(addresses))}\n".encode())
+        for name, pem in zip(FILES, astuple(credentials), strict=True):
+            write_private(made.folder / name, pem)
+        write_private(made.folder / CONTEXT_FILE, f"managers = {json.dumps(list(addresses))}\n".encode())
     except OSError as error:
         if is_new:
             shutil.rmtree(made.folder, ignore_errors=True)
@@ -28,7 +35,7 @@ def store(made: Context, addresses: tuple[str, ...], files: dict[str, bytes]) ->
 
 def choose(chosen: Context | None) -> None:
     """Set the current context, or unset it."""
-    marker = contexts_folder().parent / "current-context"
+    marker = current_context_file()
     if chosen is None:
         marker.unlink(missing_ok=True)
     else:

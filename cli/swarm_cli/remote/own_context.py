@@ -40,8 +40,7 @@ def write_context(inventory: Inventory, manager: RemoteManager) -> None:
                 break
         else:
             addresses += candidates
-    files = {"ca.crt": credentials.ca_pem, "client.crt": credentials.certificate_pem, "client.key": credentials.key_pem}
-    store(inventory.context, parse_addresses(addresses), files)
+    store(inventory.context, parse_addresses(addresses), credentials)
     if ProbeOutcome.NOT_YET_VALID in outcomes:
         warn("This machine's clock is behind the cluster's, so the context does not work yet: set the clock.")
     elif ProbeOutcome.ANSWERS not in outcomes:

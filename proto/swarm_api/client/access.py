@@ -30,6 +30,7 @@ from swarm_api.text.similar_names import did_you_mean
 CONTEXT_VARIABLE = "SWARM_CONTEXT"
 MANAGERS_VARIABLE = "SWARM_MANAGERS"
 TOKEN_VARIABLE = "SWARM_TOKEN"  # noqa: S105 - its name, not a token
+CONTEXT_FILE = "context.toml"
 _CONTEXT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 
 
@@ -73,7 +74,7 @@ class Context:
     @property
     def managers(self) -> tuple[str, ...]:
         """The addresses in context.toml; AccessError when it cannot be read."""
-        path = self.folder / "context.toml"
+        path = self.folder / CONTEXT_FILE
         try:
             managers = tomllib.loads(path.read_text()).get("managers", [])
         except FileNotFoundError:
@@ -88,7 +89,7 @@ class Context:
 
     def exists(self) -> bool:
         """Whether it was created."""
-        return (self.folder / "context.toml").exists()
+        return (self.folder / CONTEXT_FILE).exists()
 
     def credentials(self) -> Credentials:
         """The certificates in the folder; AccessError when one is missing."""
@@ -116,10 +117,15 @@ def context(name: str, environ: Mapping[str, str] = os.environ) -> Context:
     return Context(name, contexts_folder(environ) / name)
 
 
+def current_context_file(environ: Mapping[str, str] = os.environ) -> Path:
+    """The file that names the current context."""
+    return contexts_folder(environ).parent / "current-context"
+
+
 def current_context(environ: Mapping[str, str] = os.environ) -> str | None:
     """The name of the current context; None when none is set."""
     try:
-        return (contexts_folder(environ).parent / "current-context").read_text().strip() or None
+        return current_context_file(environ).read_text().strip() or None
     except OSError:
         return None
 
