@@ -3,12 +3,11 @@
 from collections.abc import Collection
 
 import click
-from swarm_api.client.resources import make_filter
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import Project
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, StackChange
 from swarm_api.kinds import name_of
-from swarm_api.naming import STACK_LABEL, name_in_stack
+from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import ObjectKind
 
 from swarm_cli.actions.build_images import Builder
@@ -64,7 +63,7 @@ def _make_absent_dependencies_optional(session: Session, request: DeployStackReq
     left_out = [one for spec in request.services for one in spec.depends_on if one.service not in requested]
     if not left_out:
         return
-    members = session.client.services.list(make_filter(labels={STACK_LABEL: request.name}))
+    members = session.client.services.of_stack(request.name)
     deployed = {name_of(one) for one in members if not one.pending_delete}
     for dependency in left_out:
         dependency.optional |= dependency.service not in deployed

@@ -2,14 +2,12 @@
 
 from pathlib import Path
 
-from swarm_api.client.resources import make_filter
 from swarm_api.compose.convert import Conversion
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.paths import is_remote
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.images.image_names import local_name, make_pin, pinned_digest
 from swarm_api.kinds import name_of
-from swarm_api.naming import STACK_LABEL
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 
 from swarm_cli.actions.build_images import Builder, build_all
@@ -21,7 +19,7 @@ from swarm_cli.session import Session
 def provide_images(session: Session, conversion: Conversion, builder: Builder, *, build: bool | None) -> None:
     """Pin the services of the request.  `build`: whether images are built; None: those that are found nowhere."""
     request, pins = conversion.request, Pins(session)
-    listed = session.client.services.list(make_filter(labels={STACK_LABEL: request.name}))
+    listed = session.client.services.of_stack(request.name)
     deployed = {name_of(one): one.spec.task.container for one in listed if not one.pending_delete}
     specs = {spec.annotations.name: spec for spec in request.services}
     for name, spec in specs.items():

@@ -3,13 +3,12 @@
 from collections.abc import Mapping
 
 from swarm_api.client.errors import NoManagerError, PreconditionError
-from swarm_api.client.resources import make_filter
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import built_image
 from swarm_api.images.image_names import local_name, pinned_name
 from swarm_api.images_pb2 import ImageOnNode
 from swarm_api.kinds import name_of
-from swarm_api.naming import STACK_LABEL, name_in_stack, node_name
+from swarm_api.naming import name_in_stack, node_name
 
 from swarm_cli.actions.pin_images import Pins
 from swarm_cli.local import docker
@@ -19,7 +18,7 @@ from swarm_cli.session import Session
 
 def pinned_images(session: Session, stack: str) -> dict[str, str]:
     """What nodes call the images of a stack's services, by service."""
-    services = session.client.services.list(make_filter(labels={STACK_LABEL: stack}))
+    services = session.client.services.of_stack(stack)
     return {name_of(one): local_name(one.spec.task.container) for one in services if one.spec.task.container.image_pin}
 
 

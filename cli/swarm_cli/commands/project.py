@@ -409,7 +409,7 @@ def down(
     has_file = bool(project.files or not project.name)
     loaded = project.load(services) if has_file or rmi else None
     stack = loaded.name if loaded else project.stack()
-    members = current().client.services.list(make_filter(labels={STACK_LABEL: stack}))
+    members = current().client.services.of_stack(stack)
     deployed = {name_of(one): one.spec for one in members if not one.pending_delete}
     orphans = _orphans(loaded, deployed) if loaded and has_file else set()
     keep = (

@@ -4,7 +4,6 @@ from collections.abc import Container
 from typing import Any
 
 import click
-from swarm_api.client.resources import make_filter
 from swarm_api.compose.canonical import canonical
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import Project, sanitized
@@ -199,7 +198,7 @@ def ps(name: str, **options: Any) -> None:
 
 def stack_services(name: str) -> list[Service]:
     """The services of a stack; CliError when there is no such stack."""
-    found = current().client.services.list(make_filter(labels={STACK_LABEL: name}))
+    found = current().client.services.of_stack(name)
     if not found:
         raise _unknown_stack(name)
     return found

@@ -36,7 +36,7 @@ def build_image(
         yield BuildImageRequest(context=b"")
         yield from (BuildImageRequest(agent_answer=answer) for answer in iter(agent_answers.get, None))
 
-    call: Any = BuildsStub(connection.channel(connection.current())).BuildImage(requests())
+    call: Any = BuildsStub(connection.current_channel()).BuildImage(requests())
     try:
         for answer in answers_of(call):
             if answer.HasField("agent_request"):

@@ -220,6 +220,10 @@ class ManagerConnection:
             self._preferred = self._reachable(time.monotonic() + _PROBE_TIMEOUT_S)
         return self._preferred
 
+    def current_channel(self) -> grpc.Channel:
+        """The channel for a stream."""
+        return self.channel(self.current())
+
     def failed(self, index: int) -> None:
         """Stop preferring this endpoint, and reconnect next time."""
         self._stubs.pop(index, None)

@@ -324,7 +324,7 @@ class Client:
         from swarm_api.doctor_pb2_grpc import DoctorStub
 
         self.nodes.list()  # finds a manager that answers, or says why none does
-        stub = DoctorStub(self.connection.channel(self.connection.current()))
+        stub = DoctorStub(self.connection.current_channel())
         return answers_of(stub.CheckNodes(CheckNodesRequest(nodes=nodes)))
 
     def audit(

@@ -151,7 +151,7 @@ class Containers:
                 raise
 
         try:
-            self._connection.channel(self._connection.current()).stream_unary(_PUT_ARCHIVE, None, None)(requests())
+            self._connection.current_channel().stream_unary(_PUT_ARCHIVE, None, None)(requests())
         except grpc.RpcError as error:
             raise (raised[0] if raised else broken_stream(error)) from None
 
@@ -160,4 +160,4 @@ class Containers:
 
     def _stream(self, method: Callable[[Any], Any], requests: Iterator[Message] | Message) -> Generator[Any]:
         """The answers to a request or a stream of them, from the manager that answered last."""
-        yield from answers_of(method(ContainersStub(self._connection.channel(self._connection.current())))(requests))
+        yield from answers_of(method(ContainersStub(self._connection.current_channel()))(requests))

@@ -14,8 +14,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Self
 
-from google.protobuf.timestamp_pb2 import Timestamp
-
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import ClientError, NotConvergedError, NotFoundError, TasksFailedError, UpdateStoppedError
 from swarm_api.client.watch import Watch
@@ -114,20 +112,21 @@ def _restarted_at_s(service: Service, current: Sequence[Task], tasks: Sequence[T
     failed = (task for task in tasks if task.status.state == TaskState.TASK_STATE_FAILED)
     crashed = {task.id for task in failed if is_current(service, task)}
     running = (task for task in current if task.status.state == TaskState.TASK_STATE_RUNNING)
-    return max((_ns(task.status.timestamp) / 1e9 for task in running if task.replaces in crashed), default=0.0)
+    return max(
+        (task.status.timestamp.ToNanoseconds() / 1e9 for task in running if task.replaces in crashed), default=0.0
+    )
 
 
 def is_current(service: Service, task: Task) -> bool:
     """Whether the task has the service's current spec, or one with an identical container, and is not restarted."""
-    if service.HasField("restart_asked_at") and _ns(task.meta.created_at) < _ns(service.restart_asked_at):
+    if (
+        service.HasField("restart_asked_at")
+        and task.meta.created_at.ToNanoseconds() < service.restart_asked_at.ToNanoseconds()
+    ):
         return False
     if task.spec_version.index == service.spec_version.index:
         return True
     return container_fields(task.spec) == container_fields(service.spec.task)
-
-
-def _ns(moment: Timestamp) -> int:
-    return moment.seconds * 10**9 + moment.nanos
 
 
 def _wanted(service: Service, progress: ServiceProgress | None, current: Sequence[Task]) -> int:

@@ -69,4 +69,4 @@ class Images:
         self._connection.call_on(lambda channel: ImagesStub(channel).RemoveImage, request)
 
     def _stub(self) -> ImagesStub:
-        return ImagesStub(self._connection.channel(self._connection.current()))
+        return ImagesStub(self._connection.current_channel())

@@ -34,6 +34,6 @@ class Registries:
         """One attempt without a deadline: a transfer may take minutes, and the node gives up when it stalls."""
         self._connection.refuse_new_feature(request)
         try:
-            return getattr(RegistriesStub(self._connection.channel(self._connection.current())), method)(request)
+            return getattr(RegistriesStub(self._connection.current_channel()), method)(request)
         except grpc.RpcError as error:
             raise broken_stream(error) from None

@@ -15,7 +15,8 @@ from swarm_api import control_pb2 as api
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import ConflictError
 from swarm_api.ids import new_id
-from swarm_api.kinds import CONFIG, GROUP, NETWORK, ROLE, SECRET, USER, Kind, O
+from swarm_api.kinds import CONFIG, GROUP, NETWORK, ROLE, SECRET, SERVICE, USER, Kind, O
+from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Config, Group, Network, Node, Role, Secret, Service, Task, User
 from swarm_api.spec import modes
 from swarm_api.specs_pb2 import (
@@ -110,7 +111,7 @@ class Collection(_Resource, Generic[O, S]):
         return self._object(self._call(f"Create{self._name}", request))
 
     def remove(self, name: str) -> str:
-        """Remove an object that no service uses; returns its id."""
+        """Remove an unused object, or a service with its tasks; returns its id."""
         response: api.RemoveResponse = self._call(
             f"Remove{self._name}", api.RemoveRequest(id=name, request_id=new_id())
         )
@@ -132,30 +133,22 @@ def _duration(seconds: int | None) -> Duration | None:
     return None if seconds is None else Duration(seconds=seconds)
 
 
-class Services(_Resource):
+class Services(Collection[Service, ServiceSpec]):
     """Requests for services."""
 
-    def list(self, filter: api.Filter | None = None) -> Listing[Service]:  # noqa: A002 - the field's name in the API
-        """All services, or those that match."""
-        response = self.list_with_progress(filter)
-        return Listing(response.services, response.version)
+    _kind = SERVICE
+
+    def of_stack(self, stack: str) -> Listing[Service]:
+        """The services of a stack, including those that are being removed."""
+        return self.list(make_filter(labels={STACK_LABEL: stack}))
 
     def list_with_progress(self, filter: api.Filter | None = None) -> api.ListServicesResponse:  # noqa: A002
         """The services, and their progress by service id."""
         return self._connection.call(lambda stub: stub.ListServices, api.ListRequest(filter=filter))
 
-    def get(self, name: str) -> Service:
-        """A service; NotFoundError when it does not exist."""
-        return self.get_with_progress(name).service
-
     def get_with_progress(self, name: str) -> api.GetServiceResponse:
         """A service and its progress."""
         return self._connection.call(lambda stub: stub.GetService, api.GetRequest(id=name))
-
-    def create(self, spec: ServiceSpec) -> Service:
-        """Create a service; AlreadyExistsError when the name is taken."""
-        request = api.CreateServiceRequest(spec=spec, request_id=new_id())
-        return self._connection.call(lambda stub: stub.CreateService, request).service
 
     def update(
         self, service: Service, spec: ServiceSpec, *, canary: Share | None = None, grace_s: int | None = None
@@ -279,11 +272,6 @@ class Services(_Resource):
         )
         return self._connection.call(lambda stub: stub.UpdateService, request).service
 
-    def remove(self, name: str) -> str:
-        """Remove a service and its tasks; returns its id."""
-        request = api.RemoveRequest(id=name, request_id=new_id())
-        return self._connection.call(lambda stub: stub.RemoveService, request).id
-
 
 class Rebalancing(_Resource):
     """Rebalancing of tasks across the nodes."""
@@ -369,9 +357,8 @@ class Tasks(_Resource):
 
 
 def _reading_order(task: Task) -> tuple[str, int, str, int]:
-    created = task.meta.created_at
     place = "" if task.slot else task.node_id
-    return (task.service_annotations.name, task.slot, place, -(created.seconds * 10**9 + created.nanos))
+    return (task.service_annotations.name, task.slot, place, -task.meta.created_at.ToNanoseconds())
 
 
 class Networks(Collection[Network, NetworkSpec]):

@@ -78,4 +78,4 @@ class Volumes(Collection[Volume, VolumeSpec]):
             raise (raised[0] if raised else broken_stream(error)) from None
 
     def _stub(self) -> VolumesStub:
-        return VolumesStub(self._connection.channel(self._connection.current()))
+        return VolumesStub(self._connection.current_channel())
