@@ -34,6 +34,8 @@ STOP_GRACE_PERIOD_S = 10.0  # Docker's
 MAX_STOP_TIMEOUT_S = 24 * 3600
 UPDATE_MONITOR_S = 5.0  # SwarmKit's
 
+SECRETS_FOLDER = "/run/secrets/"  # in a container
+
 ADDRESS_POOLS = ("10.128.0.0/11",)
 SUBNET_PREFIX_LENGTH = 24
 ENGINE_SLICE_PREFIX_LENGTH = 30  # the first addresses of a subnet, which are left to the engines

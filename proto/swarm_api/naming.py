@@ -15,6 +15,8 @@ ROLE_RAFT = "swarm-raft"  # a manager on the links between managers' Raft ports,
 MANAGER_SERVER_NAME = "swarm-manager"  # in the certificate of every manager's API port: clients check this name
 NODE_SERVER_NAME = "swarm-node"  # in the certificate of every node: readers of its metrics check this name
 
+LOCAL_VOLUME_DRIVERS = ("", "local")  # both name the engine's own driver
+
 STACK_LABEL = "com.docker.stack.namespace"
 TASK_ID_LABEL = "swarm.task.id"
 BUILDER_LABEL = "swarm.builder"  # if nodes have it with the value "true", only they build images

@@ -3,6 +3,7 @@
 A task's states are SwarmKit's; they only move forward (types.proto, TaskState).
 """
 
+from swarm_api.naming import LOCAL_VOLUME_DRIVERS
 from swarm_api.objects_pb2 import Node, Task, TaskStatus, Volume, VolumeMove
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY, TaskState
@@ -108,4 +109,4 @@ def is_moving(volume: Volume) -> bool:
 
 def has_options(volume: Volume) -> bool:
     """Whether the volume was created with a driver or options, and so is not a plain folder of an engine."""
-    return volume.spec.driver not in ("", "local") or bool(volume.spec.driver_opts)
+    return volume.spec.driver not in LOCAL_VOLUME_DRIVERS or bool(volume.spec.driver_opts)

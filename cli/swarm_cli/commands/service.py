@@ -5,6 +5,7 @@ from typing import Any
 import click
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.objects_pb2 import UpdateStatus
+from swarm_api.spec.modes import MODES
 from swarm_api.spec.network_modes import is_network
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 from swarm_api.types_pb2 import Share
@@ -39,8 +40,6 @@ from swarm_cli.render.runs import run_table
 from swarm_cli.render.services import mode_name, service_table
 from swarm_cli.session import current
 
-_MODES = ("replicated", "global", "replicated-job", "global-job", "cron")
-
 _PORT = "[PORT:]TARGET[/PROTO]"
 _PUBLISH_HELP = (
     "Publish a port or a range, such as 8000-8005:80. Long form: published=8080,target=80, with mode=host, "
@@ -61,7 +60,7 @@ def service() -> None:
 @click.argument("image")
 @click.argument("args", nargs=-1, metavar="[COMMAND] [ARG]...")
 @click.option("--name", metavar="NAME", help="Service name. Default: the image's name.")
-@click.option("--mode", type=click.Choice(flags.MODES), default="replicated", show_default=True, help="Service mode.")
+@click.option("--mode", type=click.Choice(MODES), default="replicated", show_default=True, help="Service mode.")
 @click.option("--publish", "-p", "publish_add", multiple=True, type=flags.PUBLISH, metavar=_PORT, help=_PUBLISH_HELP)
 @click.option("--env", "-e", "env_add", multiple=True, metavar="NAME=VALUE", help="Set an environment variable.")
 @click.option(
@@ -132,7 +131,7 @@ def _apply(spec: ServiceSpec, given: dict[str, Any]) -> None:
 @list_options("id", "name", "label", "mode")
 def list_(filters: dict[str, list[str]]) -> None:
     """List services."""
-    check_filter(filters, "mode", _MODES)
+    check_filter(filters, "mode", (*MODES, "cron"))
     session = current()
     listed = session.client.services.list_with_progress(object_filter(filters))
     if modes := filters.get("mode"):

@@ -11,7 +11,7 @@ from swarm_api.client.errors import DeniedError, StreamBrokenError
 from swarm_api.client.resources import make_filter
 from swarm_api.control_pb2 import ListVolumesResponse
 from swarm_api.kinds import name_of
-from swarm_api.naming import node_name
+from swarm_api.naming import LOCAL_VOLUME_DRIVERS, node_name
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.types_pb2 import Annotations
 from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest
@@ -64,7 +64,7 @@ def create(name: str, driver: str, opt: _Pairs, label: _Pairs) -> None:
     client = current().client
     echo(name_of(client.volumes.create(spec)))
     with suppress(DeniedError):  # not every user may list nodes
-        nodes = client.nodes.list() if driver not in ("", "local") else []
+        nodes = client.nodes.list() if driver not in LOCAL_VOLUME_DRIVERS else []
         plugins = {plugin.removesuffix(":latest") for node in nodes for plugin in node.description.engine.plugins}
         if nodes and f"Volume/{driver.removesuffix(':latest')}" not in plugins:
             warn(f"No node reports the driver {driver}; tasks that mount the volume fail until it is installed.")

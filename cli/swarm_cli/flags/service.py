@@ -24,7 +24,6 @@ from swarm_cli.flags.schedule import schedule_options
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
-MODES = ("replicated", "global", "replicated-job", "global-job")
 STRATEGIES = ("spread", "binpack", "random")
 
 SHARE = ParamType("share", parse_share)

@@ -15,13 +15,14 @@ from swarm_api.compose.convert_networks import used_networks
 from swarm_api.compose.convert_service import device_of, environment, labels_of, long_ports
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, names_of
-from swarm_api.compose.paths import SECRETS_FOLDER, absolute, additional_context, build_context
+from swarm_api.compose.paths import absolute, additional_context, build_context
 from swarm_api.compose.reader import Octal
 from swarm_api.compose.section import Section, Warnings, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies, named_volumes
 from swarm_api.compose.variables import filled
 from swarm_api.compose.volumes import Volume, long_volumes
 from swarm_api.compose.words import words
+from swarm_api.defaults import SECRETS_FOLDER
 from swarm_api.syntax.quantities import parse_duration_ns, parse_mode, parse_size
 
 _SECTIONS = ("networks", "volumes", "secrets", "configs")

@@ -6,6 +6,7 @@ from typing import Any
 from swarm_api.compose.section import Section, scalar_text, texts, texts_by_key
 from swarm_api.spec.affinities import affinity_from_text
 from swarm_api.spec.crontab import parse_crontab
+from swarm_api.spec.modes import MODES
 from swarm_api.specs_pb2 import CronSchedule, DeviceRequest, Placement, ServiceSpec, SpreadPreference, TaskSpec
 from swarm_api.syntax.placement import parse_platform
 from swarm_api.syntax.quantities import parse_duration, parse_nano_cpus, parse_share, parse_size, parse_whole
@@ -14,7 +15,6 @@ from swarm_api.text.enums import parse_choice
 from swarm_api.types_pb2 import EndpointSpec, Resources, RestartPolicy, UpdateConfig
 
 _CPU_PERIOD_US = 100_000  # the kernel's default
-_MODES = ("replicated", "global", "replicated-job", "global-job")
 
 
 def apply_deploy(spec: ServiceSpec, service: Section) -> None:
@@ -47,8 +47,8 @@ def _choice(enum: Any, what: str) -> Callable[[Any], Any]:
 
 def _mode(spec: ServiceSpec, service: Section, deploy: Section) -> None:
     mode = str(deploy.take("mode", "replicated"))
-    if mode not in _MODES:
-        raise deploy.error(f"{mode!r} is not a valid mode; use {', '.join(_MODES)}", (*deploy.position, "mode"))
+    if mode not in MODES:
+        raise deploy.error(f"{mode!r} is not a valid mode; use {', '.join(MODES)}", (*deploy.position, "mode"))
     replicas = deploy.parse("replicas", lambda value: parse_whole(str(value), "number of replicas"))
     scale = service.parse("scale", lambda value: parse_whole(str(value), "number of replicas"))
     if replicas is not None and scale is not None and replicas != scale:

@@ -6,8 +6,9 @@ from typing import Any
 from swarm_api import defaults
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
-from swarm_api.compose.paths import SECRETS_FOLDER, with_home
+from swarm_api.compose.paths import with_home
 from swarm_api.compose.section import Section, texts_by_key
+from swarm_api.defaults import SECRETS_FOLDER
 from swarm_api.files.bounded_file import read_bounded
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 from swarm_api.syntax.quantities import parse_mode

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from swarm_api.compose.paths import SECRETS_FOLDER
 from swarm_api.compose.reader import Override, Position, Reset, without_tags
 from swarm_api.compose.section import host_entries
+from swarm_api.defaults import SECRETS_FOLDER
 
 _COMMANDS = frozenset({"command", "entrypoint"})
 _REPLACED = _COMMANDS | {"test"}

@@ -3,8 +3,6 @@
 import os
 from pathlib import Path
 
-SECRETS_FOLDER = "/run/secrets/"  # in a container
-
 
 def with_home(path: object) -> str:
     """The path with `~` or `~USER` replaced; as in a shell, that of an unknown user stays."""

@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Iterable
 
 from swarm_api.defaults import CONFIG_FILE, RUN_DIR, STATE_DIR
+from swarm_api.naming import LOCAL_VOLUME_DRIVERS
 from swarm_api.types_pb2 import Mount
 
 #: Makes the run directory's name that of the folder with the pinned binds of restricted tasks.
@@ -105,6 +106,6 @@ def _is_out_of_bounds(path: str) -> bool:
 
 def _local_options(mount: Mount) -> dict[str, str]:
     """The options of a volume that the engine mounts itself: those of mount(8)."""
-    if mount.type != Mount.TYPE_VOLUME or mount.volume_driver not in ("", "local"):
+    if mount.type != Mount.TYPE_VOLUME or mount.volume_driver not in LOCAL_VOLUME_DRIVERS:
         return {}
     return {name.lower(): value for name, value in mount.volume_driver_opts.items()}

@@ -2,6 +2,8 @@
 
 from swarm_api.specs_pb2 import ServiceSpec
 
+MODES = ("replicated", "global", "replicated-job", "global-job")
+
 
 def is_job(spec: ServiceSpec) -> bool:
     """Whether the service's tasks run to completion."""

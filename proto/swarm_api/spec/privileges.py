@@ -7,6 +7,7 @@ people who are not to have power over nodes at all.  `privileged` refuses nothin
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
+from swarm_api.naming import LOCAL_VOLUME_DRIVERS
 from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.specs_pb2 import ContainerSpec, PrivilegePolicy, TaskSpec
 
@@ -69,7 +70,9 @@ def _settings_of_node(task: TaskSpec) -> Iterator[str]:
     if spec.runtime not in _RESTRICTED_RUNTIMES:
         yield f"runtime {spec.runtime}"
     for mount in spec.mounts:
-        if mount.volume_driver not in ("", "local") and mount.volume_driver_opts:  # they may name a folder of the node
+        if (
+            mount.volume_driver not in LOCAL_VOLUME_DRIVERS and mount.volume_driver_opts
+        ):  # they may name a folder of the node
             yield f"volumes {mount.source} with options for the driver {mount.volume_driver}"
     if spec.cgroup_parent:
         yield f"cgroup_parent {spec.cgroup_parent}"

@@ -27,7 +27,7 @@ from swarm_api.defaults import (
     MAX_SECRET_SIZE_BYTES,
 )
 from swarm_api.images.image_names import is_registry
-from swarm_api.naming import MAX_NAME_LENGTH, STACK_LABEL, name_error
+from swarm_api.naming import LOCAL_VOLUME_DRIVERS, MAX_NAME_LENGTH, STACK_LABEL, name_error
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.spec.message_checks import fields_with_nul
@@ -366,7 +366,7 @@ def _volume(spec: VolumeSpec) -> Iterator[str]:
     options = set(spec.driver_opts)
     if any("{{" in value for value in spec.driver_opts.values()):
         yield "driver_opts has a template; only the options in a service's mount may have one."
-    if spec.driver in ("", "local"):
+    if spec.driver in LOCAL_VOLUME_DRIVERS:
         for unknown in sorted(options - {"type", "device", "o", "size"}):
             yield f"The driver local has no option {unknown[:MAX_NAME_LENGTH]!r}; it has type, device, o and size."
         if options & {"type", "device", "o"} and not options >= {"type", "device"}:

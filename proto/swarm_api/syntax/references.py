@@ -1,5 +1,6 @@
 """References of a service to secrets, configs and networks, in the form of Docker's flags."""
 
+from swarm_api.defaults import SECRETS_FOLDER
 from swarm_api.syntax.csv_fields import parse_fields, split_pair
 from swarm_api.syntax.quantities import parse_mode
 from swarm_api.types_pb2 import ConfigReference, FileTarget, NetworkAttachmentConfig, SecretReference
@@ -9,7 +10,7 @@ _FILE_FIELDS = ("source", "target", "uid", "gid", "mode")
 
 def parse_secret(text: str) -> SecretReference:
     """`NAME`, or `source=NAME,target=FILE,uid=0,gid=0,mode=0400`."""
-    source, target = _reference(text, "/run/secrets/")
+    source, target = _reference(text, SECRETS_FOLDER)
     return SecretReference(secret_name=source, target=target)
 
 

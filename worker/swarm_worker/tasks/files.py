@@ -12,6 +12,7 @@ import subprocess
 from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
+from swarm_api.defaults import SECRETS_FOLDER
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import FileTarget
@@ -20,7 +21,6 @@ from swarm_worker.tasks import resolv_conf
 from swarm_worker.tasks.pinned_binds import PinnedBinds
 from swarm_worker.tasks.runtime import FileMount, RefusedError
 
-SECRETS_FOLDER = PurePosixPath("/run/secrets")
 DEFAULT_MODE = 0o444
 _MEMORY = frozenset({"tmpfs", "ramfs"})
 
@@ -130,7 +130,7 @@ def _wanted(task: Task) -> Iterator[tuple[str, str, FileTarget]]:
     spec = task.spec.container
     for secret in spec.secrets:
         name = secret.target.name or secret.secret_name
-        yield SECRET_KEY + secret.secret_id, str(SECRETS_FOLDER / name), secret.target
+        yield SECRET_KEY + secret.secret_id, str(PurePosixPath(SECRETS_FOLDER, name)), secret.target
     for config in spec.configs:
         name = config.target.name or config.config_name
         yield CONFIG_KEY + config.config_id, str(PurePosixPath("/") / name), config.target

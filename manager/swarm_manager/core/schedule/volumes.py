@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import Any
 
 from swarm_api.kinds import VOLUME
+from swarm_api.naming import LOCAL_VOLUME_DRIVERS
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.templates import TemplateError, expand, expand_container, values_of
@@ -70,7 +71,7 @@ def _local_mounts(task: Task, node: Node) -> list[Mount]:
 def _is_local(mount: Mount) -> bool:
     if mount.type != Mount.TYPE_VOLUME or not mount.source or _OF_ONE_TASK.search(mount.source):
         return False
-    return mount.volume_driver in ("", "local") and mount.volume_driver_opts.get("type", "") not in _SHARED_TYPES
+    return mount.volume_driver in LOCAL_VOLUME_DRIVERS and mount.volume_driver_opts.get("type", "") not in _SHARED_TYPES
 
 
 def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
