@@ -16,13 +16,14 @@ from swarm_api.compose.convert_deploy import apply_deploy
 from swarm_api.compose.convert_files import config_references, secret_references
 from swarm_api.compose.convert_mounts import add_mounts
 from swarm_api.compose.convert_networks import attachments, reachable_ports
+from swarm_api.compose.interpolate import Lookup
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
 from swarm_api.compose.paths import absolute
 from swarm_api.compose.reader import Position
 from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies
-from swarm_api.compose.variables import Lookup, Variables, filled, with_fallback
+from swarm_api.compose.variables import Variables, filled, with_fallback
 from swarm_api.compose.words import take_words
 from swarm_api.defaults import MAX_PUBLISHED_PORTS
 from swarm_api.naming import STACK_LABEL, name_error

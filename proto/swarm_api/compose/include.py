@@ -15,6 +15,7 @@ from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.extends import rebased
 from swarm_api.compose.merge import merge
 from swarm_api.compose.reader import Document, Override, Reset, untagged, without_tags
+from swarm_api.compose.section import texts
 
 _KINDS = ("services", "networks", "volumes", "secrets", "configs")
 _MAX_DEPTH = 10
@@ -71,16 +72,12 @@ def _section(data: dict[str, Any], kind: str) -> dict[str, Any]:
 
 def _inclusion(entry: Any, folder: Path) -> Inclusion:
     options = entry if isinstance(entry, dict) else {"path": entry}
-    paths = tuple(os.path.normpath(folder / path) for path in _listed(options.get("path")))
+    paths = tuple(os.path.normpath(folder / path) for path in texts(options.get("path")))
     if not paths:
         raise ComposeError("the entry names no file; write 'path: FILE'.")
     chosen = options.get("project_directory")
     own_folder = Path(os.path.normpath(folder / chosen)) if chosen else Path(paths[0]).parent
-    return Inclusion(paths, own_folder, tuple(str(folder / path) for path in _listed(options.get("env_file"))))
-
-
-def _listed(value: Any) -> list[str]:
-    return [] if value is None else [str(item) for item in (value if isinstance(value, list) else [value])]
+    return Inclusion(paths, own_folder, tuple(str(folder / path) for path in texts(options.get("env_file"))))
 
 
 def _parts(data: dict[str, Any], inner: Path, outer: Path) -> Iterator[tuple[str, str, Any]]:

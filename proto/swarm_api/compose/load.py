@@ -11,7 +11,7 @@ from typing import Any
 from swarm_api.compose import DEFAULT_FILES, MAX_PROBLEMS, ComposeError, NoFileError
 from swarm_api.compose.extends import resolve_extends
 from swarm_api.compose.include import Inclusion, add_included
-from swarm_api.compose.interpolate import Template, interpolate
+from swarm_api.compose.interpolate import Lookup, Template, interpolate
 from swarm_api.compose.merge import in_mergeable_form, merge
 from swarm_api.compose.reader import Document, OtherFiles, Position, parse, read_file, without_tags
 from swarm_api.compose.validate import (
@@ -25,7 +25,7 @@ from swarm_api.compose.validate import (
     remove_wrong,
     sentences,
 )
-from swarm_api.compose.variables import EnvFiles, Lookup, layered
+from swarm_api.compose.variables import EnvFiles, layered
 
 _OVERRIDES = (
     "compose.override.yaml",

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from swarm_api.compose.reader import Override, Position, Reset, without_tags
-from swarm_api.compose.section import host_entries
+from swarm_api.compose.section import host_entries, pairs
 from swarm_api.defaults import SECRETS_FOLDER
 
 _COMMANDS = frozenset({"command", "entrypoint"})
@@ -56,7 +56,7 @@ def merge(base: Any, over: Any, position: Position = ()) -> Any:
     if key == "depends_on" and isinstance(base, dict) and isinstance(over, list):
         over = {str(name): {"condition": "service_started", "required": True} for name in without_tags(over)}
     if key in _PAIRS or (key in _NAMES and (isinstance(base, dict) or isinstance(over, dict))):
-        base, over = as_mapping(base), as_mapping(over)
+        base, over = (pairs(one) if isinstance(one, list) else one for one in (base, over))
     if isinstance(base, dict) and isinstance(over, dict):
         if key == "logging" and len({str(one["driver"]) for one in without_tags([base, over]) if "driver" in one}) > 1:
             return over  # the options of one driver mean nothing to another
@@ -71,13 +71,6 @@ def merge(base: Any, over: Any, position: Position = ()) -> Any:
     if isinstance(base, list) and isinstance(over, list) and key not in _REPLACED:
         return _merge_lists(base, over, key)
     return over
-
-
-def as_mapping(value: Any) -> Any:
-    """`["A=1", "B"]` as {"A": "1", "B": None}; a mapping as it is."""
-    if not isinstance(value, list):
-        return value
-    return {str(item).partition("=")[0]: str(item).partition("=")[2] if "=" in str(item) else None for item in value}
 
 
 def _merge_lists(base: list[Any], over: list[Any], key: str) -> list[Any]:

@@ -164,7 +164,7 @@ def _references(service: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
             yield "depends_on", "services", dependency
     for key, target in _named_services(service):
         yield key, "services", target
-    yield from (("networks", "networks", network) for network in network_names(service))
+    yield from (("networks", "networks", network) for network in service.get("networks") or ())
     yield from (("volumes", "volumes", volume) for volume in named_volumes(service))
     for key in ("secrets", "configs"):
         yield from ((key, key, source) for source in file_sources(service, key))
@@ -207,11 +207,6 @@ def aliased_links(service: Mapping[str, Any]) -> list[tuple[str, str]]:
     """The services that one links to under another name, with that name."""
     links = [str(link).partition(":") for link in service.get("links") or ()]
     return [(target, alias) for target, _, alias in links if alias and alias != target]
-
-
-def network_names(service: Mapping[str, Any]) -> list[str]:
-    """The networks a service names."""
-    return list(service.get("networks") or ())
 
 
 def named_volumes(service: Mapping[str, Any]) -> list[str]:

@@ -6,15 +6,14 @@ double quotes (escapes and variables), values over several lines inside quotes.
 
 import re
 from collections import ChainMap
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from swarm_api.compose import ComposeError, TooLargeError
-from swarm_api.compose.interpolate import Template
+from swarm_api.compose.interpolate import Lookup, Template
 from swarm_api.compose.reader import MAX_CHARACTERS
 from swarm_api.files.bounded_file import ENV_FILE_BYTES, read_bounded
 
-Lookup = Callable[[str], str | None]
 Variables = Mapping[str, str | None]  # None: a NAME without a value
 
 _NONE: Variables = {}
