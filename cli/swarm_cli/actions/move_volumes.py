@@ -12,7 +12,7 @@ from swarm_api.states import is_moving
 
 from swarm_cli.errors import CliError
 from swarm_cli.render.output import echo, warn
-from swarm_cli.render.volumes import move_text
+from swarm_cli.render.volumes import move_text, volume_users
 
 _POLL_INTERVAL_S = 0.1
 _LEFTOVER_TIMEOUT_S = 15.0
@@ -51,7 +51,7 @@ def follow_move(client: Client, names: Sequence[str], move_id: str, timeout_s: f
 
 def services_of(client: Client, volumes: Sequence[Volume]) -> list[str]:
     """The ids of the replicated services that have used the volumes."""
-    names = {user.partition("/")[0] for volume in volumes for data in volume.data for user in data.users}
+    names = {name for volume in volumes for name in volume_users(volume)}
     found = client.services.list(make_filter(names=names)) if names else ()
     return [service.id for service in found if service.spec.HasField("replicated")]
 

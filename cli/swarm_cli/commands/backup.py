@@ -33,6 +33,7 @@ from swarm_cli.local.new_file import new_file
 from swarm_cli.local.passphrase import passphrase_option, read_passphrase
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
+from swarm_cli.render.runs import moment
 from swarm_cli.session import current
 
 if TYPE_CHECKING:
@@ -98,7 +99,7 @@ def read_backup(file: str, passphrase: bytes) -> BackupHead:
 
 def _contents(head: BackupHead) -> str:
     counts = ", ".join(f"{head.objects[kind]} {kind}{'' if head.objects[kind] == 1 else 's'}" for kind in _SHOWN)
-    taken = f"{head.taken_at.ToDatetime():%Y-%m-%d %H:%M:%S} UTC"
+    taken = f"{moment(head.taken_at)} UTC"
     return (
         f"cluster {head.cluster_name or 'default'} ({head.cluster_id}) as of {taken}, version {head.index}, epoch "
         f"{epoch_of(head.term)}, by raftswarm {head.raftswarm_version}: {counts}"
@@ -166,7 +167,7 @@ def restore(
 
 
 def _restored(made: RestoreResponse, address: str) -> str:
-    taken = f"{made.taken_at.ToDatetime():%Y-%m-%d %H:%M:%S} UTC"
+    taken = f"{moment(made.taken_at)} UTC"
     return (
         f"Cluster {made.cluster_id} is restored as of {taken}: this node ({made.node_id}) is its only manager, "
         f"in epoch {made.epoch}.\n"

@@ -11,11 +11,11 @@ from swarm_api.ids import short_id
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 
 from swarm_cli.actions.wait import Wait, wait_for
+from swarm_cli.commands.object_commands import inspect_command, requests_for, rm_command
 from swarm_cli.errors import InputError
-from swarm_cli.flags.common import each, list_options, object_filter, reading_options, wait_options
+from swarm_cli.flags.common import list_options, object_filter, wait_options
 from swarm_cli.flags.object_names import CONFIG, SECRET, ObjectName
 from swarm_cli.flags.param_type import PAIR
-from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago
@@ -34,7 +34,7 @@ class _Kind:
     @property
     def requests(self) -> Any:
         """The client's requests for this kind: swarm_api.client.resources.Secrets or Configs."""
-        return getattr(current().client, f"{self.noun}s")
+        return requests_for(self.noun)
 
 
 def _ls(kind: _Kind) -> click.Command:
@@ -121,31 +121,14 @@ def read_data(path: str) -> bytes:
         raise InputError(f"{name} cannot be read: {error.strerror}.") from error
 
 
-def _inspect(kind: _Kind) -> click.Command:
-    @click.command("inspect", help=f"Show detailed information on {kind.noun}s.")
-    @click.argument("names", nargs=-1, required=True, type=kind.name_type, metavar=f"{kind.noun.upper()}...")
-    @reading_options
-    def command(names: tuple[str, ...]) -> None:
-        show_objects([kind.requests.get(name) for name in names], current().format)
-
-    return command
-
-
-def _rm(kind: _Kind) -> click.Command:
-    @click.command("rm", help=f"Remove {kind.noun}s that no service uses.")
-    @click.argument("names", nargs=-1, required=True, type=kind.name_type, metavar=f"{kind.noun.upper()}...")
-    def command(names: tuple[str, ...]) -> None:
-        def remove(name: str) -> None:
-            kind.requests.remove(name)
-            echo(name)
-
-        each(names, "removal", remove)
-
-    return command
-
-
 def _group(kind: _Kind) -> click.Group:
-    commands = [build(kind) for build in (_ls, _create, _update, _inspect, _rm)]
+    commands = [
+        _ls(kind),
+        _create(kind),
+        _update(kind),
+        inspect_command(kind.noun, kind.name_type),
+        rm_command(kind.noun, kind.name_type, f"Remove {kind.noun}s that no service uses."),
+    ]
     return click.Group(kind.noun, commands=commands, help=f"Manage {kind.noun}s.")
 
 

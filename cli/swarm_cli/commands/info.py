@@ -1,6 +1,7 @@
 """`swarm-cli info`: the cluster at a glance, also when it has no quorum; on a worker, the worker itself."""
 
 import time
+from collections.abc import Iterable
 
 import click
 from swarm_api.client.errors import AccessError
@@ -42,10 +43,7 @@ def info() -> None:
     if session.format != "table":
         print_document(answer, session.format)
         return
-    facts = Table([Column(""), Column("", may_wrap=True)], has_header=False)
-    for name, value in _facts(answer):
-        facts.add(Cell(name, "bold"), value)
-    print_table(facts)
+    _print_facts(_facts(answer))
     if answer.managers:
         table = Table([Column(title) for title in ("MANAGER", "ADDRESS", "STATUS", "VOTES")])
         for one in answer.managers:
@@ -79,11 +77,15 @@ def _show_own_node() -> bool:
     if session.format != "table":
         print_document(status, session.format)
         return True
-    facts = Table([Column(""), Column("", may_wrap=True)], has_header=False)
-    for name, value in _own_facts(status):
-        facts.add(Cell(name, "bold"), value)
-    print_table(facts)
+    _print_facts(_own_facts(status))
     return True
+
+
+def _print_facts(facts: Iterable[tuple[str, str | Cell]]) -> None:
+    table = Table([Column(""), Column("", may_wrap=True)], has_header=False)
+    for name, value in facts:
+        table.add(Cell(name, "bold"), value)
+    print_table(table)
 
 
 def _own_facts(status: StatusResponse) -> list[tuple[str, str | Cell]]:

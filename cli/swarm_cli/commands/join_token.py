@@ -1,9 +1,10 @@
 """`swarm-cli join-token`: what makes a machine a node."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 import click
+from swarm_api.defaults import API_PORT
 from swarm_api.files.bounded_file import read_bounded
 from swarm_api.text.enums import from_label, label, labels
 from swarm_api.types_pb2 import NodeRole
@@ -91,7 +92,7 @@ def _permanent(role: str) -> Callable[..., None]:
         else:
             if rotate:
                 echo(f"The {role} token was rotated; the old one is no longer valid.\n")
-            echo(join_text(role, token, answer.manager_addresses[0] if answer.manager_addresses else "HOST:2377"))
+            echo(join_text(role, token, answer.manager_addresses))
 
     return run
 
@@ -125,8 +126,7 @@ def create(role: str, valid_for: Any, uses: int | None, quiet: bool) -> None:
     elif session.format != "table":
         print_document(made, session.format)
     else:
-        address = made.manager_addresses[0] if made.manager_addresses else "HOST:2377"
-        echo(join_text(role, made.text, address))
+        echo(join_text(role, made.text, made.manager_addresses))
         echo(f"'swarm-cli join-token rm {made.token.id}' makes the token invalid.")
 
 
@@ -162,6 +162,7 @@ def remove(ids: tuple[str, ...]) -> None:
     each(ids, "removal", act)
 
 
-def join_text(role: str, token: str, address: str) -> str:
+def join_text(role: str, token: str, managers: Sequence[str]) -> str:
     """What to run on the other machine."""
+    address = managers[0] if managers else f"HOST:{API_PORT}"
     return f"To add a {role} to this cluster, run as root on it:\n\n    swarm-cli join --token {token} {address}\n"

@@ -3,6 +3,7 @@
 import click
 from swarm_api.node_pb2 import RecoverRequest, RecoverResponse
 
+from swarm_cli.commands.cluster import config_option
 from swarm_cli.commands.unlocking import read_unlock_key, unlock_key_option
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option
@@ -27,7 +28,7 @@ _CONSEQUENCE = (
 @click.option("--even-with-quorum", is_flag=True, help="Recover even if the other managers have a leader.")
 @unlock_key_option
 @yes_option
-@click.option("--config", "config_file", metavar="FILE", help="Configuration file of the daemon.")
+@config_option
 @format_option
 def recover(
     force_new_cluster: bool, even_with_quorum: bool, asks_for_key: bool, yes: bool, config_file: str | None

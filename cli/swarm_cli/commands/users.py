@@ -8,12 +8,12 @@ from swarm_api.control_pb2 import ListGroupsResponse, ListRolesResponse, ListUse
 from swarm_api.spec.permissions import parse_permission, permission_text
 from swarm_api.specs_pb2 import GroupSpec, Permission, RoleBinding, RoleSpec, UserSpec
 
+from swarm_cli.commands.object_commands import inspect_command, rm_command
 from swarm_cli.errors import CliError, InputError
-from swarm_cli.flags.common import each, list_options, object_filter, reading_options
-from swarm_cli.flags.object_names import GROUP, ROLE, USER, ObjectName
+from swarm_cli.flags.common import list_options, object_filter
+from swarm_cli.flags.object_names import GROUP, ROLE, USER
 from swarm_cli.flags.param_type import ParamType
 from swarm_cli.local.password import read_password
-from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
@@ -38,34 +38,6 @@ def bindings(roles: Iterable[str], namespaces: Iterable[str]) -> list[RoleBindin
 def _refuse_alone(namespaces: tuple[str, ...], roles: tuple[str, ...]) -> None:
     if namespaces and not roles:
         raise click.UsageError("--namespace limits roles: name a role, too")
-
-
-def _inspect(noun: str, name_type: ObjectName) -> click.Command:
-    @click.command("inspect", help=f"Show detailed information on {noun}s.")
-    @click.argument("names", nargs=-1, required=True, type=name_type, metavar=f"{noun.upper()}...")
-    @reading_options
-    def command(names: tuple[str, ...]) -> None:
-        show_objects([_requests(noun).get(name) for name in names], current().format)
-
-    return command
-
-
-def _rm(noun: str, name_type: ObjectName, text: str) -> click.Command:
-    @click.command("rm", help=text)
-    @click.argument("names", nargs=-1, required=True, type=name_type, metavar=f"{noun.upper()}...")
-    def command(names: tuple[str, ...]) -> None:
-        def remove(name: str) -> None:
-            _requests(noun).remove(name)
-            echo(name)
-
-        each(names, "removal", remove)
-
-    return command
-
-
-def _requests(noun: str) -> Any:
-    """The client's requests for this kind."""
-    return getattr(current().client, f"{noun}s")
 
 
 def _change_roles(
@@ -173,8 +145,8 @@ def set_password(name: str, remove: bool, password_stdin: bool) -> None:
     echo(name)
 
 
-user.add_command(_inspect("user", USER))
-user.add_command(_rm("user", USER, "Remove users. Their certificates and tokens are rejected immediately."))
+user.add_command(inspect_command("user", USER))
+user.add_command(rm_command("user", USER, "Remove users. Their certificates and tokens are rejected immediately."))
 
 
 # Groups
@@ -221,8 +193,8 @@ def update_group(name: str, added: tuple[str, ...], removed: tuple[str, ...], na
     echo(name)
 
 
-group.add_command(_inspect("group", GROUP))
-group.add_command(_rm("group", GROUP, "Remove empty groups."))
+group.add_command(inspect_command("group", GROUP))
+group.add_command(rm_command("group", GROUP, "Remove empty groups."))
 
 
 # Roles
@@ -285,8 +257,8 @@ def update_role(name: str, added: tuple[Permission, ...], removed: tuple[Permiss
     echo(name)
 
 
-role.add_command(_inspect("role", ROLE))
-role.add_command(_rm("role", ROLE, "Remove unassigned roles."))
+role.add_command(inspect_command("role", ROLE))
+role.add_command(rm_command("role", ROLE, "Remove unassigned roles."))
 
 
 def roles_text(roles: Iterable[RoleBinding]) -> str:

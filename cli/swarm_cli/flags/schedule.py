@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 import click
+from swarm_api.defaults import SCHEDULE_HISTORY_LIMIT
 from swarm_api.spec.crontab import parse_crontab
 from swarm_api.specs_pb2 import CronSchedule, ServiceSpec
 from swarm_api.syntax.schedules import fill_schedule
@@ -25,7 +26,9 @@ def schedule_options() -> list[Callable[[Any], Any]]:
             help="Policy for overlapping runs. Default: forbid.",
         ),
         option("--starting-deadline", type=DURATION, help="Skip runs that are late by more than this."),
-        option("--keep-runs", type=Number(min=1), help="Number of past runs to keep. Default: 5."),
+        option(
+            "--keep-runs", type=Number(min=1), help=f"Number of past runs to keep. Default: {SCHEDULE_HISTORY_LIMIT}."
+        ),
         option("--suspend/--no-suspend", default=None, help="Suspend the schedule."),
     ]
 

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
+from swarm_api.defaults import RESTART_DELAY_S, STOP_GRACE_PERIOD_S, UPDATE_MONITOR_S
 from swarm_api.spec.affinities import affinity_from_text
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.syntax.mounts import parse_mount
@@ -60,7 +61,11 @@ def _shared() -> list[Callable[[Any], Any]]:
         option("--init/--no-init", default=None, help="Run an init process that forwards signals and reaps processes."),
         option("--read-only/--no-read-only", default=None, help="Mount the container's root filesystem as read only."),
         option("--stop-signal", metavar="SIGNAL", help="Signal to stop the container."),
-        option("--stop-grace-period", type=DURATION, help="Time to wait before killing a container. Default: 10s."),
+        option(
+            "--stop-grace-period",
+            type=DURATION,
+            help=f"Time to wait before killing a container. Default: {STOP_GRACE_PERIOD_S:g}s.",
+        ),
         option("--limit-cpu", type=CPUS, help="CPU limit, such as 0.5."),
         option("--limit-memory", type=SIZE, help="Memory limit, such as 512m."),
         option("--limit-pids", type=Number(min=0), help="Limit on the number of processes; 0 for unlimited."),
@@ -93,7 +98,9 @@ def _shared() -> list[Callable[[Any], Any]]:
             help="Send all connections of a client to the same task. Default: none.",
         ),
         option("--restart-condition", type=enum_choice(RestartPolicy.Condition), help="When to restart tasks."),
-        option("--restart-delay", type=DURATION, help="Delay between restart attempts. Default: 5s."),
+        option(
+            "--restart-delay", type=DURATION, help=f"Delay between restart attempts. Default: {RESTART_DELAY_S:g}s."
+        ),
         option("--restart-max-attempts", type=Number(min=0), help="Maximum number of restarts; 0 for unlimited."),
         option("--restart-window", type=DURATION, help="Window in which restarts are counted."),
         *_update_options("update"),
@@ -118,7 +125,11 @@ def _update_options(what: str) -> list[Callable[[Any], Any]]:
     return [
         option(f"--{what}-parallelism", type=Number(min=0), help=f"Tasks per {what} step; 0 for all at once."),
         option(f"--{what}-delay", type=DURATION, help=f"Delay between {what} steps."),
-        option(f"--{what}-monitor", type=DURATION, help="Time to monitor each new task for failure. Default: 5s."),
+        option(
+            f"--{what}-monitor",
+            type=DURATION,
+            help=f"Time to monitor each new task for failure. Default: {UPDATE_MONITOR_S:g}s.",
+        ),
         option(
             f"--{what}-failure-action",
             type=enum_choice(UpdateConfig.FailureAction),

@@ -10,6 +10,7 @@ from typing import Any, Protocol
 
 from swarm_api.objects_pb2 import Node, Service, Task
 
+from swarm_cli.errors import EXIT_INTERRUPTED
 from swarm_cli.render.output import echo
 from swarm_cli.render.usage import Line
 from swarm_cli.session import Session
@@ -30,7 +31,6 @@ _COMMANDS: dict[type, dict[str, tuple[str, ...]]] = {
         "r": ("task", "restart"),
     },
 }
-_INTERRUPTED = 130
 
 
 def command_for(key: str, row: Any) -> tuple[str, ...]:
@@ -77,7 +77,7 @@ class OwnCommands:
             code = subprocess.run(self._command(arguments), check=False).returncode
         finally:
             signal.signal(signal.SIGINT, before)
-        is_left_by_user = code == _INTERRUPTED or (code == 0 and arguments[0] == "exec")
+        is_left_by_user = code == EXIT_INTERRUPTED or (code == 0 and arguments[0] == "exec")
         if not is_left_by_user:  # the list would cover the output before it is read
             echo("Press Enter to return.", nl=False)
             sys.stdin.readline()
