@@ -147,9 +147,13 @@ def _add_cluster(archive: _Archive, client: Client) -> None:
             data = to_data(redact(value) if isinstance(value, Message) else list(map(redact, value)), with_empty=False)
             archive.add_redacted(f"{name}.json", format_document(data, "json"), meaning)
     with written.part("logs"):
-        _add_logs(archive, client)
+        for source, text in _of_nodes(archive, client, "logs", LogSelection(), LogOptions(tail=LOG_LINES)):
+            archive.add(
+                f"logs/{_folder(source)}/{source.service}.log", text, "the last log lines of each node's programs"
+            )
     with written.part("network"):
-        _add_network_states(archive, client)
+        for source, text in _of_nodes(archive, client, "network", LogSelection(network=True), LogOptions()):
+            archive.add(f"network/{_folder(source)}.txt", text, "addresses, routes and firewall rules of each node")
     with written.part("events"):
         archive.add("events.txt", _events(client, written, _latest_change(found)), "events of the last day")
 
@@ -198,17 +202,6 @@ def _events(client: Client, written: Written, latest_change: datetime) -> str:
                 raise event
             lines.append(f"{event_line(event)[0]}\n")
     return "".join(lines)
-
-
-def _add_logs(archive: _Archive, client: Client) -> None:
-    """The last lines of Raftswarm's programs; nodes that do not answer are named."""
-    for source, text in _of_nodes(archive, client, "logs", LogSelection(), LogOptions(tail=LOG_LINES)):
-        archive.add(f"logs/{_folder(source)}/{source.service}.log", text, "the last log lines of each node's programs")
-
-
-def _add_network_states(archive: _Archive, client: Client) -> None:
-    for source, text in _of_nodes(archive, client, "network", LogSelection(network=True), LogOptions()):
-        archive.add(f"network/{_folder(source)}.txt", text, "addresses, routes and firewall rules of each node")
 
 
 def _of_nodes(

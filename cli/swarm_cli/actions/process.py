@@ -98,17 +98,13 @@ def _follow(outputs: Iterable[ProcessOutput], on_start: Callable[[], object]) ->
             echo(f"Waiting: {output.waits_for}", err=True)
         elif output.HasField("end"):
             end = output.end
-        _write(output)
+        for stream, data in ((sys.stdout, output.stdout), (sys.stderr, output.stderr)):
+            if data:
+                stream.buffer.write(data)
+                stream.buffer.flush()
     if end is None:
         raise CliError("The command ended without an exit code.")
     return end
-
-
-def _write(output: ProcessOutput) -> None:
-    for stream, data in ((sys.stdout, output.stdout), (sys.stderr, output.stderr)):
-        if data:
-            stream.buffer.write(data)
-            stream.buffer.flush()
 
 
 def _result(end: ProcessEnd) -> int:

@@ -3,14 +3,13 @@
 import contextlib
 import sys
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
 
 import click
 from google.protobuf.duration_pb2 import Duration
 from swarm_api import defaults
 from swarm_api.backup_pb2 import BackupHead
 from swarm_api.epochs import epoch_of
-from swarm_api.node_pb2 import RestoreRequest, RestoreResponse
+from swarm_api.node_pb2 import RestoreRequest
 from swarm_api.syntax.quantities import parse_duration
 from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import NodeAvailability
@@ -36,9 +35,6 @@ from swarm_cli.render.output import echo
 from swarm_cli.render.runs import moment
 from swarm_cli.session import current
 
-if TYPE_CHECKING:
-    from swarm_api.client.client import Client
-
 _RESTORE_S = 180.0
 _SHOWN = ("service", "stack", "network", "secret", "config", "node", "task")
 
@@ -57,6 +53,8 @@ def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> 
     file cannot be restored without it, and anyone who has both can join your cluster. Use 'swarm-cli restore' to create
     a cluster from the file.
     """
+    from swarm_api.security.backup_file import write_backup
+
     if check:
         head = read_backup(file, read_passphrase(passphrase_file, is_new=False))
         said = f"{file} is complete: {_contents(head)}."
@@ -66,22 +64,15 @@ def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> 
         client = current().client
         opened = contextlib.nullcontext(sys.stdout.buffer) if file == "-" else new_file(Path(file), force=force)
         with opened as target:  # first: without it there is no need to ask for a passphrase
-            head = _write(client, read_passphrase(passphrase_file, is_new=True), target)
+            passphrase = read_passphrase(passphrase_file, is_new=True)
+            head, state = client.backup()
+            target.writelines(write_backup(head, state, passphrase))
+            target.flush()
         said = f"Backed up to {'standard output' if file == '-' else file}: {_contents(head)}."
     if current().format != "table" and (check or file != "-"):
         print_document(head, current().format)
     else:
         echo(said, err=file == "-" and not check)
-
-
-def _write(client: "Client", passphrase: bytes, target: IO[bytes]) -> BackupHead:
-    from swarm_api.security.backup_file import write_backup
-
-    head, state = client.backup()
-    for piece in write_backup(head, state, passphrase):
-        target.write(piece)
-    target.flush()
-    return head
 
 
 def read_backup(file: str, passphrase: bytes) -> BackupHead:
@@ -163,16 +154,12 @@ def restore(
     if session.format != "table":
         print_document(made, session.format)
         return
-    echo(_restored(made, advertised(session, address)))
-
-
-def _restored(made: RestoreResponse, address: str) -> str:
     taken = f"{moment(made.taken_at)} UTC"
-    return (
+    echo(
         f"Cluster {made.cluster_id} is restored as of {taken}: this node ({made.node_id}) is its only manager, "
         f"in epoch {made.epoch}.\n"
         f"It had the nodes {', '.join(made.nodes) or 'none'}. On each that is to come back, run:\n\n"
-        f"    swarm-cli rejoin {address}\n\n"
+        f"    swarm-cli rejoin {advertised(session, address)}\n\n"
         "Former managers come back as workers; 'swarm-cli node promote' makes them managers again. Keep those that do "
         "not come back switched off, and remove them with 'swarm-cli node rm'."
     )

@@ -105,20 +105,15 @@ def _update(kind: _Kind) -> click.Command:
 
 
 def _needed_data(path: str, kind: _Kind) -> bytes:
-    """As `read_data`, but not empty: that is what a failed command before a pipe gives."""
-    data = read_data(path)
-    if not data:
-        raise InputError(f"The file {path} is empty; a {kind.noun} needs data.")
-    return data
-
-
-def read_data(path: str) -> bytes:
-    """The file's bytes, or standard input's for `-`; InputError when it cannot be read or is too large."""
+    """The file's bytes, or standard input's for `-`; never empty, as after a failed command before a pipe."""
     try:
-        return read_bounded(path, defaults.MAX_SECRET_SIZE_BYTES)
+        data = read_bounded(path, defaults.MAX_SECRET_SIZE_BYTES)
     except OSError as error:
         name = "Standard input" if path == "-" else f"The file {path}"
         raise InputError(f"{name} cannot be read: {error.strerror}.") from error
+    if not data:
+        raise InputError(f"The file {path} is empty; a {kind.noun} needs data.")
+    return data
 
 
 def _group(kind: _Kind) -> click.Group:

@@ -41,7 +41,9 @@ def login(address: str, user: str | None, name: str | None, ca_digest: str | Non
     known = _known(chosen)
     _check_ca(address, ca_pem, known[0] if known else b"", chosen.name, ca_digest)
     if user is None:
-        user = known[1] if known else _ask_for_user()
+        if not known and not sys.stdin.isatty():
+            raise InputError("Give --user: your name in the cluster.")
+        user = known[1] if known else str(click.prompt("User", err=True))
     key_pem = known[2] if known else new_key()
     issued = log_in(address, ca_pem, user, read_password(from_stdin=password_stdin), key_pem)
     addresses = tuple(dict.fromkeys([address, *(peer.address for peer in issued.managers)]))
@@ -82,10 +84,3 @@ def _check_ca(address: str, ca_pem: bytes, trusted: bytes, context: str, wanted:
     else:
         echo(f"The CA of the cluster at {address} is {digest}.", err=True)
         click.confirm("Does 'swarm-cli ca status' on a manager show the same?", abort=True, err=True)
-
-
-def _ask_for_user() -> str:
-    if not sys.stdin.isatty():
-        raise InputError("Give --user: your name in the cluster.")
-    name: str = click.prompt("User", err=True)
-    return name

@@ -1,7 +1,7 @@
 """`recover`: the remaining manager of a cluster that lost its quorum becomes its only one."""
 
 import click
-from swarm_api.node_pb2 import RecoverRequest, RecoverResponse
+from swarm_api.node_pb2 import RecoverRequest
 
 from swarm_cli.commands.cluster import config_option
 from swarm_cli.commands.unlocking import read_unlock_key, unlock_key_option
@@ -53,17 +53,12 @@ def recover(
     if session.format != "table":
         print_document(made, session.format)
         return
-    echo(_recovered(made))
-
-
-def _recovered(made: RecoverResponse) -> str:
-    said = [f"This node ({made.node_id}) is now the only manager of cluster {made.cluster_id}, in epoch {made.epoch}."]
+    echo(f"This node ({made.node_id}) is now the only manager of cluster {made.cluster_id}, in epoch {made.epoch}.")
     if made.unconfirmed:
         entries = "log entry" if made.unconfirmed == 1 else "log entries"
-        said.append(f"It also kept {made.unconfirmed} {entries} that may not have been committed.")
+        echo(f"It also kept {made.unconfirmed} {entries} that may not have been committed.")
     if made.former_managers:
-        said.append(
+        echo(
             f"Former managers, workers now: {', '.join(made.former_managers)}. 'swarm-cli node promote' makes those "
             "that come back managers again; 'swarm-cli node rm' removes those that do not."
         )
-    return "\n".join(said)

@@ -1,7 +1,7 @@
 """`rejoin`: bringing this machine back into its cluster when it cannot come back by itself."""
 
 import click
-from swarm_api.node_pb2 import RejoinRequest, RejoinResponse
+from swarm_api.node_pb2 import RejoinRequest
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeRole
 
@@ -79,13 +79,10 @@ def rejoin(
     if session.format != "table":
         print_document(answer, session.format)
         return
-    echo(_sentence(answer))
-
-
-def _sentence(answer: RejoinResponse) -> str:
     who = f"This node ({answer.node_id}, a {label(NodeRole, answer.role)})"
     until = f"its certificate is valid until {minute(answer.certificate_ends)}"
     if answer.connected:
-        return f"{who} is back in its cluster; {until}."
-    waiting_for = answer.waiting_for.rstrip(".") or "no manager has answered yet"
-    return f"{who} has the new settings, but has no session with a leader yet ({waiting_for}); {until}."
+        echo(f"{who} is back in its cluster; {until}.")
+    else:
+        waiting_for = answer.waiting_for.rstrip(".") or "no manager has answered yet"
+        echo(f"{who} has the new settings, but has no session with a leader yet ({waiting_for}); {until}.")

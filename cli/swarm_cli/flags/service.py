@@ -42,14 +42,8 @@ PLATFORM = ParamType("platform", parse_platform)
 
 def shared_options(command: _Command) -> _Command:
     """The flags that create and update share."""
-    for decorate in reversed(_shared()):
-        command = decorate(command)
-    return command
-
-
-def _shared() -> list[Callable[[Any], Any]]:
     option = click.option
-    return [
+    options: list[Callable[[Any], Any]] = [
         option("--replicas", type=Number(min=0), help="Number of tasks."),
         option("--max-concurrent", type=Number(min=0), help="Number of job tasks to run concurrently."),
         *schedule_options(),
@@ -117,6 +111,9 @@ def _shared() -> list[Callable[[Any], Any]]:
         option("--log-driver", metavar="DRIVER", help="Logging driver; resets the logging options."),
         option("--log-opt", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Logging driver option."),
     ]
+    for decorate in reversed(options):
+        command = decorate(command)
+    return command
 
 
 def _update_options(what: str) -> list[Callable[[Any], Any]]:

@@ -108,8 +108,6 @@ class RollingUpgrade:
         def run(say: Say) -> None:
             manager.wait(missing, self._timeout_s, say)
 
-        return Step("become ready", run, is_change=False, command=self._wait_command(manager, node_id))
-
-    def _wait_command(self, manager: RemoteManager, node_id: str) -> str:
         ask = manager.shown("node", "ls", f"--filter=id={node_id}")
-        return f"until {ask} | grep Ready | grep -v Unreachable | grep -Fw {self.version}; do sleep 1; done"
+        command = f"until {ask} | grep Ready | grep -v Unreachable | grep -Fw {self.version}; do sleep 1; done"
+        return Step("become ready", run, is_change=False, command=command)

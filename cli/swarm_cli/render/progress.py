@@ -4,7 +4,7 @@ It goes to standard error; standard output has only the command's result.
 """
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, Self
 
@@ -35,11 +35,7 @@ def progress(*, quiet: bool) -> Progress:
     """The progress display for standard error."""
     if quiet:
         return _Silent()
-    return _Live() if sys.stderr.isatty() else _Lines(_echo)
-
-
-def _echo(line: str) -> None:
-    echo(line, err=True)
+    return _Live() if sys.stderr.isatty() else _Lines()
 
 
 class _Silent:
@@ -56,8 +52,7 @@ class _Silent:
 class _Lines(_Silent):
     """Prints a service's progress when it changes."""
 
-    def __init__(self, echo: Callable[[str], None]) -> None:
-        self._echo = echo
+    def __init__(self) -> None:
         self._last: dict[str, str] = {}
 
     def show(self, services: Sequence[Convergence]) -> None:
@@ -65,7 +60,7 @@ class _Lines(_Silent):
             line = f"{one}{' (done)' if one.done else ''}"
             if self._last.get(one.service_id) != line and not one.is_settling:
                 self._last[one.service_id] = line
-                self._echo(line)
+                echo(line, err=True)
 
 
 class _Live(_Silent):

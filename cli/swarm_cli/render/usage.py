@@ -12,7 +12,10 @@ from swarm_cli.render.units import size
 
 _SUMMED = ("cpus", "memory_bytes", "received_bytes", "sent_bytes", "read_bytes", "written_bytes", "processes")
 Figure = tuple[Column, Callable[[ContainerUsage], str]]
-_LIMIT: Figure = (Column("LIMIT", right=True, rank=1), lambda use: _limit(use.memory_limit_bytes))
+_LIMIT: Figure = (
+    Column("LIMIT", right=True, rank=1),
+    lambda use: size(use.memory_limit_bytes) if use.memory_limit_bytes else "-",
+)
 _FIGURES: tuple[Figure, ...] = (
     (Column("CPU %", right=True), lambda use: f"{use.cpus * 100:.1f}"),
     (Column("MEMORY", right=True), lambda use: size(use.memory_bytes)),
@@ -92,10 +95,6 @@ def line_table(by: str, lines: Iterable[Line]) -> Table:
         where = str(line.tasks) if is_sum else line.node
         table.add(line.name, where, *(show(line.use) for _, show in figures), of=line.use)
     return table
-
-
-def _limit(limit_bytes: int) -> str:
-    return size(limit_bytes) if limit_bytes else "-"
 
 
 def usage_data(usage: ClusterUsage) -> dict[str, Any]:
