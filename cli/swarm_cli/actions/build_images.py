@@ -16,8 +16,7 @@ from swarm_cli.actions.pin_images import Pins
 from swarm_cli.actions.push_images import push_images, spread_image
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.local import docker
-from swarm_cli.local.build_context import BuildContext, read_secrets
-from swarm_cli.local.dockerfile import base_images
+from swarm_cli.local.build_context import BuildContext, base_images, read_secrets
 from swarm_cli.local.ssh_agents import ssh_agents
 from swarm_cli.render.output import echo
 from swarm_cli.session import Session

@@ -29,7 +29,7 @@ from swarm_cli.flags.common import format_option
 from swarm_cli.flags.param_type import ParamType
 from swarm_cli.local.daemon import Daemon, local_node_id
 from swarm_cli.local.new_file import new_file
-from swarm_cli.local.passphrase import passphrase_option, read_passphrase
+from swarm_cli.local.password import passphrase_option, read_passphrase
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.runs import moment

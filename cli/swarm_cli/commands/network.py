@@ -15,12 +15,12 @@ from swarm_cli.errors import EXIT_FAILED, InputError
 from swarm_cli.flags.common import each, format_option, list_options, object_filter, reading_options
 from swarm_cli.flags.object_names import NETWORK
 from swarm_cli.flags.param_type import PAIR
+from swarm_cli.render.checks import print_step
 from swarm_cli.render.document import print_document
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
 from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.trace import print_step
 from swarm_cli.render.units import ago
 from swarm_cli.session import current
 

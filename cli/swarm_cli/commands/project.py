@@ -26,10 +26,10 @@ from swarm_api.types_pb2 import PortConfig, TaskState
 from swarm_cli.actions.deploy import deploy, remove
 from swarm_cli.actions.process import names_in_project
 from swarm_cli.actions.remove_images import pinned_images, remove_images
-from swarm_cli.actions.remove_volumes import remove_volume
 from swarm_cli.actions.scale import parse_targets, scale_one
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import project_task_options, show_tasks, task_names
+from swarm_cli.actions.volumes import remove_volume
 from swarm_cli.actions.wait import Wait, name_if_down, wait_for, wait_until_stopped
 from swarm_cli.commands.service_running import change, port_argument, show_ports
 from swarm_cli.commands.stack import show_stacks, stack_services

@@ -1,4 +1,4 @@
-"""`swarm-cli cluster`: the cluster's own settings."""
+"""`swarm-cli cluster`: the cluster's own settings and its version."""
 
 from typing import Any
 
@@ -6,20 +6,24 @@ import click
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.defaults import MAINTENANCE_GRACE_S, NODE_DOWN_AFTER_S, RESTART_GRACE_S
 from swarm_api.images.image_names import DOCKER_HUB, registry_host
+from swarm_api.naming import node_name
+from swarm_api.releases import cluster_version, node_version
 from swarm_api.specs_pb2 import ClusterSpec, NamespacePolicy, Placement, PrivilegePolicy, RegistryMirror
+from swarm_api.states import has_left
 from swarm_api.syntax.quantities import parse_duration
 from swarm_api.text.enums import from_label
 
 from swarm_cli.commands import machines
-from swarm_cli.commands.cluster_version import finalize, versions
 from swarm_cli.commands.unlocking import unlock_text
 from swarm_cli.errors import InputError
 from swarm_cli.flags.common import reading_options
 from swarm_cli.flags.param_type import DURATION, Number, ParamType
 from swarm_cli.flags.service import STRATEGIES
+from swarm_cli.local import consent
 from swarm_cli.render.document import print_document
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
+from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
 
 _DURATIONS = (
@@ -53,7 +57,7 @@ _MIRROR = ParamType("[registry=]mirror", _parse_mirror)
 _REGISTRY = ParamType("registry", registry_host)
 
 
-@click.group(commands=[machines.up, machines.add, machines.remove, machines.down, machines.upgrade, versions, finalize])
+@click.group(commands=[machines.up, machines.add, machines.remove, machines.down, machines.upgrade])
 def cluster() -> None:
     """Set up a cluster over ssh, and manage its settings."""
 
@@ -185,3 +189,27 @@ def _set_policy(spec: ClusterSpec, policy: str, namespace: str | None, bind_root
     if policy != _INHERIT:
         own = NamespacePolicy(namespace=namespace, policy=from_label(PrivilegePolicy, policy), bind_roots=bind_roots)
         spec.namespace_policies.append(own)
+
+
+@cluster.command()
+@reading_options
+def versions() -> None:
+    """Show the cluster and node versions."""
+    session = current()
+    cluster = str(cluster_version(session.client.cluster()))
+    nodes = sorted((node_name(one), node_version(one)) for one in session.client.nodes.list() if not has_left(one))
+    table = Table([Column("NODE"), Column("RUNS"), Column("CLUSTER VERSION")])
+    for name, version in nodes:
+        table.add(name, version or "-", cluster)
+    session.show({"cluster": cluster, "nodes": dict(nodes)}, lambda: table)
+
+
+@cluster.command()
+@consent.yes_option
+def finalize(yes: bool) -> None:
+    """Finalize an upgrade and enable the new release's features.
+
+    All nodes must run the new release. Afterwards, nodes cannot be downgraded.
+    """
+    consent.ask("Afterwards no node can go back to the previous release.", yes=yes)
+    echo(f"The cluster is at version {current().client.upgrade.finalize()}.")

@@ -16,8 +16,7 @@ from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.types_pb2 import Annotations
 from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest
 
-from swarm_cli.actions.move_volumes import follow_move, services_of
-from swarm_cli.actions.remove_volumes import remove_volume
+from swarm_cli.actions.volumes import follow_move, remove_volume, services_of
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import (

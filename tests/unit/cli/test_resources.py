@@ -18,9 +18,9 @@ from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.trace_pb2 import TraceStep
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 from swarm_cli.commands.network import network_table
+from swarm_cli.render.checks import print_step
 from swarm_cli.render.nodes import note
 from swarm_cli.render.text import fitting
-from swarm_cli.render.trace import print_step
 from swarm_manager.ca.unlock_key import new_unlock_key, unlock_key_bytes
 from swarm_manager.offline.autolock import wait_for_unlock_key
 from swarm_manager.raft.storage.data_keys import KeyFile
