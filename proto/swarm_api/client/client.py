@@ -42,14 +42,11 @@ from swarm_api.ca_pb2 import (
 from swarm_api.ca_pb2_grpc import CaStub
 from swarm_api.client import resources
 from swarm_api.client.access import Access, find_access
-from swarm_api.client.audit_stream import read_audit
-from swarm_api.client.backup_stream import read_backup
 from swarm_api.client.channel import CALL_BUDGET_S, ManagerConnection, answers_of
 from swarm_api.client.containers import Containers
 from swarm_api.client.context_renewal import is_outdated, renew
 from swarm_api.client.errors import ClientError
-from swarm_api.client.event_stream import read_events
-from swarm_api.client.stream_retries import TIMEOUT_S
+from swarm_api.client.streams import TIMEOUT_S, read_audit, read_backup, read_events
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import (
     Filter,

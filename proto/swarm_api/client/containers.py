@@ -10,7 +10,7 @@ from google.protobuf.message import Message
 
 from swarm_api.client.channel import ManagerConnection, answers_of, broken_stream
 from swarm_api.client.errors import NotFoundError
-from swarm_api.client.stream_retries import BACKOFF_S, StreamRetries
+from swarm_api.client.streams import BACKOFF_S, StreamRetries
 from swarm_api.containers_pb2 import (
     AttachRequest,
     AttachStart,

@@ -10,7 +10,7 @@ import grpc
 
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.log_merge import LogLine, LogMerge, LogOptions
-from swarm_api.client.stream_retries import StreamRetries
+from swarm_api.client.streams import StreamRetries
 from swarm_api.containers_pb2 import LogSelection, LogSource, ReadLogsRequest, ReadLogsResponse
 from swarm_api.containers_pb2_grpc import ContainersStub
 

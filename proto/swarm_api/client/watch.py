@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import grpc
 
 from swarm_api.client.channel import ManagerConnection
-from swarm_api.client.stream_retries import BACKOFF_S, TIMEOUT_S, StreamRetries
+from swarm_api.client.streams import BACKOFF_S, TIMEOUT_S, StreamRetries
 from swarm_api.control_pb2 import Filter, WatchEvent, WatchMessage, WatchRequest
 from swarm_api.kinds import Stored, unwrap
 from swarm_api.objects_pb2 import ObjectKind

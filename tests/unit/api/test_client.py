@@ -7,9 +7,9 @@ import grpc
 import pytest
 from swarm_api.client import errors
 from swarm_api.client.access import Access, Endpoint
-from swarm_api.client.backup_stream import read_backup
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.client import Client, replicated
+from swarm_api.client.streams import read_backup
 from swarm_api.control_pb2 import BackupMessage, BackupRequest, DeployStackRequest, UpdateClusterRequest
 from swarm_api.objects_pb2 import Service
 from swarm_api.specs_pb2 import ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec
