@@ -62,7 +62,7 @@ ENTRIES = {
     "recover": Entry(
         f"{_COMMANDS}.recover:recover", "Recover from a loss of quorum, using this manager's state.", "Cluster"
     ),
-    "join-token": Entry(f"{_COMMANDS}.join_token:join_token", "Print or rotate a join token.", "Cluster"),
+    "join-token": Entry(f"{_COMMANDS}.join_token:join_token", "Manage join tokens.", "Cluster"),
     "ca": Entry(f"{_COMMANDS}.ca:ca", "Manage the cluster's certificate authority.", "Cluster"),
     "unlock": Entry(f"{_COMMANDS}.unlocking:unlock", "Unlock this machine's manager.", "Cluster"),
     "unlock-key": Entry(f"{_COMMANDS}.unlocking:unlock_key", "Print or rotate the unlock key.", "Cluster"),
@@ -83,7 +83,7 @@ ENTRIES = {
     "kill": Entry(f"{_COMMANDS}.project:kill", "Send a signal to the project's tasks.", _PROJECT),
     "pause": Entry(f"{_COMMANDS}.project:pause", "Pause the project's tasks.", _PROJECT),
     "unpause": Entry(f"{_COMMANDS}.project:unpause", "Unpause the project's tasks.", _PROJECT),
-    "port": Entry(f"{_COMMANDS}.project:port", "Show where a service's port is published.", _PROJECT),
+    "port": Entry(f"{_COMMANDS}.project:port", "Print the public port of a service.", _PROJECT),
     "build": Entry(f"{_COMMANDS}.project_images:build", "Build the project's images.", _PROJECT),
     "pull": Entry(f"{_COMMANDS}.project_images:pull", "Pull the project's images.", _PROJECT),
     "push": Entry(f"{_COMMANDS}.project_images:push", "Push the project's images to their registries.", _PROJECT),
@@ -99,7 +99,7 @@ ENTRIES = {
     "top": Entry(f"{_COMMANDS}.top:top", "Watch the cluster, or list the processes of a task.", "Containers"),
     "stats": Entry(f"{_COMMANDS}.stats:stats", "Show the resource usage of containers.", "Containers"),
     "service": Entry(f"{_COMMANDS}.service:service", "Manage services.", "Objects"),
-    "task": Entry(f"{_COMMANDS}.task:task", "Inspect, restart and kill tasks.", "Objects"),
+    "task": Entry(f"{_COMMANDS}.task:task", "Manage tasks.", "Objects"),
     "stack": Entry(f"{_COMMANDS}.stack:stack", "Manage stacks.", "Objects"),
     "network": Entry(f"{_COMMANDS}.network:network", "Manage networks.", "Objects"),
     "image": Entry(f"{_COMMANDS}.image:image", "Manage images.", "Objects"),

@@ -174,9 +174,7 @@ def refuse_second(node_id: str) -> None:
 @click.command()
 @click.argument("addresses", nargs=-1, required=True, metavar="HOST:PORT...")
 @token_options
-@click.option(
-    "--advertise-address", "--advertise-addr", metavar="HOST[:PORT]", default="", help="Address of this machine."
-)
+@click.option("--advertise-address", "--advertise-addr", metavar="HOST[:PORT]", default="", help="Advertised address.")
 @listen_option
 @data_path_option
 @availability_option

@@ -17,7 +17,7 @@ from swarm_cli.render.output import echo
 @click.option("--quiet", "-q", is_flag=True, help="Only validate the file.")
 @format_option
 def config(project: ProjectChoice, only: str | None, quiet: bool) -> None:
-    """Manage configs, or print this folder's compose file.
+    """Manage configs, or print the compose file.
 
     Without a command, it validates the compose file and prints it in full, as 'swarm-cli stack config' does.
     """

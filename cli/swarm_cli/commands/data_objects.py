@@ -122,7 +122,7 @@ def _group(kind: _Kind) -> click.Group:
         _create(kind),
         _update(kind),
         inspect_command(kind.noun, kind.name_type),
-        rm_command(kind.noun, kind.name_type, f"Remove {kind.noun}s that no service uses."),
+        rm_command(kind.noun, kind.name_type, f"Remove one or more unused {kind.noun}s."),
     ]
     return click.Group(kind.noun, commands=commands, help=f"Manage {kind.noun}s.")
 

@@ -79,7 +79,7 @@ def network_table(networks: list[Network]) -> Table:
     metavar="CIDR",
     help="Subnet, such as 10.200.0.0/24; one for each IP version. Default: chosen by the cluster.",
 )
-@click.option("--gateway", metavar="ADDRESS", help="Router of a macvlan network.")
+@click.option("--gateway", metavar="ADDRESS", help="Gateway of a macvlan network.")
 @click.option("--ip-range", metavar="CIDR", help="Allocate container addresses from this part of the IPv4 subnet.")
 @click.option("--internal", is_flag=True, help="Restrict external access to the network.")
 @click.option("--attachable", is_flag=True, help="Allow containers started with 'docker run' to attach.")
@@ -161,7 +161,7 @@ def _host_and_port(text: str) -> tuple[str, int]:
 @network.command("rm")
 @click.argument("names", nargs=-1, required=True, type=NETWORK, metavar="NETWORK...")
 def remove(names: tuple[str, ...]) -> None:
-    """Remove networks that no service uses."""
+    """Remove one or more unused networks."""
 
     def act(name: str) -> None:
         current().client.networks.remove(name)

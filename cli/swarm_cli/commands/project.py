@@ -80,7 +80,7 @@ some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 @click.option(
     "--build/--no-build",
     default=None,
-    help="Build all images before deploying, or none. Default: build missing images.",
+    help="Build images before deploying. Default: only missing images.",
 )
 @local_option
 @format_option
@@ -130,7 +130,7 @@ def up(
 @click.option("--services", "only_services", is_flag=True, help="Print only the names of the tasks' services.")
 @project_task_options
 def ps(services: tuple[str, ...], project: ProjectChoice, show_all: bool, only_services: bool, **options: Any) -> None:
-    """List the tasks of this folder's compose project.
+    """List the tasks of the compose project.
 
     SERVICE is a name in the compose file. Default: all services.
     """
@@ -163,8 +163,8 @@ def ls(show_all: bool, filters: dict[str, list[str]]) -> None:
 def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> None:
     """Print the logs of services, tasks or a compose project.
 
-    SERVICE is a name in the compose file; default: all. Unless options choose a project, it may also be any service
-    or task of the cluster, such as shop_web.2.
+    SERVICE is a name in the compose file; without project options, it can also be any service or task, such as
+    shop_web.2. Default: all services.
     """
     session = current()
     if not services:
@@ -186,7 +186,7 @@ def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> N
 @project_options
 @wait_options
 def scale(targets: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Scale services of this folder's compose project."""
+    """Scale services of the compose project."""
     parsed = parse_targets(targets)
     found = deployed_services(project, [short for short, _ in parsed])
     ids = [scale_one(name_of(service), replicas).id for service, (_, replicas) in zip(found, parsed, strict=True)]
@@ -201,7 +201,7 @@ def scale(targets: tuple[str, ...], project: ProjectChoice, detach: bool, quiet:
 def stop(
     services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
 ) -> None:
-    """Stop the tasks of this folder's compose project until 'start' or 'up'.
+    """Stop the tasks of the compose project until 'start' or 'up'.
 
     SERVICE is a name in the compose file. Default: all services.
     """
@@ -214,7 +214,7 @@ def stop(
 @project_options
 @wait_options
 def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Start the stopped services of this folder's compose project with their previous number of tasks.
+    """Start the stopped services of the compose project with their previous number of tasks.
 
     SERVICE is a name in the compose file; its dependencies are also started. Default: all services.
     """
@@ -244,7 +244,7 @@ def _stopped_dependencies(project: ProjectChoice, names: Sequence[str]) -> list[
 def restart(
     services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
 ) -> None:
-    """Replace all tasks of this folder's compose project, a few at a time, and start stopped services.
+    """Replace all tasks of the compose project, a few at a time, and start stopped services.
 
     SERVICE is a name in the compose file. Default: all services.
     """
@@ -295,7 +295,7 @@ def _require(names: Sequence[str], known: Collection[str], stack: str) -> None:
 @project_options
 @click.option("--signal", "-s", default="KILL", show_default=True, help="Signal to send, by name or number.")
 def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None:
-    """Send a signal to the tasks of this folder's compose project.
+    """Send a signal to the tasks of the compose project.
 
     A task that exits is replaced according to its restart policy, unless 'stop' was used. SERVICE is a name in the
     compose file. Default: all services.
@@ -313,7 +313,7 @@ def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None
 @some_services
 @project_options
 def pause(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """Pause the tasks of this folder's compose project until 'unpause'.
+    """Pause the tasks of the compose project until 'unpause'.
 
     Paused tasks receive no traffic. SERVICE is a name in the compose file. Default: all services.
     """
@@ -324,7 +324,7 @@ def pause(services: tuple[str, ...], project: ProjectChoice) -> None:
 @some_services
 @project_options
 def unpause(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """Unpause the tasks of this folder's compose project.
+    """Unpause the tasks of the compose project.
 
     SERVICE is a name in the compose file. Default: all services.
     """
@@ -363,12 +363,12 @@ def _each_task(
 @port_argument
 @project_options
 @click.option("--protocol", type=click.Choice(["tcp", "udp", "sctp"]), help="Protocol of the port. Default: tcp.")
-@click.option("--index", type=Number(min=1), help="Slot of the task whose node is printed.")
+@click.option("--index", type=Number(min=1), help="Index of the task if the service has multiple replicas.")
 @format_option
 def port(
     service: str, target: PortConfig | None, project: ProjectChoice, protocol: str | None, index: int | None
 ) -> None:
-    """Show where a port of a service in this folder's compose project is published."""
+    """Print the public port of a service in the compose project."""
     if protocol is not None:
         if target is None:
             raise click.UsageError("--protocol needs a port")

@@ -33,7 +33,7 @@ from swarm_cli.session import current
 @some_services
 @project_options
 @click.option("--build-arg", "args", multiple=True, metavar="NAME[=VALUE]", help="Set a build argument.")
-@click.option("--ssh", multiple=True, metavar="default|ID=PATH", help="Let the build use an ssh agent or key.")
+@click.option("--ssh", multiple=True, metavar="default|ID=PATH", help="SSH agent or key to expose to the build.")
 @click.option("--no-cache", is_flag=True, help="Do not use the build cache.")
 @click.option("--pull", "fresh", is_flag=True, help="Always attempt to pull newer base images.")
 @click.option("--push", "then_push", is_flag=True, help="Push the images to their registries afterwards.")
@@ -54,9 +54,9 @@ def build(
     timeout: Duration | None,
     quiet: bool,
 ) -> None:
-    """Build the images of this folder's compose project on a node.
+    """Build the images of the compose project on a node.
 
-    No service changes until the next 'up'. SERVICE is a name in the compose file. Default: all services.
+    Run 'up' to update the services. SERVICE is a name in the compose file. Default: all services.
     """
     if local and (node or timeout):
         raise click.UsageError("--node and --timeout are for builds on nodes; leave out --local")
@@ -81,14 +81,14 @@ def build(
 @some_services
 @project_options
 @click.option("--ignore-buildable", is_flag=True, help="Ignore images that can be built.")
-@click.option("--ignore-pull-failures", is_flag=True, help="Only warn about images that cannot be pulled.")
+@click.option("--ignore-pull-failures", is_flag=True, help="Ignore images that fail to pull.")
 @click.option("--quiet", "-q", is_flag=True, help="Do not print the digests.")
 def pull(
     services: tuple[str, ...], project: ProjectChoice, ignore_buildable: bool, ignore_pull_failures: bool, quiet: bool
 ) -> None:
-    """Pull the latest images of this folder's compose project into the cluster.
+    """Pull the latest images of the compose project into the cluster.
 
-    No service changes until the next 'up'. SERVICE is a name in the compose file. Default: all services.
+    Run 'up' to update the services. SERVICE is a name in the compose file. Default: all services.
     """
     _refuse_images(services, "A node pulls an image when a task needs it")
     conversion, pins = _converted(project, services), Pins(current())
@@ -121,7 +121,7 @@ def pull(
 @some_services
 @project_options
 def push(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """Push the images that this folder's compose project has built to their registries.
+    """Push the images that the compose project has built to their registries.
 
     Only services with both 'build' and 'image' are pushed. SERVICE is a name in the compose file. Default: all
     services.
@@ -155,7 +155,7 @@ def _push(conversion: Conversion, services: Sequence[str]) -> None:
 @reading_options
 @wide_option
 def images(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """List the images that the services of this folder's compose project run, and the nodes that have them."""
+    """List the images that the services of the compose project run, and the nodes that have them."""
     try:
         deployed = deployed_services(project, services)
     except ComposeError as error:

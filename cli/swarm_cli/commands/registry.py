@@ -34,7 +34,7 @@ def registry() -> None:
 @click.option("--password-stdin", is_flag=True, help="Read the password or token from standard input.")
 @_namespace
 def login(host: str, username: str, password_stdin: bool, namespace: str) -> None:
-    """Log the cluster in to a registry.
+    """Log in to a registry, cluster-wide.
 
     The login is checked, and kept as a secret. Log in again to replace it; no task restarts. The default REGISTRY is
     Docker Hub.
@@ -57,7 +57,7 @@ def login(host: str, username: str, password_stdin: bool, namespace: str) -> Non
 @_server
 @_namespace
 def logout(host: str, namespace: str) -> None:
-    """Remove a login from the cluster and its nodes."""
+    """Log out from a registry, cluster-wide."""
     if (secret := _logins().get((host, namespace))) is None:
         whose = f"The namespace {namespace}" if namespace else "The cluster"
         raise CliError(f"{whose} has no login to {host}; 'swarm-cli registry ls' lists the logins.")

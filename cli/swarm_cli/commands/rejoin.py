@@ -48,8 +48,8 @@ def rejoin(
 ) -> None:
     """Reconnect this node to its cluster.
 
-    Give HOST:PORT if the managers' addresses changed, --token if this node's certificate expired while the machine was
-    off, and --advertise-address if this machine's own address changed. Containers keep running.
+    Specify HOST:PORT if the managers' addresses changed, --token if the node's certificate expired, or
+    --advertise-address if the node's address changed. Containers keep running.
     """
     session = current()
     has_token = bool(token) or token_file is not None

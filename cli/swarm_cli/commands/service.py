@@ -184,7 +184,9 @@ def scale(targets: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float)
 @click.option("--args", metavar="COMMAND", help="Service command and arguments, as one string.")
 @click.option("--force", is_flag=True, help="Replace the tasks even if nothing else changes.")
 @click.option("--publish-add", multiple=True, type=flags.PUBLISH, metavar=_PORT, help=_PUBLISH_HELP)
-@click.option("--publish-rm", multiple=True, type=flags.PUBLISH, metavar="TARGET[/PROTO]", help="Remove a port.")
+@click.option(
+    "--publish-rm", multiple=True, type=flags.PUBLISH, metavar="TARGET[/PROTO]", help="Remove a published port."
+)
 @click.option("--env-add", multiple=True, metavar="NAME=VALUE", help="Add or update an environment variable.")
 @click.option("--env-rm", multiple=True, metavar="NAME", help="Remove an environment variable.")
 @click.option("--network-add", multiple=True, type=flags.NETWORK, metavar="NAME", help=_NETWORK_HELP)

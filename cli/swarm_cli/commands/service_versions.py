@@ -71,9 +71,9 @@ def _version(service: Service, number: int) -> SpecRevision:
 )
 @wait_options
 def rollback(name: str, to: int | None, detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Roll a service back to an earlier version.
+    """Roll back a service to an earlier version.
 
-    Without --to, this is the previous version.
+    Defaults to the previous version.
     """
     session = current()
     rolled_back = session.client.services.rollback(name, to_spec_version=to or 0)

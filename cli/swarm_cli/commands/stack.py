@@ -125,7 +125,7 @@ def history(name: str | None) -> None:
 @format_option
 @wait_options
 def rollback(name: str | None, to: int | None, dry_run: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Roll a whole stack back to an earlier revision.
+    """Roll back a stack to an earlier revision.
 
     Services, secrets and configs are restored, and services added later are removed. Volume data is not changed. The
     default STACK is the compose project's name.

@@ -17,29 +17,29 @@ PERIOD_S = 2.0
 
 @click.command()
 @click.argument("names", nargs=-1, metavar="[SERVICE|NODE|TASK]...")
-@click.option("--no-stream", is_flag=True, help="Print the usage once, and exit.")
+@click.option("--no-stream", is_flag=True, help="Disable streaming and print only the first result.")
 @click.option(
     "--by",
     type=click.Choice(["task", "service", "node"]),
     default="task",
     show_default=True,
-    help="Show each task, or the sums of services or nodes.",
+    help="Group usage by task, service or node.",
 )
 @click.option(
     "--sort",
     type=click.Choice(["name", "cpu", "memory"]),
     default="name",
     show_default=True,
-    help="Order of the lines; the highest use comes first.",
+    help="Sort by name, or by usage in descending order.",
 )
 @format_option
 @wide_option
 def stats(names: tuple[str, ...], no_stream: bool, by: str, sort: str) -> int:
-    """Show the processor, memory, network and disk usage of containers.
+    """Show a live stream of container resource usage.
 
-    Without a name, shows all tasks of the cluster. Updates until interrupted. With --format json, each update is one
-    line, and has the tasks and the sums of services and nodes. A node that does not answer within 10 seconds is named
-    on standard error; with --no-stream the exit code is then 4.
+    Shows all tasks by default. With --format json, each update is one line with per-task usage and totals per service
+    and node. Nodes that do not respond within 10 seconds are reported on standard error; with --no-stream the exit
+    code is then 4.
 
     CPU 100% is one processor in full use. Network and disk count from the start of each container.
 

@@ -22,7 +22,9 @@ _ids = click.argument("ids", nargs=-1, required=True, metavar="TASK...")
 
 @click.group()
 def task() -> None:
-    """Inspect, restart and kill tasks, and read their logs; 'service ps' and 'node ps' list them.
+    """Manage tasks.
+
+    To list tasks, use 'service ps' or 'node ps'.
 
     TASK is a task's name, such as web.2, or its ID or a unique prefix of it, as 'swarm-cli service ps' prints them.
     """

@@ -51,7 +51,7 @@ def volume() -> None:
 
 @volume.command("create")
 @click.argument("name")
-@click.option("--driver", "-d", default="", metavar="DRIVER", help="Volume driver.  [default: local]")
+@click.option("--driver", "-d", default="", metavar="DRIVER", help="Volume driver. Default: local.")
 @click.option("--opt", "-o", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Driver option.")
 @click.option("--label", multiple=True, type=PAIR, metavar="KEY=VALUE", help="Add a label.")
 def create(name: str, driver: str, opt: _Pairs, label: _Pairs) -> None:
@@ -106,7 +106,7 @@ def inspect(names: tuple[str, ...]) -> None:
 @click.argument("names", nargs=-1, required=True, type=VOLUME, metavar="VOLUME...")
 @click.option("--force", "-f", is_flag=True, help="Also remove volumes with data on a node that is down.")
 def remove(names: tuple[str, ...], force: bool) -> None:
-    """Delete volumes that no task uses, with their data."""
+    """Remove one or more unused volumes and their data."""
     _remove_all(list(names), force=force)
 
 
@@ -115,7 +115,7 @@ def remove(names: tuple[str, ...], force: bool) -> None:
 @click.option("--yes", "-y", "--force", "-f", is_flag=True, help="Do not prompt for confirmation.")
 @click.option("--all", "-a", "named", is_flag=True, help="Delete named volumes; without it they are only listed.")
 def prune(filters: dict[str, list[str]], yes: bool, named: bool) -> None:
-    """Delete unused volumes and their data.
+    """Remove unused volumes and their data.
 
     A volume is unused if no service references it. As with docker, named volumes need --all. Anonymous volumes are
     deleted with their containers.

@@ -113,7 +113,7 @@ def single_options() -> list[Callable[[Any], Any]]:
         option(
             "--memory-swap",
             type=swap,
-            help="Limit of memory plus swap; -1: unlimited.",
+            help="Memory plus swap limit; -1 for unlimited.",
         ),
         option("--memory-swappiness", type=Number(0, 100), help="Memory swappiness."),
         option("--cpu-shares", type=Number(min=0), help="CPU shares (relative weight). Default: 1024."),

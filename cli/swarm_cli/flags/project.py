@@ -73,7 +73,7 @@ def _project_options(command: Callable[..., None], *names: str) -> Callable[...,
     ) -> None:
         command(project=ProjectChoice(files, project_name, profiles, env_files), **others)
 
-    with_files = click.option(*names, "files", multiple=True, metavar="FILE", help="Compose file; several are merged.")
+    with_files = click.option(*names, "files", multiple=True, metavar="FILE", help="Compose configuration files.")
     return click.option(
         "--project-name",
         "-p",

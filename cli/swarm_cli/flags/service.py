@@ -98,13 +98,15 @@ def shared_options(command: _Command) -> _Command:
         option("--restart-max-attempts", type=Number(min=0), help="Maximum number of restarts; 0 for unlimited."),
         option("--restart-window", type=DURATION, help="Window in which restarts are counted."),
         *_update_options("update"),
-        option("--update-canary", type=_CANARY, metavar="N|P%|none", help="Tasks that receive every update first."),
+        option(
+            "--update-canary", type=_CANARY, metavar="N|P%|none", help="Number or percentage of tasks to update first."
+        ),
         *_update_options("rollback"),
         option("--health-cmd", metavar="COMMAND", help="Command to run to check health; '' for the image's."),
         option("--health-interval", type=DURATION, help="Time between running the check."),
         option("--health-timeout", type=DURATION, help="Maximum time to allow one check to run."),
         option("--health-retries", type=Number(min=0), help="Consecutive failures needed to report unhealthy."),
-        option("--health-start-period", type=DURATION, help="Time after the start in which failures do not count."),
+        option("--health-start-period", type=DURATION, help="Start period before failed checks count as retries."),
         option("--health-start-interval", type=DURATION, help="Time between running the check in the start period."),
         option("--no-healthcheck", is_flag=True, help="Disable the image's health check."),
         *single_options(),
