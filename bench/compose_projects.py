@@ -22,7 +22,7 @@ from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
 from swarm_api.compose.validate import dependencies
 from swarm_api.naming import SERVICE_NAME_LABEL, name_in_stack
-from swarm_api.spec.network_modes import is_network
+from swarm_api.spec.networks import is_network
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Mount, RestartPolicy
 

@@ -6,7 +6,7 @@ import click
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.objects_pb2 import UpdateStatus
 from swarm_api.spec.modes import MODES
-from swarm_api.spec.network_modes import is_network
+from swarm_api.spec.networks import is_network
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 from swarm_api.types_pb2 import Share
 

@@ -8,7 +8,7 @@ from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.host_paths import folder_of, forbidden_source
 from swarm_api.spec.modes import is_job
-from swarm_api.spec.network_modes import is_network, shared_service
+from swarm_api.spec.networks import is_network, shared_service
 from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_common import cycle_problem, find_cycle
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec, TaskSpec

@@ -13,7 +13,7 @@ from enum import Enum, auto
 
 from swarm_api.kinds import CONFIG, SECRET
 from swarm_api.objects_pb2 import Service
-from swarm_api.spec.network_modes import shared_service
+from swarm_api.spec.networks import shared_service
 from swarm_api.store_pb2 import ChangeSet
 
 from swarm_manager.core.access.changes import changes_access

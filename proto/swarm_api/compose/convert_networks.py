@@ -8,8 +8,7 @@ from swarm_api.compose.names import DEFAULT_NETWORK, Names
 from swarm_api.compose.section import Section, scalar_text, texts_by_key
 from swarm_api.compose.validate import aliased_links
 from swarm_api.defaults import ENGINE_NETWORKS
-from swarm_api.spec.network_modes import is_network, sharing
-from swarm_api.spec.networks import OVERLAY, is_ipv6_config, is_macvlan
+from swarm_api.spec.networks import OVERLAY, is_ipv6_config, is_macvlan, is_network, sharing
 from swarm_api.spec.validation_network import driver_options
 from swarm_api.specs_pb2 import IpamConfig, NetworkSpec
 from swarm_api.types_pb2 import NetworkAttachmentConfig, PortConfig

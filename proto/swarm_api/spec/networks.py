@@ -1,9 +1,15 @@
-"""What the spec of a network says: its driver, and its subnet of each IP version."""
+"""A network's driver and subnets, and what a service may name in place of a network, as Docker's `--network` does.
 
-from swarm_api.specs_pb2 import IpamConfig, NetworkSpec
+`host`, `bridge` and `none` are the engine's own.  `service:db` shares the network namespace of the service `db`: its
+addresses, ports and localhost.
+"""
+
+from swarm_api.defaults import ENGINE_NETWORKS
+from swarm_api.specs_pb2 import IpamConfig, NetworkSpec, TaskSpec
 
 OVERLAY, MACVLAN = "overlay", "macvlan"
 PARENT_OPTION = "parent"  # of a macvlan network, as in Docker: the nodes' interface
+_SHARED = "service:"
 
 
 def is_macvlan(spec: NetworkSpec) -> bool:
@@ -24,3 +30,19 @@ def ipv4_config(spec: NetworkSpec) -> IpamConfig:
 def ipv6_config(spec: NetworkSpec) -> IpamConfig:
     """The same of the IPv6 addresses."""
     return next(filter(is_ipv6_config, spec.ipam), IpamConfig())
+
+
+def is_network(target: str) -> bool:
+    """Whether the target of an attachment is a network of the cluster."""
+    return target not in ENGINE_NETWORKS and not target.startswith(_SHARED)
+
+
+def sharing(service: str) -> str:
+    """The target that shares the network namespace of this service."""
+    return _SHARED + service
+
+
+def shared_service(task: TaskSpec) -> str:
+    """The service, by name, whose network namespace the tasks share; empty if they have their own."""
+    shared = (a.target.removeprefix(_SHARED) for a in task.networks if a.target.startswith(_SHARED))
+    return next(shared, "")

@@ -10,7 +10,6 @@ from swarm_api.dual_stack import EXTRA_BITS
 from swarm_api.naming import INGRESS_NETWORK, MTU_OPTION
 from swarm_api.objects_pb2 import Cluster, Network
 from swarm_api.spec.modes import is_job
-from swarm_api.spec.network_modes import shared_service
 from swarm_api.spec.networks import (
     MACVLAN,
     OVERLAY,
@@ -19,6 +18,7 @@ from swarm_api.spec.networks import (
     ipv6_config,
     is_ipv6_config,
     is_macvlan,
+    shared_service,
 )
 from swarm_api.specs_pb2 import ClusterSpec, IpamConfig, NetworkSpec, ServiceSpec
 from swarm_api.types_pb2 import PortConfig

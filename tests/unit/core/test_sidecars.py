@@ -2,7 +2,7 @@
 
 import pytest
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec.network_modes import sharing
+from swarm_api.spec.networks import sharing
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import NodeAvailability, TaskState, UpdateConfig
 

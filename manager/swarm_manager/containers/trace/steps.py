@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from swarm_api.addresses import join_address
 from swarm_api.naming import MTU_OPTION
 from swarm_api.objects_pb2 import Network, Service, Task
-from swarm_api.spec.network_modes import is_network, shared_service
+from swarm_api.spec.networks import is_network, shared_service
 from swarm_api.states import is_wanted, message_of
 from swarm_api.text.enums import label
 from swarm_api.text.similar_names import did_you_mean

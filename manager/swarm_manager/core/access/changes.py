@@ -22,7 +22,7 @@ from swarm_api.kinds import (
 )
 from swarm_api.naming import STACK_LABEL, node_name
 from swarm_api.objects_pb2 import Cluster, Config, Network, Node, RootCa, Secret, Service, Stack, Task
-from swarm_api.spec.network_modes import shared_service
+from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.store_pb2 import ChangeSet

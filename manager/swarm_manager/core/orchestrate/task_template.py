@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from swarm_api.objects_pb2 import NetworkAttachment, Service, Task
-from swarm_api.spec.network_modes import is_network
+from swarm_api.spec.networks import is_network
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import PrivilegePolicy, TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_PENDING, NetworkAttachmentConfig

@@ -21,7 +21,7 @@ from collections.abc import Iterator, Sequence
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Node, Service, Task, Volume, VolumeMove
 from swarm_api.spec.modes import is_job, is_on_every_node
-from swarm_api.spec.network_modes import shared_service
+from swarm_api.spec.networks import shared_service
 
 from swarm_manager.core.schedule.filters import filters_for
 from swarm_manager.core.schedule.nodes import NodeInfo
