@@ -58,10 +58,16 @@ def run(
             if isinstance(error, subprocess.TimeoutExpired):
                 raise CommandFailed(f"{shown} did not end within {timeout_s:g} s") from error
             raise
-    if check and child.returncode != 0:
-        said = (err.strip() or out.strip() or "nothing")[-800:]
-        raise CommandFailed(f"{shown} ended with {child.returncode} and said: {said}")
-    return subprocess.CompletedProcess(words, child.returncode, out, err)
+    done = subprocess.CompletedProcess(words, child.returncode, out, err)
+    return checked(done, shown) if check else done
+
+
+def checked(done: subprocess.CompletedProcess[str], shown: str) -> subprocess.CompletedProcess[str]:
+    """The result of a program that succeeded. Raises CommandFailed, which calls it `shown`, if it failed."""
+    if done.returncode != 0:
+        said = (done.stderr.strip() or done.stdout.strip() or "nothing")[-800:]
+        raise CommandFailed(f"{shown} ended with {done.returncode} and said: {said}")
+    return done
 
 
 def kill_tree(pid: int) -> None:

@@ -7,22 +7,25 @@ tests and the demo see is what users see.
 from __future__ import annotations
 
 import json
+import shlex
 import subprocess
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from testbed import fork_server
 from testbed.cluster import in_parallel
 from testbed.errors import CommandFailed, HostUnavailable
 from testbed.host import Host
-from testbed.process import wait_until
+from testbed.machine import Machine
+from testbed.process import checked, wait_until
 
 API_PORT = 2377
 STATE_DIR = Path("/var/lib/raftswarm")
 DAEMON = ("swarm-worker",)
 READY = "ready"
-ASK_EVERY_S = 0.3  # each question keeps a core busy for as long, which what is waited for may need
+ASK_EVERY_S = 0.3  # more queries would take processor time from what they wait for
 _LONGEST_PAUSE_S = 1.5
 
 Document = dict[str, Any]
@@ -70,7 +73,12 @@ class Swarm:
 
     def ask(self, *words: str, host: Host | None = None) -> Any:
         """What a reading command answers, as data."""
-        said = self.cli(*words, "--format", "json", host=host).stdout
+        host, words = host or self._some_manager(), (*words, "--format", "json")
+        if isinstance(host, Machine) or host.own_installation.exists():
+            done = self.cli(*words, host=host, check=False)
+        else:
+            done = fork_server.run(host, words)
+        said = checked(done, f"{host.name}: `swarm-cli {shlex.join(words)}`").stdout
         try:
             return json.loads(said)
         except json.JSONDecodeError as error:
