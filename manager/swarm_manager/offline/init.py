@@ -30,6 +30,7 @@ from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.ca import pki
 from swarm_manager.ca.identity_key import IdentityKey
+from swarm_manager.ca.issue import validity
 from swarm_manager.ca.node_certificates import remember
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin
@@ -75,7 +76,7 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
     node.spec.role = NodeRole.NODE_ROLE_MANAGER
     node.spec.availability = request.availability
     file = NodeFile(node.id, cluster.id, ROLE_MANAGER, address, listen_address, (address,), request.data_path_address)
-    credentials = sole_manager_credentials(file, ca)
+    credentials = sole_manager_credentials(file, cluster)
     remember(node, credentials.certificate_pem)
     try:
         settings.remove_leftovers()
@@ -109,11 +110,18 @@ def refuse_node(settings: Settings) -> None:
         raise StartError(error)
 
 
-def sole_manager_credentials(node: NodeFile, ca: pki.CertificateAuthority) -> NodeCredentials:
+def sole_manager_credentials(node: NodeFile, cluster: Cluster) -> NodeCredentials:
     """The first certificate of the only manager of a cluster."""
+    ca = pki.CertificateAuthority(cluster.root_ca.certificate_pem, cluster.root_ca.key_pem)
     key_pem, csr_pem = new_key_and_csr()
     certificate = pki.issue_from_csr(
-        ca, csr_pem, node_id=node.node_id, role=ROLE_MANAGER, cluster_id=node.cluster_id, now=utc_now()
+        ca,
+        csr_pem,
+        node_id=node.node_id,
+        role=ROLE_MANAGER,
+        cluster_id=cluster.id,
+        now=utc_now(),
+        validity=validity(cluster),
     )
     return NodeCredentials(ca.certificate_pem, certificate, key_pem)
 

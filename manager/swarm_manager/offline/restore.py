@@ -24,7 +24,6 @@ from swarm_api.security.identity import ROLE_MANAGER
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.audit import records
-from swarm_manager.ca import pki
 from swarm_manager.ca.node_certificates import remember
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
@@ -123,11 +122,10 @@ def _write(
     settings.remove_leftovers()
     address = reset.sole_manager.manager_address
     member = Member(reset.sole_manager.id, raft_address(address))
-    root = backup.cluster.root_ca
     node = NodeFile(
         member.node_id, backup.cluster.id, ROLE_MANAGER, address, listen_address, (address,), data_path_address
     )
-    credentials = sole_manager_credentials(node, pki.CertificateAuthority(root.certificate_pem, root.key_pem))
+    credentials = sole_manager_credentials(node, backup.cluster)
     remember(reset.sole_manager, credentials.certificate_pem)
     state = codec.dump(reset_cluster(backup.state, reset))
     with contextlib.closing(KeyFile(LocalDisk(settings.key_dir))) as key_file:

@@ -25,6 +25,7 @@ from swarm_manager.ca import pki
 from swarm_manager.ca.unlock_key import new_unlock_key, unlock_key_bytes
 from swarm_manager.config import Settings
 from swarm_manager.core.state import codec, machine
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import StartError
 from swarm_manager.membership.members_file import load_members
@@ -120,6 +121,18 @@ def test_a_machine_becomes_the_only_manager(settings: Settings, wanted: RestoreR
     assert restored is not None
     assert restored.restoration.epoch == made.epoch
     assert restored.restoration.nodes_due.seconds == restored.restoration.restored_at.seconds + 60
+
+
+def test_its_certificate_is_valid_as_long_as_the_cluster_says(settings: Settings, tmp_path: Path) -> None:
+    store = MemoryStore()
+    store.restore(a_state())
+    assert store.snapshot.cluster is not None
+    changed = copy_of(store.snapshot.cluster)
+    changed.spec.certificate_validity.FromTimedelta(timedelta(days=2))
+    store.put(changed)
+    restore(settings, request(backup_of(tmp_path, store.snapshot)))
+    ends = NodeCredentials.load(settings.node_dir).identity().not_after
+    assert timedelta(days=1) < ends - utc_now() <= timedelta(days=2)
 
 
 def test_the_audit_log_goes_on_and_says_that_it_was_restored(settings: Settings, tmp_path: Path) -> None:
