@@ -1,7 +1,5 @@
 """Replacing the cluster's CA, as users see it; the leader's loop takes the steps (`leader/ca_rotation.py`)."""
 
-import time
-
 from swarm_api.ca_pb2 import GetCaRotationRequest, GetCaRotationResponse, RotateCaRequest, RotateCaResponse
 from swarm_api.security.identity import utc_now
 from swarm_api.security.trust_digest import trust_digest
@@ -46,7 +44,7 @@ class CaRotationRpcs(ServicerBase):
         cluster = cluster_of(view)
         root = cluster.root_ca
         wanted = trust_digest(rotation.trusted(root))
-        progress = ca_progress(view, wanted, unlinked_managers(self._store.raft), time.time_ns())
+        progress = ca_progress(view, wanted, unlinked_managers(self._store.raft), self._store.clock.read().now_ns)
         step = GetCaRotationResponse.STEP_NONE
         if cluster.keys_exposed:  # it begins in a moment
             step = GetCaRotationResponse.STEP_TRUST

@@ -4,7 +4,6 @@ Also begins one, and replaces the other keys, after a compromised node was remov
 """
 
 import asyncio
-import time
 from collections.abc import Iterable, Iterator
 
 import structlog
@@ -81,7 +80,8 @@ class CaRotator:
         if snapshot.cluster is None or not snapshot.cluster.root_ca.HasField("rotation"):
             return False
         wanted = trust_digest(rotation.trusted(snapshot.cluster.root_ca))
-        return ca_progress(snapshot, wanted, unlinked_managers(self._store.raft), time.time_ns()).is_done(snapshot)
+        progress = ca_progress(snapshot, wanted, unlinked_managers(self._store.raft), self._store.clock.read().now_ns)
+        return progress.is_done(snapshot)
 
 
 def _without_certificates_before(began: Timestamp, users: Iterable[User]) -> Iterator[User]:

@@ -29,6 +29,8 @@ from swarm_manager.ca.server_certificate import ServerCertificates
 from swarm_manager.ca.trust import TrustSource
 from swarm_manager.control.all_rpcs import CaRpcs
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.core.state.transaction import Transaction
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import DispatcherRpcs
 from swarm_manager.dispatcher.sessions import Sessions
@@ -218,6 +220,21 @@ async def test_a_machine_that_joined_and_never_reported_does_not_hold_it_up_fore
     silent.status.since.FromDatetime(identity.utc_now() - timedelta(minutes=2))
     managed.store.put(silent)
     assert list((await managed.rpcs.GetCaRotation(GetCaRotationRequest())).down) == ["host-w3"]
+
+
+async def test_a_machine_that_just_joined_is_awaited_though_the_wall_clock_was_set_forward(managed: Managed) -> None:
+    earlier = Transaction(managed.store.snapshot)
+    earlier.clock_ns -= 3600 * SECOND_NS
+    managed.store.clock.follow(earlier.snapshot(earlier.index))
+    joined = node("w3")
+    joined.status.state = NodeState.NODE_STATE_UNKNOWN
+    joined.status.since.CopyFrom(managed.store.clock.read().now)
+    managed.store.put(joined)
+    await managed.rotate()
+    for name in ("w1", "w2"):
+        await managed.renew(name)
+    assert await managed.step() == TRUST
+    assert list((await managed.rpcs.GetCaRotation(GetCaRotationRequest())).waiting) == ["host-w3"]
 
 
 async def test_a_person_gets_a_certificate_of_the_next_ca_meanwhile(managed: Managed) -> None:

@@ -32,7 +32,7 @@ class CaProgress:
 
 
 def ca_progress(view: View, wanted: str, unlinked_managers: Container[str], now_ns: int) -> CaProgress:
-    """`wanted` is what nodes report as `trusted_ca` when they have done the step."""
+    """`wanted` is what nodes report as `trusted_ca` when they have done the step; `now_ns` is the cluster clock."""
     waiting, down = [], []
     for node in sorted(view.nodes.values(), key=lambda node: node.id):
         if node.description.trusted_ca != wanted and not _is_away(node, now_ns):
