@@ -393,10 +393,13 @@ class NodeStatus(_message.Message):
     ADDRESS_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
     EXPECTED_BY_FIELD_NUMBER: _builtins.int
+    LEFT_FIELD_NUMBER: _builtins.int
     state: _types_pb2.NodeState.ValueType
     message: _builtins.str
     address: _builtins.str
     """where other nodes send overlay traffic"""
+    left: _builtins.bool
+    """DOWN because its machine left the cluster; not set while the cluster version is 0.1"""
     @_builtins.property
     def since(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -411,10 +414,11 @@ class NodeStatus(_message.Message):
         address: _builtins.str = ...,
         since: _timestamp_pb2.Timestamp | None = ...,
         expected_by: _timestamp_pb2.Timestamp | None = ...,
+        left: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["expected_by", b"expected_by", "since", b"since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "expected_by", b"expected_by", "message", b"message", "since", b"since", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "expected_by", b"expected_by", "left", b"left", "message", b"message", "since", b"since", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -676,6 +680,7 @@ class TaskStatus(_message.Message):
     STATES_FIELD_NUMBER: _builtins.int
     WAITING_FOR_FIELD_NUMBER: _builtins.int
     PULL_FIELD_NUMBER: _builtins.int
+    UNHEALTHY_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     message: _builtins.str
     """what happened last"""
@@ -687,6 +692,8 @@ class TaskStatus(_message.Message):
     """before the task has a node; `err` says why it has to wait"""
     pull: Global___TaskStatus.Pull.ValueType
     """of its image from a registry; only moves forward"""
+    unhealthy: _builtins.bool
+    """FAILED because of its health check; not set by workers of 0.1"""
     @_builtins.property
     def timestamp(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -715,10 +722,11 @@ class TaskStatus(_message.Message):
         states: _abc.Iterable[Global___StateSince] | None = ...,
         waiting_for: Global___TaskStatus.WaitingFor.ValueType = ...,
         pull: Global___TaskStatus.Pull.ValueType = ...,
+        unhealthy: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_by", b"applied_by", "container", b"container", "err", b"err", "host_ports", b"host_ports", "message", b"message", "pull", b"pull", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_by", b"applied_by", "container", b"container", "err", b"err", "host_ports", b"host_ports", "message", b"message", "pull", b"pull", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,8 +8,10 @@ from swarm_api.objects_pb2 import Node, Task, TaskStatus, Volume, VolumeMove
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY, TaskState
 
-#: The message of such a node's status.  It is stored and compared: another wording would break the clusters that exist.
-LEFT = "It left the cluster."
+#: Frozen: release 0.1 has only these messages in place of `NodeStatus.left` and `TaskStatus.unhealthy`.  They are
+#: written for its managers and clients, and compared for the statuses that it stored or reports.
+LEFT_IN_0_1 = "It left the cluster."
+UNHEALTHY_IN_0_1 = "unhealthy"
 
 #: Tasks in these states have no running container and never will have one again.
 #: The managers' state machine uses this set: with another one, it would make another state from the same log.
@@ -25,9 +27,6 @@ TERMINAL: frozenset[int] = frozenset(
 
 #: Desired states of tasks that should run.
 WANTED: frozenset[int] = frozenset({TaskState.TASK_STATE_READY, TaskState.TASK_STATE_RUNNING})
-
-#: The worker's message for a task that failed because of its health check.  Stored and compared, like LEFT.
-UNHEALTHY = "unhealthy"
 
 _WAITING_FOR = {
     TaskStatus.WAITING_FOR_NODE: "waits for a node",
@@ -53,7 +52,7 @@ def problem_of(status: TaskStatus) -> str:
 
 def is_unhealthy(status: TaskStatus) -> bool:
     """Whether the task failed because of its health check; its container may still run."""
-    return status.state == TaskState.TASK_STATE_FAILED and status.message == UNHEALTHY
+    return status.state == TaskState.TASK_STATE_FAILED and (status.unhealthy or status.message == UNHEALTHY_IN_0_1)
 
 
 def state_name(state: int) -> str:
@@ -88,7 +87,7 @@ def has_engine(node: Node) -> bool:
 
 def has_left(node: Node) -> bool:
     """Whether the machine left the cluster; its node is listed until it is removed."""
-    return node.status.message == LEFT
+    return node.status.left or node.status.message == LEFT_IN_0_1
 
 
 def is_restarting(node: Node) -> bool:

@@ -15,7 +15,6 @@ from swarm_api.containers_pb2_grpc import ContainersStub
 from swarm_api.control_pb2 import BackupRequest, CreateServiceRequest, DeployStackRequest
 from swarm_api.kinds import STACK
 from swarm_api.releases import RELEASE, VERSION
-from swarm_api.states import LEFT
 from swarm_api.store_pb2 import SnapshotHeader
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.store.interface import MemberStatus
@@ -75,7 +74,7 @@ def test_a_node_that_is_down_counts_and_one_that_left_does_not(cluster: ServedCl
     cluster.lose_node("n2")
     assert "upgrade n2" in swarm("cluster", "finalize", "--yes").err
     node = copy_of(cluster.node("n2"))
-    node.status.message = LEFT
+    node.status.left = True
     cluster.put(node)
     assert swarm("cluster", "finalize", "--yes").code == 0
 

@@ -7,6 +7,7 @@ import pytest
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.objects_pb2 import NodeDescription, Service, Task
+from swarm_api.states import has_left
 from swarm_api.types_pb2 import NodeState, TaskState
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.errors import NotLeaderError, OutcomeUnknownError
@@ -158,3 +159,15 @@ async def test_a_node_that_contradicts_itself_holds_up_no_other(
     )
     assert store.snapshot.tasks["t1"].status.state == TaskState.TASK_STATE_RUNNING
     assert store.snapshot.nodes["n0"].status.state == NodeState.NODE_STATE_DOWN
+
+
+@pytest.mark.parametrize("version", ["", "0.2"])
+async def test_a_node_has_left_until_it_is_seen_again(store: MemoryStore, reports: Reports, version: str) -> None:
+    changed = cluster()
+    changed.version = version  # 0.1 stored none
+    store.put(changed)
+    await reports.submit("n0", [], leaves=True)
+    status = store.snapshot.nodes["n0"].status
+    assert (status.left, status.message) == (bool(version), "It left the cluster.")
+    await reports.submit("n0", [], NodeDescription(hostname="host-n0"))
+    assert not has_left(store.snapshot.nodes["n0"])

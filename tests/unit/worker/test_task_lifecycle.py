@@ -117,6 +117,7 @@ def test_an_unhealthy_task_fails_with_the_check_s_output_and_is_stopped(before: 
     story = Story().brought_up(make_task(), before)
     effects = story.happens(events.HealthChanged("t1", "c1", Health.UNHEALTHY, "connection\nrefused"))
     assert (story.states[-1], story.last.err) == ("failed", "unhealthy: connection refused")
+    assert (story.last.unhealthy, story.last.message) == (True, "unhealthy")
     assert effects[0] == Signal("t1", "c1", "SIGTERM")
     story.happens(events.ContainerExited("t1", "c1", 143))
     assert story.states[-1] == "failed"

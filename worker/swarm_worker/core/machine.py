@@ -92,13 +92,14 @@ class Machine:
             record.start_timer(record.grace_s)  # a user does not want to wait for the one that runs
         if task.status.state in TERMINAL and record.state not in TERMINAL:
             record.state, record.message, record.err = task.status.state, task.status.message, task.status.err
+            record.unhealthy = task.status.unhealthy
         if event.repeat and record.state > task.status.state:
             record.report()
 
     def _new_record(self, task: Task, generation: int) -> TaskRecord:
         status = task.status
         state = max(status.state, TaskState.TASK_STATE_ASSIGNED)
-        record = TaskRecord(task, state, status.message, status.err, network_generation=generation)
+        record = TaskRecord(task, state, status.message, status.err, status.unhealthy, network_generation=generation)
         self.records[task.id] = record
         container = self._unclaimed.pop(task.id, None)
         if container:

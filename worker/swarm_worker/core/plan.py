@@ -29,7 +29,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
-from swarm_api.states import UNHEALTHY
+from swarm_api.states import UNHEALTHY_IN_0_1
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core.effects import AwaitNodes, Prepare, Remove, RunHooks, Signal, Start
@@ -135,8 +135,8 @@ def _start(record: TaskRecord, container: Container, context: NodeContext) -> No
 def _record_health(record: TaskRecord, container: Container) -> None:
     record.started = True
     if container.health is Health.UNHEALTHY:
-        output = " ".join(container.health_output.split())
-        record.advance(TaskState.TASK_STATE_FAILED, UNHEALTHY, f"unhealthy: {output or 'its health check failed'}")
+        output = " ".join(container.health_output.split()) or "its health check failed"
+        record.advance(TaskState.TASK_STATE_FAILED, UNHEALTHY_IN_0_1, f"unhealthy: {output}", unhealthy=True)
     elif _awaits_post_start(record):
         _run_post_start(record, container)
     elif container.health is Health.STARTING:

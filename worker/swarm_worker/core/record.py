@@ -49,6 +49,7 @@ class TaskRecord:
     state: int  # observed; only moves forward
     message: str = ""
     err: str = ""
+    unhealthy: bool = False  # it failed because of its health check
     container: Container | None = None
     pull: TaskStatus.Pull.ValueType = TaskStatus.PULL_NONE
     assigned: bool = True
@@ -95,13 +96,13 @@ class TaskRecord:
         """The spec's stop signal, else the image's."""
         return self.task.spec.container.stop_signal or (self.container.stop_signal if self.container else "")
 
-    def advance(self, state: int, message: str, err: str = "") -> None:
+    def advance(self, state: int, message: str, err: str = "", *, unhealthy: bool = False) -> None:
         """Move to `state` and report it; never backwards, never out of a final state. A new message alone counts."""
         forward = state > self.state and not self.ended
         changed = state == self.state and not self.ended and (message, err) != (self.message, self.err)
         if not (forward or changed):
             return
-        self.state, self.message, self.err = state, message, err
+        self.state, self.message, self.err, self.unhealthy = state, message, err, unhealthy
         self.report()
 
     def report(self) -> None:
@@ -112,7 +113,7 @@ class TaskRecord:
     def status(self) -> TaskStatus:
         """The observed status, without a timestamp."""
         status = TaskStatus(state=self.state, message=self.message, err=self.err)  # type: ignore[arg-type]  # enum's int
-        status.pull = self.pull
+        status.pull, status.unhealthy = self.pull, self.unhealthy
         if container := self.container:
             status.container.container_id, status.container.pid = container.id, container.pid
             status.container.exit_code, status.container.oom_killed = container.exit_code, container.oom_killed

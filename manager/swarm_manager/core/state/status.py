@@ -102,13 +102,16 @@ def _accept_first(view: View, node: Node, hostname: str) -> list[Change]:
     return [] if renamed is None else _update(view.nodes[renamed.id], renamed)
 
 
-def node_lost(view: View, node_id: str, state: NodeState.ValueType, message: str, now: Timestamp) -> list[Change]:
+def node_lost(
+    view: View, node_id: str, state: NodeState.ValueType, message: str, now: Timestamp, *, left: bool = False
+) -> list[Change]:
     """The changes when a node becomes DOWN or DISCONNECTED (`state`). None when it is already, or is unknown."""
     node = view.nodes.get(node_id)
     if node is None or node.status.state == state:
         return []
     new = copy_of(node)
     _set_state(new, state, message, now)
+    new.status.left = left
     return _update(node, new)
 
 
@@ -131,6 +134,7 @@ def _set_state(node: Node, state: NodeState.ValueType, message: str, now: Timest
         node.status.since.CopyFrom(now)
     node.status.state = state
     node.status.message = message
+    node.status.left = False
     node.status.ClearField("expected_by")
 
 
