@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from swarm_api.defaults import CERTIFICATE_VALIDITY_S
 from swarm_api.ids import base36
 from swarm_api.naming import MANAGER_SERVER_NAME, NODE_SERVER_NAME
 from swarm_api.security.identity import (
@@ -32,7 +33,7 @@ from swarm_api.security.identity import (
 )
 from swarm_api.security.join_token import SECRET_DIGITS
 
-DEFAULT_VALIDITY = timedelta(days=90)
+DEFAULT_VALIDITY = timedelta(seconds=CERTIFICATE_VALIDITY_S)
 CA_VALIDITY = timedelta(days=7300)
 _SUBJECT_LIMIT = 64  # X.520's upper bound for CN, OU and O
 

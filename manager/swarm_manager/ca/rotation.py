@@ -106,7 +106,8 @@ def replace_exposed(cluster: Cluster, now: datetime) -> None:
 def install(root: RootCa, ca: pki.CertificateAuthority) -> None:
     """Make this the only CA.  Join tokens name their CA, so they change, too."""
     root.ClearField("rotation")
-    root.retired_pem[:] = [*root.retired_pem, root.certificate_pem][-_RETIRED:]
+    if root.certificate_pem:  # a new cluster has none
+        root.retired_pem[:] = [*root.retired_pem, root.certificate_pem][-_RETIRED:]
     root.certificate_pem, root.key_pem = ca.certificate_pem, ca.key_pem
     root.digest = base36(int.from_bytes(ca_digest(ca.certificate_pem), "big"), DIGEST_DIGITS)
     replace_join_tokens(root)

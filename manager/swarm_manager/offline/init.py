@@ -10,25 +10,16 @@ import contextlib
 from google.protobuf.duration_pb2 import Duration
 from swarm_api import defaults, ids
 from swarm_api.addresses import is_ipv6, raft_address, split_address
-from swarm_api.ids import base36
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, InitResponse, OverlayEncryption
 from swarm_api.objects_pb2 import Cluster, Node, ObjectKind
 from swarm_api.releases import RELEASE
-from swarm_api.security.identity import (
-    ROLE_MANAGER,
-    NodeCredentials,
-    ca_digest,
-    make_token,
-    new_key_and_csr,
-    utc_now,
-)
-from swarm_api.security.join_token import DIGEST_DIGITS
+from swarm_api.security.identity import ROLE_MANAGER, NodeCredentials, new_key_and_csr, utc_now
 from swarm_api.spec.validation import problems
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import NodeRole
 
-from swarm_manager.ca import pki
+from swarm_manager.ca import pki, rotation
 from swarm_manager.ca.identity_key import IdentityKey
 from swarm_manager.ca.issue import validity
 from swarm_manager.ca.node_certificates import remember
@@ -65,13 +56,8 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
     cluster = Cluster(id=ids.new_id(), version=str(RELEASE))
     _set_spec(cluster, request)
     refuse_node(settings)
-    ca = pki.create_ca(cluster.id, utc_now())
-    tokens = [str(make_token(ca.certificate_pem, pki.new_secret())) for _ in range(2)]
+    rotation.install(cluster.root_ca, pki.create_ca(cluster.id, utc_now()))
     cluster.unlock_key = new_unlock_key() if request.autolock else ""
-    cluster.root_ca.certificate_pem = ca.certificate_pem
-    cluster.root_ca.key_pem = ca.key_pem
-    cluster.root_ca.digest = base36(int.from_bytes(ca_digest(ca.certificate_pem), "big"), DIGEST_DIGITS)
-    cluster.root_ca.join_tokens.worker, cluster.root_ca.join_tokens.manager = tokens
     node = Node(id=ids.new_id(), role=NodeRole.NODE_ROLE_MANAGER, manager_address=address)
     node.spec.role = NodeRole.NODE_ROLE_MANAGER
     node.spec.availability = request.availability
@@ -94,8 +80,8 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
     return InitResponse(
         node_id=node.id,
         cluster_id=cluster.id,
-        worker_token=tokens[0],
-        manager_token=tokens[1],
+        worker_token=cluster.root_ca.join_tokens.worker,
+        manager_token=cluster.root_ca.join_tokens.manager,
         unlock_key=cluster.unlock_key,
     )
 
