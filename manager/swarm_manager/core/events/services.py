@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.objects_pb2 import ScheduledRun, Service, UpdateStatus
-from swarm_api.spec.field_diff import changed_fields
+from swarm_api.spec.field_diff import changed_fields, differences
 
 from swarm_manager.core.state.snapshot import View
 
@@ -43,11 +43,10 @@ def events_of_service(view: View, old: Service | None, new: Service) -> Iterator
 
 
 def _new_spec(old: Service, new: Service) -> ClusterEvent:
-    fields = changed_fields(old.spec, new.spec)
-    if fields == _REPLICAS:
+    if [found.path for found in differences(old.spec, new.spec)] == [_REPLICAS]:
         before, after = old.spec.replicated.replicas, new.spec.replicated.replicas
         return ClusterEvent(action="scale", reason=f"from {before} to {after}", by=new.spec_changed_by)
-    return ClusterEvent(action="update", reason=fields, by=new.spec_changed_by)
+    return ClusterEvent(action="update", reason=changed_fields(old.spec, new.spec), by=new.spec_changed_by)
 
 
 def _runs(old: Service, new: Service) -> Iterator[ClusterEvent]:
