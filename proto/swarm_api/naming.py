@@ -36,6 +36,7 @@ BRIDGE_PREFIX = "sw-"  # no other interfaces begin with it, but for the one of W
 VXLAN_PREFIX = "swx-"
 WIREGUARD_DEVICE = "sw-wireguard"  # carries the encrypted overlay networks
 MTU_OPTION = "com.docker.network.driver.mtu"  # of a network, as in Docker
+VERSION_SEPARATOR = "@"  # old versions of secrets and configs are NAME@VERSION; not allowed in names that users choose
 MAX_NAME_LENGTH = 63
 _KEPT_LENGTH = MAX_NAME_LENGTH - 8  # of a name that is shortened
 

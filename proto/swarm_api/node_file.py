@@ -42,6 +42,11 @@ class NodeFile:
         """Whether a manager runs on this node."""
         return self.role == ROLE_MANAGER
 
+    @property
+    def other_managers(self) -> tuple[str, ...]:
+        """The managers that the node knows, without its own."""
+        return tuple(address for address in self.managers if address != self.advertise_address)
+
     def with_managers(self, addresses: tuple[str, ...]) -> "NodeFile":
         """The same node, knowing these managers."""
         return replace(self, managers=addresses)

@@ -16,6 +16,7 @@ from pathlib import Path
 from swarm_api.defaults import RUN_DIR, STATE_DIR
 
 RESOLV_CONF = Path("/etc/resolv.conf")  # the machine's own
+CERTIFICATE_FILE_NAME, KEY_FILE_NAME = "node.crt", "node.key"  # in `node_dir`
 _STATE_DIR_VARIABLE = "RAFTSWARM_STATE_DIR"
 _RUN_DIR_VARIABLE = "RAFTSWARM_RUN_DIR"
 

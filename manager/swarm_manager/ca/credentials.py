@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import structlog
+from swarm_api.node_paths import CERTIFICATE_FILE_NAME
 from swarm_api.security.identity import NodeCredentials
 from swarm_api.security.join_token import IdentityError
 
@@ -35,5 +36,5 @@ class CredentialsFile:
         return self._credentials
 
     def _read_stamp(self) -> tuple[int, int]:
-        found = (self._folder / "node.crt").stat()
+        found = (self._folder / CERTIFICATE_FILE_NAME).stat()
         return (found.st_mtime_ns, found.st_ino)

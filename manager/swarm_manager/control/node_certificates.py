@@ -20,6 +20,7 @@ from swarm_api.security.identity import (
     ROLE_WORKER,
     CertificateError,
     fingerprint,
+    role_name,
 )
 from swarm_api.security.reissue_proof import check_proof, proven_identity
 from swarm_api.types_pb2 import NodeRole, NodeState
@@ -166,12 +167,11 @@ def _new_node(request: IssueNodeCertificateRequest, role: "NodeRole.ValueType", 
 def _issued(
     cluster: Cluster, raft: RaftView, csr_pem: bytes, node_id: str, role: "NodeRole.ValueType"
 ) -> IssueNodeCertificateResponse:
-    name = ROLE_MANAGER if role == NodeRole.NODE_ROLE_MANAGER else ROLE_WORKER
     return IssueNodeCertificateResponse(
         node_id=node_id,
         cluster_id=cluster.id,
         role=role,
-        certificate_pem=issue(cluster, csr_pem, node_id, name),
+        certificate_pem=issue(cluster, csr_pem, node_id, role_name(role)),
         ca_pem=rotation.trusted(cluster.root_ca),
         managers=peers(raft),
     )

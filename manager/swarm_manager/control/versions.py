@@ -19,6 +19,7 @@ from typing import Generic, TypeVar
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.ids import new_id
 from swarm_api.kinds import kind_of
+from swarm_api.naming import VERSION_SEPARATOR
 from swarm_api.objects_pb2 import Config, Secret, Service
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec, SecretSpec
 
@@ -31,7 +32,6 @@ from swarm_manager.errors import RefusedError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 D = TypeVar("D", Secret, Config)
-_SEPARATOR = "@"  # not allowed in the names that users choose
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ def updated_spec(existing: Secret | Config, asked: SecretSpec | ConfigSpec) -> S
     """The complete spec that an update's request asks for: the request may leave out the name and the data."""
     noun, name = kind_of(existing).noun, existing.spec.annotations.name
     if existing.replaced_by:
-        current = name.rpartition(_SEPARATOR)[0]
+        current = name.rpartition(VERSION_SEPARATOR)[0]
         raise RefusedError(f"The {noun} {name} is an old version, which does not change; update {current}.")
     if asked.annotations.name not in ("", name):
         raise RefusedError(f"The {noun} {name} cannot be renamed; create {asked.annotations.name} and remove this one.")
@@ -81,7 +81,7 @@ def plan_update(view: View, existing: D, spec: SecretSpec | ConfigSpec, at: Time
         return DataUpdate(changed)
     replaced, current = copy_of(existing), type(existing)(id=new_id())
     current.spec.CopyFrom(spec)  # type: ignore[arg-type]  # the spec of this kind
-    replaced.spec.annotations.name += f"{_SEPARATOR}{existing.meta.version.index}"
+    replaced.spec.annotations.name += f"{VERSION_SEPARATOR}{existing.meta.version.index}"
     replaced.replaced_by = current.id
     users = tuple(_following(user, existing.id, current.id, at) for user in users_of(view, existing.id))
     return DataUpdate(current, replaced, users)
@@ -89,7 +89,7 @@ def plan_update(view: View, existing: D, spec: SecretSpec | ConfigSpec, at: Time
 
 def versions_of(view: View, current: Secret | Config) -> list[Secret | Config]:
     """The old versions that are kept under a name."""
-    prefix = f"{current.spec.annotations.name}{_SEPARATOR}"
+    prefix = f"{current.spec.annotations.name}{VERSION_SEPARATOR}"
     objects = view.secrets if isinstance(current, Secret) else view.configs
     return [old for old in objects.values() if old.replaced_by and old.spec.annotations.name.startswith(prefix)]
 

@@ -37,9 +37,7 @@ class Joined:
 def seeds(node: NodeFile) -> tuple[str, ...]:
     """The Raft addresses of the managers in node.json, which may be newer than those in the log."""
     found = []
-    for address in node.managers:
-        if address == node.advertise_address:
-            continue
+    for address in node.other_managers:
         try:
             host, port = split_address(address)
             ip = str(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][4][0])
@@ -53,7 +51,7 @@ async def join(
     settings: Settings, node: NodeFile, own: NodeCredentials, key: IdentityKey, peers: PeerChannels
 ) -> Joined:
     """Ask the managers in turn until one accepts this one; StartError when they refuse permanently."""
-    others = [address for address in node.managers if address != node.advertise_address]
+    others = node.other_managers
     if not others:
         raise StartError("node.json names no other manager to join: leave the cluster and join it again")
     key_pem, csr_pem = new_key_and_csr()

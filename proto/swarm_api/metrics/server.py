@@ -11,6 +11,7 @@ from aiohttp import web
 from aiohttp.typedefs import Middleware
 
 from swarm_api.metrics.endpoint import Endpoint, EndpointError
+from swarm_api.node_paths import CERTIFICATE_FILE_NAME, KEY_FILE_NAME
 
 RETRY_S = 5.0
 
@@ -81,11 +82,11 @@ class _NodeCertificate:
         connection.context = self._current
 
     def _read_stamp(self) -> tuple[int, int]:
-        found = (self._folder / "node.crt").stat()
+        found = (self._folder / CERTIFICATE_FILE_NAME).stat()
         return (found.st_mtime_ns, found.st_ino)
 
     def _load(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
-        context.load_cert_chain(self._folder / "node.crt", self._folder / "node.key")
+        context.load_cert_chain(self._folder / CERTIFICATE_FILE_NAME, self._folder / KEY_FILE_NAME)
         return context

@@ -47,8 +47,10 @@ from swarm_api.naming import ROLE_MANAGER as ROLE_MANAGER
 from swarm_api.naming import ROLE_RAFT as ROLE_RAFT
 from swarm_api.naming import ROLE_SERVER as ROLE_SERVER
 from swarm_api.naming import ROLE_WORKER as ROLE_WORKER
+from swarm_api.node_paths import CERTIFICATE_FILE_NAME, KEY_FILE_NAME
 from swarm_api.security.join_token import SECRET_DIGITS, IdentityError, JoinToken, check_digits
 from swarm_api.security.trust_digest import trust_digest
+from swarm_api.types_pb2 import NodeRole
 
 ROLES = frozenset({ROLE_MANAGER, ROLE_WORKER, ROLE_ADMIN, ROLE_SERVER, ROLE_RAFT})
 JOINER_MANAGER = "joiner-manager"
@@ -317,20 +319,20 @@ class NodeCredentials:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_private(folder / "ca.crt", self.ca_pem)
         write_private(folder / _NEW_KEY, self.key_pem)
-        write_private(folder / "node.crt", self.certificate_pem)  # from now on the new key counts
-        (folder / _NEW_KEY).replace(folder / "node.key")
+        write_private(folder / CERTIFICATE_FILE_NAME, self.certificate_pem)  # from now on the new key counts
+        (folder / _NEW_KEY).replace(folder / KEY_FILE_NAME)
 
     @staticmethod
     def load(folder: Path) -> "NodeCredentials":
         """Read what `save` wrote; FileNotFoundError when there is none, CertificateError when unusable."""
-        ca_pem, certificate_pem = (folder / "ca.crt").read_bytes(), (folder / "node.crt").read_bytes()
+        ca_pem, certificate_pem = (folder / "ca.crt").read_bytes(), (folder / CERTIFICATE_FILE_NAME).read_bytes()
         load_certificate(ca_pem)
         public_key = certified_key(certificate_pem)
         with contextlib.suppress(FileNotFoundError):  # usually: `save` was not interrupted
             key_pem = (folder / _NEW_KEY).read_bytes()
             if load_key(key_pem).public_key() == public_key:
                 return NodeCredentials(ca_pem, certificate_pem, key_pem)
-        key_pem = (folder / "node.key").read_bytes()
+        key_pem = (folder / KEY_FILE_NAME).read_bytes()
         if load_key(key_pem).public_key() != public_key:
             raise CertificateError(f"node.crt and node.key in {folder} do not belong together")
         return NodeCredentials(ca_pem, certificate_pem, key_pem)
@@ -347,6 +349,11 @@ class NodeCredentials:
     def identity(self) -> Identity:
         """Who these credentials say we are; CertificateError when our CA did not sign them."""
         return identify(self.certificate_pem, self.ca_pem)
+
+
+def role_name(role: "NodeRole.ValueType") -> str:
+    """The role of a node as certificates name it."""
+    return ROLE_MANAGER if role == NodeRole.NODE_ROLE_MANAGER else ROLE_WORKER
 
 
 def utc_now() -> datetime:

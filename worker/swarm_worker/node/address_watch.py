@@ -59,11 +59,6 @@ def has_its_address(node: NodeFile) -> bool:
     return is_name or may_be_forwarded or is_on_this_machine(node.advertise_address)
 
 
-def other_managers(node: NodeFile) -> tuple[str, ...]:
-    """The managers that the node knows, without its own."""
-    return tuple(address for address in node.managers if address != node.advertise_address)
-
-
 def address_towards(node: NodeFile, managers: tuple[str, ...]) -> str | None:
     """The node's port at the local address that leads to the first reachable manager; None when none is reachable."""
     port = split_address(node.advertise_address)[1]

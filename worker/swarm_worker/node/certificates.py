@@ -12,13 +12,20 @@ import grpc
 import structlog
 from swarm_api.ca_pb2 import IssueNodeCertificateResponse, RenewNodeCertificateRequest
 from swarm_api.ca_pb2_grpc import CaStub
-from swarm_api.security.identity import CLOCK_SKEW, NodeCredentials, load_certificate, new_key_and_csr, utc_now
+from swarm_api.security.identity import (
+    CLOCK_SKEW,
+    NodeCredentials,
+    load_certificate,
+    new_key_and_csr,
+    role_name,
+    utc_now,
+)
 from swarm_api.security.renewal import EARLIEST, LATEST
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_worker.errors import WorkerError
 from swarm_worker.manager_link.channels import open_channel, reason_of
-from swarm_worker.node.identity import NodeIdentity, role_name
+from swarm_worker.node.identity import NodeIdentity
 
 SPREAD_S = 3.0  # all nodes are asked at once when the CA is replaced, and the managers have other work, too
 LEAST_S = 1.0  # minimum between two renewals, however short the validity

@@ -5,8 +5,7 @@ from datetime import datetime
 
 import structlog
 from swarm_api.node_file import NodeFile
-from swarm_api.security.identity import ROLE_MANAGER, ROLE_WORKER, CertificateError, NodeCredentials, utc_now
-from swarm_api.types_pb2 import NodeRole
+from swarm_api.security.identity import CertificateError, NodeCredentials, utc_now
 
 from swarm_worker.errors import StateError
 from swarm_worker.node.storage import NodeStore
@@ -81,8 +80,3 @@ class NodeIdentity:
     def _save(self, node: NodeFile) -> None:
         self._store.save_node(node)
         self.node = node
-
-
-def role_name(role: "NodeRole.ValueType") -> str:
-    """The role as certificates name it."""
-    return ROLE_MANAGER if role == NodeRole.NODE_ROLE_MANAGER else ROLE_WORKER

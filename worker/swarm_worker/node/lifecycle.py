@@ -30,7 +30,7 @@ from swarm_worker.config import Config
 from swarm_worker.errors import ManagerError, NodeStateError, StateError, WorkerError
 from swarm_worker.net.encryption.support import kernel_has_wireguard, missing_support
 from swarm_worker.node import join, manager_command, preflight, rejoin
-from swarm_worker.node.address_watch import AddressState, AddressWatch, address_towards, has_its_address, other_managers
+from swarm_worker.node.address_watch import AddressState, AddressWatch, address_towards, has_its_address
 from swarm_worker.node.addresses import complete, complete_addresses, is_on_this_machine
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.quorum_check import refuse_if_quorum
@@ -298,7 +298,7 @@ class NodeLifecycle:
     async def _move(self, identity: NodeIdentity) -> None:
         """Take the address this machine has; a WorkerError leaves the node at the address others know."""
         node = identity.node
-        managers = other_managers(node)
+        managers = node.other_managers
         address = await asyncio.to_thread(address_towards, node, managers)
         if address is None:
             raise NodeStateError(

@@ -14,7 +14,6 @@ from swarm_api.node_pb2 import InitRequest, JoinRequest, OverlayEncryption
 from swarm_worker.config import Config
 from swarm_worker.doctor.catalogue import Subject
 from swarm_worker.doctor.findings import Machine
-from swarm_worker.node.address_watch import other_managers
 from swarm_worker.node.join import ISSUE_S
 
 #: Raises JoinError if a machine fails other checks than these.
@@ -24,7 +23,7 @@ RefuseUnfit = Callable[[Machine, Collection[Subject]], None]
 def machine_at(config: Config, at: InitRequest | JoinRequest | NodeFile, *, is_manager: bool) -> Machine:
     """This machine with these addresses."""
     machine = Machine(config, is_manager, False, at.advertise_address, at.listen_address, at.data_path_address)
-    return replace(machine, is_node=True, managers=other_managers(at)) if isinstance(at, NodeFile) else machine
+    return replace(machine, is_node=True, managers=at.other_managers) if isinstance(at, NodeFile) else machine
 
 
 def first_manager(config: Config, request: InitRequest) -> Machine:

@@ -20,7 +20,7 @@ from swarm_api.kinds import (
     kind_of,
     unwrap,
 )
-from swarm_api.naming import STACK_LABEL, node_name
+from swarm_api.naming import STACK_LABEL, VERSION_SEPARATOR, node_name
 from swarm_api.objects_pb2 import Cluster, Config, Network, Node, RootCa, Secret, Service, Stack, Task
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import as_pattern
@@ -36,7 +36,6 @@ from swarm_manager.core.state.transaction import Transaction
 #: Settings of the cluster that decide whether a container can take over its node, and so a manager's keys.
 POLICY_SETTINGS = frozenset({"policy", "bind_roots", "namespace_policies"})
 _SUBJECTS = frozenset(kind.number for kind in (USER, GROUP, ROLE))
-_VERSION = "@"  # secrets and configs keep their old versions as NAME@VERSION
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +54,7 @@ def permission_name(obj: Any) -> str:
     if isinstance(obj, Node):
         return node_name(obj)
     name: str = obj.annotations.name if isinstance(obj, Stack) else obj.spec.annotations.name
-    return name.partition(_VERSION)[0]
+    return name.partition(VERSION_SEPARATOR)[0]
 
 
 def needs(view: View, change_set: ChangeSet, followers: Collection[str] = ()) -> Iterator[Need]:
