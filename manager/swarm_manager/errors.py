@@ -19,6 +19,8 @@
 
 from swarm_api.client.errors import NOTHING_DONE
 
+LEADERSHIP_LOST = "This manager does not lead any more."
+
 
 class ManagerError(Exception):
     """The base of all errors of the manager; `str()` is the sentence."""

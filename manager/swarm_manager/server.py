@@ -44,7 +44,7 @@ from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import DispatcherRpcs
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.dispatcher.tunnels import DIAL_NODE, Tunnels
-from swarm_manager.errors import ManagerError, NotLeaderError, StartError
+from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotLeaderError, StartError
 from swarm_manager.leader.announcement import Announcement
 from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.ca_rotation import CaRotator
@@ -313,7 +313,7 @@ class Manager:
         return await asyncio.create_task(self._door.handle(caller(), method, request.SerializeToString()))
 
     def _on_leadership_lost(self) -> None:
-        reason = NotLeaderError("This manager does not lead any more.")
+        reason = NotLeaderError(LEADERSHIP_LOST)
         self._sessions.end(reason)
         self._reports.abandon(reason)
 

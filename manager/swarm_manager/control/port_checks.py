@@ -7,7 +7,7 @@ from swarm_api.types_pb2 import PortConfig
 
 from swarm_manager.control.permitted import described, sees
 from swarm_manager.core.allocate.port_ledger import cluster_ports, host_port_owners, listening_node, purpose
-from swarm_manager.core.state.objects import port_key, published_ports
+from swarm_manager.core.state.objects import port_key, port_text, published_ports
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
 
@@ -27,8 +27,7 @@ def refuse_taken_ports(view: View, spec: ServiceSpec, existing: Service | None) 
     of_cluster, on_hosts = cluster_ports(view), host_port_owners(view, own_id)
     for port in named:
         key = port_key(port)
-        protocol, number = key.split("/")
-        text = f"Port {number}/{protocol}"
+        text = f"Port {port_text(port)}"
         if use := purpose(view, port, of_cluster):
             raise RefusedError(f"{text} of the nodes is {use}; publish another port.")
         owner = view.published.get(key)

@@ -19,7 +19,7 @@ from swarm_api.types_pb2 import NodeState
 from swarm_manager.core.cluster import absence
 from swarm_manager.core.state import status
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.errors import ManagerError, NotLeaderError, OutcomeUnknownError, RefusedError
+from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotLeaderError, OutcomeUnknownError, RefusedError
 from swarm_manager.store.change_sets import change_set, split_changes
 from swarm_manager.store.interface import Committed, Store
 
@@ -28,7 +28,6 @@ _log = structlog.get_logger("reports")
 _BATCH_WINDOW_S = 0.012
 _BATCH_WINDOW_PER_NODE_S = 0.001
 _BATCH_SIZE_BYTES = 32 * 1024  # of the reports that are committed and acknowledged together
-_ENTRY_SIZE_BYTES = 256 * 1024  # of the tasks that they change, which are larger than the reports
 _ATTEMPTS = 20
 
 
@@ -107,7 +106,7 @@ class Reports:
                 return
             _complete(batch, error)
         except asyncio.CancelledError:
-            _complete(batch, NotLeaderError("This manager does not lead any more."))
+            _complete(batch, NotLeaderError(LEADERSHIP_LOST))
             raise
         else:
             _complete(batch)
@@ -121,7 +120,7 @@ class Reports:
 
     async def _propose(self, changes: list[Change], term: int) -> bool:
         """Whether everything was committed; if not, merge again, because what was committed then changes nothing."""
-        for entry in split_changes(changes, _ENTRY_SIZE_BYTES):
+        for entry in split_changes(changes):
             try:
                 outcome = await self._store.propose(change_set(entry), term)
             except OutcomeUnknownError:

@@ -38,7 +38,7 @@ from swarm_api.dispatcher_pb2 import Dial, ManagerPeer
 from swarm_api.specs_pb2 import NodeSpec
 
 from swarm_manager.core.dispatch import NodeAssignments
-from swarm_manager.errors import ManagerError, NotFoundError, NotLeaderError, RefusedError
+from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotFoundError, NotLeaderError, RefusedError
 
 _INTERVAL_PER_NODE_S = 0.002  # several times the cost of a message and of the reports that it causes
 _MAX_INTERVAL_S = 2.0
@@ -139,7 +139,7 @@ class Sessions:
     def open(self, node_id: str, boot_id: int, *, has_restarted: bool = False) -> NodeSession:
         """Open a session for the node, in place of the one it had."""
         if self.term is None:
-            raise NotLeaderError("This manager does not lead any more.")
+            raise NotLeaderError(LEADERSHIP_LOST)
         if boot_id in self._superseded.get(node_id, ()):
             raise _superseded(node_id)
         old = self._sessions.get(node_id)
@@ -207,7 +207,7 @@ class Sessions:
             while self._behind_since(node_id) <= asked_at and self._lag_s(node_id) < max_lag_s(node_id):
                 await self._wait_for_progress(node_id)
                 if self.term != term:
-                    raise NotLeaderError("This manager does not lead any more.")
+                    raise NotLeaderError(LEADERSHIP_LOST)
 
     async def _wait_for_progress(self, node_id: str) -> None:
         """Return when the node has applied another message, and in any case soon: time and sessions end waits, too."""

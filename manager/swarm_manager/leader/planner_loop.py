@@ -34,7 +34,6 @@ from swarm_manager.store.interface import Committed, Store
 from swarm_manager.time_zones import zone_of
 
 _log = structlog.get_logger("planner")
-ENTRY_SIZE_BYTES = 256 * 1024
 TASKS_AT_ONCE = 5_000  # of dirty services in one plan, about 50 ms
 _WALL_CLOCK_POLL_S = 1.0
 _RETRY_AFTER_NS = 10 * SECOND_NS  # for what was set aside
@@ -192,7 +191,7 @@ class PlannerLoop:
 
     async def _commit(self, decided: Plan, term: int) -> bool:
         """Whether the whole plan was committed; the rest was based on stale state."""
-        for changes in split_changes(decided.changes, ENTRY_SIZE_BYTES):
+        for changes in split_changes(decided.changes):
             try:
                 outcome = await self._store.propose(change_set(changes), term)
             except OutcomeUnknownError:

@@ -25,6 +25,7 @@ AUDIT_LINES, AUDIT_SIZE_BYTES = 10_000, 8 * 1024 * 1024
 #: How many events the state keeps: weeks of a quiet cluster, and the latest minutes of 30,000 tasks that start.
 EVENTS, EVENTS_SIZE_BYTES = 20_000, 4 * 1024 * 1024
 
+_ENTRY_SIZE_BYTES = 256 * 1024  # plans and reports that change more take several entries
 _ENVELOPE_BYTES = 16 * 1024  # what an entry holds in addition to its largest object
 
 
@@ -81,7 +82,7 @@ def _is_known(change: Change, view: View) -> bool:
     return change.kind == TASK.number and change.id in view.tasks
 
 
-def split_changes(changes: Iterable[Change], max_size_bytes: int) -> Iterator[list[Change]]:
+def split_changes(changes: Iterable[Change], max_size_bytes: int = _ENTRY_SIZE_BYTES) -> Iterator[list[Change]]:
     """The changes in order, in lists for one entry each; a single change larger than the limit has its own."""
     part: list[Change] = []
     size_bytes = 0

@@ -189,7 +189,7 @@ class InProcessManager:
     def _plan(self, now: Timestamp) -> Timestamp | None:
         """When to plan again; None when everything is done."""
         decided = plan(self.store.snapshot, now, ALL, iter(new_id, ""), zone_of)
-        for batch in split_changes(decided.changes, 256 * 1024):
+        for batch in split_changes(decided.changes):
             outcome = self.store.apply(change_set(batch))
             assert isinstance(outcome, Committed), outcome
         if decided.changes:

@@ -17,7 +17,7 @@ from swarm_api.types_pb2 import NodeState, PortConfig
 from swarm_manager.core.allocate.port_ledger import cluster_ports, listening_node, purpose
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
-from swarm_manager.core.state.objects import port_key, published_ports
+from swarm_manager.core.state.objects import port_key, port_text, published_ports
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
 
@@ -52,23 +52,22 @@ def port_warnings(view: View, services: Iterable[Service]) -> Iterator[str]:
     for service in services:
         ports = published_ports(service)
         ports |= {port_key(port): port for port in service.spec.endpoint.ports if port.published_port}
-        for key, port in sorted(ports.items()):
+        for _, port in sorted(ports.items()):
             if service.pending_delete:
                 continue
-            protocol, number = key.split("/")
             name = service.spec.annotations.name
-            target = f"{port.target_port}/{protocol}"
+            target = port_text(port, target=True)
             command = f"swarm-cli service update --publish-rm {target} --publish-add PORT:{target} {name}"
             remedy = f"publish another port with '{command}'"
             if use := purpose(view, port, of_cluster):
-                yield f"Service {name} publishes port {number}/{protocol}, which is {use}: {remedy}."
+                yield f"Service {name} publishes port {port_text(port)}, which is {use}: {remedy}."
             elif (
                 port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS
                 and not port.force
                 and (node := listening_node(view, port)) is not None
             ):
                 yield (
-                    f"Service {name} publishes port {number}/{protocol}, so a program on node {node_name(node)} that "
+                    f"Service {name} publishes port {port_text(port)}, so a program on node {node_name(node)} that "
                     f"listens on it gets no connections: stop the program, or {remedy}."
                 )
 

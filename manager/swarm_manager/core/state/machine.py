@@ -40,7 +40,7 @@ from swarm_api.types_pb2 import Meta
 
 from swarm_manager.core.state import schema1
 from swarm_manager.core.state.codec import SCHEMA_VERSION
-from swarm_manager.core.state.objects import published_ports
+from swarm_manager.core.state.objects import port_text, published_ports
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns, readable_ns, timestamp
 from swarm_manager.core.state.transaction import Transaction
@@ -211,11 +211,10 @@ def _port_taken(before: Snapshot, txn: Transaction, entry: ChangeSet) -> Conflic
     owners: dict[str, str] = {}
     changed = dict.fromkeys(change.id for change in entry.changes if change.kind == OBJECT_KIND_SERVICE)
     for service in filter(None, map(txn.services.get, changed)):
-        for key in published_ports(service):
+        for key, port in published_ports(service).items():
             owner = txn.services.get(owners.setdefault(key, before.published.get(key, service.id)))
             if owner is not None and owner.id != service.id and key in published_ports(owner):
-                protocol, number = key.split("/")
-                reason = f"Port {number}/{protocol} is already published by service {owner.spec.annotations.name}."
+                reason = f"Port {port_text(port)} is already published by service {owner.spec.annotations.name}."
                 return Conflict(OBJECT_KIND_SERVICE, owner.id, reason)
             owners[key] = service.id
     return None

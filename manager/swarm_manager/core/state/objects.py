@@ -42,6 +42,11 @@ def port_key(port: PortConfig) -> str:
     return f"{_PROTOCOLS.get(port.protocol, port.protocol)}/{port.published_port}"
 
 
+def port_text(port: PortConfig, *, target: bool = False) -> str:
+    """The published port, or its `target`, as people write it: `8080/tcp`."""
+    return f"{port.target_port if target else port.published_port}/{_PROTOCOLS.get(port.protocol, port.protocol)}"
+
+
 def published_ports(service: Service) -> dict[str, PortConfig]:
     """The ports a service holds on every node: those it names, and those the allocator gave it, by `port_key`."""
     if service.pending_delete:
