@@ -12,7 +12,7 @@ from swarm_api.objects_pb2 import User, UserCertificate
 from swarm_api.security.identity import fingerprint, load_certificate
 
 from swarm_manager.ca.rotation import doubted
-from swarm_manager.core.access.roles import ADMIN
+from swarm_manager.core.access.subjects import ADMIN
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns

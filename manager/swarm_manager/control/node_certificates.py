@@ -26,8 +26,7 @@ from swarm_api.security.reissue_proof import check_proof, proven_identity
 from swarm_api.types_pb2 import NodeRole, NodeState
 
 from swarm_manager.ca import limited_tokens, rotation
-from swarm_manager.ca.issue import issue
-from swarm_manager.ca.node_certificates import remember
+from swarm_manager.ca.issue import issue, remember
 from swarm_manager.control.writes import check_spec, write
 from swarm_manager.core.state.node_names import name_node
 from swarm_manager.core.state.objects import copy_of

@@ -41,8 +41,7 @@ from swarm_manager.control.permitted import find
 from swarm_manager.control.references import refuse_in_use, refuse_taken_name
 from swarm_manager.control.resource import ResourceServicer, reply_with
 from swarm_manager.control.writes import check_spec, refuse_stale, write
-from swarm_manager.core.access.roles import BUILT_IN
-from swarm_manager.core.access.subjects import Subject, permissions_by_role
+from swarm_manager.core.access.subjects import BUILT_IN, Subject, permissions_by_role
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import NotFoundError, RefusedError

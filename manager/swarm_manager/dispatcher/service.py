@@ -32,7 +32,7 @@ from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.states import is_restarting
 from swarm_api.types_pb2 import NODE_STATE_READY
 
-from swarm_manager.ca.node_certificates import remember
+from swarm_manager.ca.issue import remember
 from swarm_manager.ca.rotation import trusted
 from swarm_manager.core.cluster.heartbeats import period_ns, until_next_ns
 from swarm_manager.core.dispatch import NOTHING, Assignments, nodes_awaited_by_starts

@@ -21,8 +21,7 @@ from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.ca import pki, rotation
 from swarm_manager.ca.identity_key import IdentityKey
-from swarm_manager.ca.issue import validity
-from swarm_manager.ca.node_certificates import remember
+from swarm_manager.ca.issue import remember, validity
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address

@@ -24,7 +24,7 @@ from swarm_api.security.identity import ROLE_MANAGER
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.audit import records
-from swarm_manager.ca.node_certificates import remember
+from swarm_manager.ca.issue import remember
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
 from swarm_manager.core.state import codec

@@ -8,7 +8,7 @@ from swarm_api.spec.permissions import KINDS, VERBS, PermissionTextError, parse_
 from swarm_api.specs_pb2 import RoleBinding
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.refusals import refusal
-from swarm_manager.core.access.roles import BUILT_IN
+from swarm_manager.core.access.subjects import BUILT_IN
 
 
 def having(*bindings: str, **roles: str) -> Grants:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from swarm_api.specs_pb2 import RoleBinding
 from swarm_manager.core.access.grants import Grants
-from swarm_manager.core.access.roles import BUILT_IN
+from swarm_manager.core.access.subjects import BUILT_IN
 from swarm_manager.rpc.auth import MANAGER, USER, WORKER
 from swarm_manager.rpc.authorization import admits
 from swarm_manager.rpc.permissions import Rule, read_rules

@@ -6,7 +6,7 @@ from swarm_api.specs_pb2 import RoleBinding
 from swarm_api.text.enums import in_words
 
 from swarm_manager.core.access.grants import Grants
-from swarm_manager.core.access.roles import ADMIN, BUILT_IN, OPERATOR
+from swarm_manager.core.access.subjects import ADMIN, BUILT_IN, OPERATOR
 
 
 def refusal(user: str, verb: str, kind: str, name: str) -> str:

@@ -1,16 +1,31 @@
-"""What a user may do in a given state, and whether an admin is left."""
+"""The roles that every cluster has, what a user may do in a given state, and whether an admin is left."""
 
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarm_api.kinds import GROUP
 from swarm_api.objects_pb2 import Group, Role, User
+from swarm_api.spec.permissions import ALL, NAMESPACED, SHARED
 from swarm_api.specs_pb2 import Permission, RoleBinding
 
 from swarm_manager.core.access.grants import Grants
-from swarm_manager.core.access.roles import ADMIN, BUILT_IN
 from swarm_manager.core.state.snapshot import View
 
 Subject = User | Group | Role
+
+ADMIN = "admin"
+OPERATOR = "operator"
+DEPLOYER = "deployer"
+VIEWER = "viewer"
+
+_VIEW = Permission(verbs=["get"], kinds=[*NAMESPACED, *SHARED])
+
+#: Permissions by role, from the least to the most.
+BUILT_IN: Mapping[str, tuple[Permission, ...]] = {
+    VIEWER: (_VIEW,),
+    DEPLOYER: (_VIEW, Permission(verbs=[ALL], kinds=NAMESPACED)),
+    OPERATOR: (Permission(verbs=[ALL], kinds=[*NAMESPACED, *SHARED]),),
+    ADMIN: (Permission(verbs=[ALL], kinds=[ALL]),),
+}
 
 #: What root on a manager's socket may do, and any other caller that is not a person.
 EVERYTHING = Grants([RoleBinding(role=ADMIN)], BUILT_IN)
