@@ -47,19 +47,22 @@ class ServerCertificates:
         if cluster is None or not cluster.root_ca.key_pem:
             return made
         if made is None or made.ca_pem != cluster.root_ca.certificate_pem or not _is_fresh(made, now):
-            self._made = made = _make(self._node_id, cluster, now)
+            authority = pki.CertificateAuthority(cluster.root_ca.certificate_pem, cluster.root_ca.key_pem)
+            key_pem, csr_pem = new_key_and_csr()
+            certificate_pem = pki.issue_from_csr(
+                authority,
+                csr_pem,
+                node_id=self._node_id,
+                role=ROLE_SERVER,
+                cluster_id=cluster.id,
+                now=now,
+                validity=VALIDITY,
+            )
+            made = ServerCertificate(certificate_pem, key_pem, authority.certificate_pem, now + VALIDITY / 2)
+            self._made = made
         return made
 
 
 def _is_fresh(made: ServerCertificate, now: datetime) -> bool:
     """Whether the certificate is in the first half of its validity; a clock that was set back makes it stale, too."""
     return made.renew_at - VALIDITY / 2 <= now < made.renew_at
-
-
-def _make(node_id: str, cluster: Cluster, now: datetime) -> ServerCertificate:
-    authority = pki.CertificateAuthority(cluster.root_ca.certificate_pem, cluster.root_ca.key_pem)
-    key_pem, csr_pem = new_key_and_csr()
-    certificate_pem = pki.issue_from_csr(
-        authority, csr_pem, node_id=node_id, role=ROLE_SERVER, cluster_id=cluster.id, now=now, validity=VALIDITY
-    )
-    return ServerCertificate(certificate_pem, key_pem, authority.certificate_pem, now + VALIDITY / 2)

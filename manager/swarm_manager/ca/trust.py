@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from immutables import Map
-from swarm_api.objects_pb2 import Cluster, RootCa, User
+from swarm_api.objects_pb2 import Cluster, User
 from swarm_api.security.identity import GUEST, GUEST_SECRET, joiner_anchor, utc_now
 from swarm_api.security.trust_digest import trust_digest
 
@@ -58,7 +58,9 @@ class TrustSource:
         guests = self._admits_guests()
         wanted = (ca_pem, guests, tokens.worker, tokens.manager, *(token.id for token in root.limited_tokens))
         if wanted != key:
-            anchors = _anchors(root)
+            anchors = permanent_anchors(root)
+            for token in root.limited_tokens:
+                anchors[joiner_role(token.role)] += token.anchor_pem
             if guests:
                 anchors[GUEST] = joiner_anchor(GUEST_SECRET, GUEST, utc_now())
             trust = Trust(ca_pem, anchors, trust_digest(ca_pem))
@@ -72,10 +74,3 @@ class TrustSource:
             admits = any(user.password_hash and not user.spec.disabled for user in users.values())
             self._guests = (users, admits)
         return admits
-
-
-def _anchors(root: RootCa) -> dict[str, bytes]:
-    anchors = permanent_anchors(root)
-    for token in root.limited_tokens:
-        anchors[joiner_role(token.role)] += token.anchor_pem
-    return anchors

@@ -97,7 +97,10 @@ class LogCall:
             if source is None:
                 raise BadRequestError("it is not among those that were named")
             had_ended = self._selection.has_ended(self._store.snapshot, read.log)
-            await self._pass_on(source.node_id, read, window)
+            async with self._parts.call(source.node_id, method(), ReadLogsRequest(read=read)) as chunks:
+                async for chunk in chunks:
+                    await window.acquire()
+                    await self._parts.send(chunk)
             end.again = not (read.follow or had_ended)
         except ManagerError as error:
             status = status_of(error)
@@ -105,9 +108,3 @@ class LogCall:
             end.again = status is not None and status.code is grpc.StatusCode.UNAVAILABLE
         del self._windows[read.log]
         await self._parts.send(ReadLogsResponse(end=end))
-
-    async def _pass_on(self, node_id: str, read: LogRead, window: asyncio.Semaphore) -> None:
-        async with self._parts.call(node_id, method(), ReadLogsRequest(read=read)) as chunks:
-            async for chunk in chunks:
-                await window.acquire()
-                await self._parts.send(chunk)

@@ -65,7 +65,16 @@ class ClusterRpcs(ServicerBase):
                 *port_warnings(view, visible(view, SERVICE)),
             ],
         )
-        _count(info, view)
+        if view.cluster is not None:
+            info.cluster_id = view.cluster.id
+            info.cluster_name = view.cluster.spec.annotations.name
+        info.nodes = len(view.nodes)
+        info.nodes_ready = sum(node.status.state == NodeState.NODE_STATE_READY for node in view.nodes.values())
+        info.services = sum(not service.pending_delete for service in visible(view, SERVICE))
+        wanted = (task for task in visible(view, TASK) if task.desired_state <= TaskState.TASK_STATE_RUNNING)
+        states = [task.status.state for task in wanted if is_live(task)]  # not the history of `service ps`
+        info.tasks = len(states)
+        info.tasks_running = states.count(TaskState.TASK_STATE_RUNNING)
         return info
 
     async def GetCluster(self, request: GetClusterRequest) -> GetClusterResponse:
@@ -174,17 +183,3 @@ def _managers(raft: RaftView) -> list[ManagerInfo]:
             info.unreachable_since.CopyFrom(timestamp(time.time_ns() - int(member.unreachable_s * SECOND_NS)))
         managers.append(info)
     return managers
-
-
-def _count(info: GetInfoResponse, view: View) -> None:
-    """Count what the caller may see."""
-    if view.cluster is not None:
-        info.cluster_id = view.cluster.id
-        info.cluster_name = view.cluster.spec.annotations.name
-    info.nodes = len(view.nodes)
-    info.nodes_ready = sum(node.status.state == NodeState.NODE_STATE_READY for node in view.nodes.values())
-    info.services = sum(not service.pending_delete for service in visible(view, SERVICE))
-    wanted = (task for task in visible(view, TASK) if task.desired_state <= TaskState.TASK_STATE_RUNNING)
-    states = [task.status.state for task in wanted if is_live(task)]  # not those that `service ps` shows as history
-    info.tasks = len(states)
-    info.tasks_running = states.count(TaskState.TASK_STATE_RUNNING)

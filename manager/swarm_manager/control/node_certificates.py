@@ -54,7 +54,13 @@ class NodeCertificateRpcs(ServicerBase):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> IssueNodeCertificateResponse:
             _refuse_many_silent(snapshot)
-            node = _new_node(request, role, changes)
+            node = Node(id=new_id(), role=role)
+            node.spec.role = role
+            node.spec.availability = request.availability
+            node.description.hostname = request.hostname
+            node.status.state = NodeState.NODE_STATE_UNKNOWN
+            node.status.message = "Joined; its daemon has not reported yet."
+            node.status.since.CopyFrom(changes.now)
             renamed = name_node(snapshot, node, request.hostname)
             if renamed is not None:
                 changes.update(renamed)
@@ -150,17 +156,6 @@ def _refuse_many_silent(view: View) -> None:
             "rm' (the status of these nodes is Unknown). If they are not yours, first replace the join token with "
             "'swarm-cli join-token --rotate worker' (or 'manager')."
         )
-
-
-def _new_node(request: IssueNodeCertificateRequest, role: "NodeRole.ValueType", changes: ChangeSetBuilder) -> Node:
-    node = Node(id=new_id(), role=role)
-    node.spec.role = role
-    node.spec.availability = request.availability
-    node.description.hostname = request.hostname
-    node.status.state = NodeState.NODE_STATE_UNKNOWN
-    node.status.message = "Joined; its daemon has not reported yet."
-    node.status.since.CopyFrom(changes.now)
-    return node
 
 
 def _issued(

@@ -7,7 +7,6 @@ import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
-from google.protobuf.duration_pb2 import Duration
 from swarm_api.client.errors import LEADER_ADDRESS
 from swarm_api.defaults import MAX_DRAIN_S, MAX_LAG_S, MAX_START_DELAY_S
 from swarm_api.dispatcher_pb2 import (
@@ -127,7 +126,11 @@ class DispatcherRpcs:
         if node is None:
             raise NotFoundError(f"Node {session.node_id} was removed from the cluster.")
         message = SessionMessage(session_id=session.id, term=self._sessions.term or 0, full=session.sent is None)
-        changed = _changed_assignments(session, self._assignments(snapshot))
+        assignments = self._assignments(snapshot)
+        before = NOTHING if session.sent is None else session.sent
+        wanted = assignments.for_node(session.node_id, before)
+        changed = assignments.differences.between(before, wanted)
+        session.sent = wanted
         has_news = message.full or bool(changed)
         self._sessions.compared(session, has_changes=has_news)
         raft = self._store.raft
@@ -151,7 +154,7 @@ class DispatcherRpcs:
         session.dials.clear()
         session.sequence += 1
         message.sequence = session.sequence
-        message.heartbeat_period.CopyFrom(heartbeat_period(snapshot))
+        message.heartbeat_period.FromNanoseconds(period_ns(snapshot))
         return message.SerializeToString() + changed
 
     def _assignments(self, snapshot: Snapshot) -> Assignments:
@@ -225,18 +228,3 @@ class DispatcherRpcs:
     def _refuse_unless_leading(self) -> None:
         if not self._leadership.leads() or self._sessions.term is None:
             raise AskLeaderError(self._leadership.leader_address())
-
-
-def heartbeat_period(snapshot: Snapshot) -> Duration:
-    """How often nodes send heartbeats."""
-    period = Duration()
-    period.FromNanoseconds(period_ns(snapshot))
-    return period
-
-
-def _changed_assignments(session: NodeSession, assignments: Assignments) -> bytes:
-    before = NOTHING if session.sent is None else session.sent
-    wanted = assignments.for_node(session.node_id, before)
-    changed = assignments.differences.between(before, wanted)
-    session.sent = wanted
-    return changed

@@ -35,12 +35,9 @@ class ClusterCollector:
         yield gauges("raftswarm_nodes", "Nodes by state", "state", nodes)
         yield from _task_metrics(view)
         yield from _service_metrics(view)
-        yield self._problems(view)
-
-    def _problems(self, view: View) -> Metric:
         found = problems(view, health(self._store.raft), time.time_ns(), self._store.clock.problems)
         kinds = Counter(problem.kind for problem in found)
-        return gauges("raftswarm_problems", "What 'swarm-cli info' warns of, by kind", "kind", kinds)
+        yield gauges("raftswarm_problems", "What 'swarm-cli info' warns of, by kind", "kind", kinds)
 
 
 def _task_metrics(view: View) -> Iterator[Metric | None]:

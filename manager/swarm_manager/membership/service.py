@@ -88,16 +88,8 @@ class MembershipRpcs(ServicerBase):
         """Remove a manager from Raft, unless that would cost the quorum."""
         view = await self._view()
         refuse_losing_quorum(view, self._store.raft, request.node_id, "removed")
-        await self._demote(request)
-        if request.node_id == self._store.raft.node_id:
-            await self._membership.transfer_leadership()
-            return RaftLeaveResponse()  # its successor removes it, as the state says
-        if request.node_id in self._store.raft.members:
-            await self._membership.remove_member(request.node_id)
-        return RaftLeaveResponse()
 
-    async def _demote(self, request: RaftLeaveRequest) -> None:
-        def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> RaftLeaveResponse:
+        def demote(snapshot: Snapshot, changes: ChangeSetBuilder) -> RaftLeaveResponse:
             node = snapshot.nodes.get(request.node_id)
             if node is None:
                 return RaftLeaveResponse()
@@ -108,4 +100,10 @@ class MembershipRpcs(ServicerBase):
                 changes.update(changed)
             return RaftLeaveResponse()
 
-        await write(self._store, request, RaftLeaveResponse, decide)
+        await write(self._store, request, RaftLeaveResponse, demote)
+        if request.node_id == self._store.raft.node_id:
+            await self._membership.transfer_leadership()
+            return RaftLeaveResponse()  # its successor removes it, as the state says
+        if request.node_id in self._store.raft.members:
+            await self._membership.remove_member(request.node_id)
+        return RaftLeaveResponse()

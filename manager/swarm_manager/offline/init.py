@@ -6,8 +6,8 @@ Raft and removes. With autolock, too, the keys are stored in the clear until the
 """
 
 import contextlib
+from datetime import timedelta
 
-from google.protobuf.duration_pb2 import Duration
 from swarm_api import defaults, ids
 from swarm_api.addresses import is_ipv6, raft_address, split_address
 from swarm_api.node_file import NodeFile
@@ -123,10 +123,10 @@ def save_sole_manager(settings: Settings, node: NodeFile, credentials: NodeCrede
 def _set_spec(cluster: Cluster, request: InitRequest) -> None:
     spec = cluster.spec
     spec.annotations.name = request.name or "default"
-    spec.heartbeat_period.CopyFrom(_seconds(defaults.HEARTBEAT_PERIOD_S))
-    spec.node_down_after.CopyFrom(_seconds(defaults.NODE_DOWN_AFTER_S))
-    spec.certificate_validity.CopyFrom(_seconds(defaults.CERTIFICATE_VALIDITY_S))
-    spec.orphan_after.CopyFrom(_seconds(defaults.ORPHAN_AFTER_S))
+    spec.heartbeat_period.FromTimedelta(timedelta(seconds=defaults.HEARTBEAT_PERIOD_S))
+    spec.node_down_after.FromTimedelta(timedelta(seconds=defaults.NODE_DOWN_AFTER_S))
+    spec.certificate_validity.FromTimedelta(timedelta(seconds=defaults.CERTIFICATE_VALIDITY_S))
+    spec.orphan_after.FromTimedelta(timedelta(seconds=defaults.ORPHAN_AFTER_S))
     spec.task_history_limit = defaults.TASK_HISTORY_LIMIT
     spec.address_pools.extend(request.address_pools or defaults.ADDRESS_POOLS)
     spec.subnet_prefix_length = request.subnet_prefix_length or defaults.SUBNET_PREFIX_LENGTH
@@ -151,9 +151,3 @@ def _bootstrap_entry(cluster: Cluster, node: Node, *, ipv6: bool) -> ChangeSet:
         ingress = new_ingress_network(ids.new_id(), ipv6=True)
         entry.changes.add(kind=ObjectKind.OBJECT_KIND_NETWORK, id=ingress.id).object.network.CopyFrom(ingress)
     return entry
-
-
-def _seconds(seconds: float) -> Duration:
-    duration = Duration()
-    duration.FromNanoseconds(int(seconds * 1e9))
-    return duration

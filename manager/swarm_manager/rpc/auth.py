@@ -211,7 +211,9 @@ class Authenticator:
         metadata = dict(peer.metadata)
         if MAC not in metadata:
             return self._holder(peer.certificate_pem, peer.address, view)
-        forwarder = self._forwarder(peer.certificate_pem)
+        known = self._identify(peer.certificate_pem)
+        forwarder = known.identity.node_id
+        self._check_forwarder(forwarder, _ROLE_OF_CERTIFICATE.get(known.identity.role, ""), known.fingerprint)
         proof, address = self._proofs.check(peer.method, forwarder, metadata)
         if proof != LOCAL_ROOT:
             return self._holder(proof, address, view, forwarder)
@@ -219,13 +221,6 @@ class Authenticator:
         return replace(
             LOCAL_ADMIN, address=f"{address} of node {forwarder}", forwarded=True, via=forwarder, judged_by=judged_by
         )
-
-    def _forwarder(self, pem: bytes) -> str:
-        """The node id of a manager that forwards a call."""
-        known = self._identify(pem)
-        identity = known.identity
-        self._check_forwarder(identity.node_id, _ROLE_OF_CERTIFICATE.get(identity.role, ""), known.fingerprint)
-        return identity.node_id
 
     def _check_forwarder(self, node_id: str, role: str, shown: str | None) -> None:
         """Raise NotLeaderError unless this node is a manager: its caller has done nothing wrong."""

@@ -86,7 +86,13 @@ class EventRing:
         `idle_s`, an empty sequence comes whenever there was no commit for so many seconds.  Raises TooOldError when
         some of the commits were dropped.
         """
-        position = self._position(after)
+        if after < self._floor:
+            raise TooOldError(
+                f"Changes are remembered from version {self._floor} on, not from {after}; list again, then watch from "
+                "there."
+            )
+        newer = sum(1 for batch in self._batches if batch.index > after)
+        position = self._first + len(self._batches) - newer
         while True:
             wake = self._wake
             if position < self._first:
@@ -98,15 +104,6 @@ class EventRing:
                 yield news
             elif not fresh and not await _is_set(wake, idle_s):
                 yield ()
-
-    def _position(self, after: int) -> int:
-        if after < self._floor:
-            raise TooOldError(
-                f"Changes are remembered from version {self._floor} on, not from {after}; list again, then watch from "
-                "there."
-            )
-        newer = sum(1 for batch in self._batches if batch.index > after)
-        return self._first + len(self._batches) - newer
 
 
 async def _is_set(event: asyncio.Event, within_s: float | None) -> bool:
