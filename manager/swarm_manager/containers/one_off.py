@@ -59,7 +59,7 @@ async def wait_until_ready(store: Store, service_id: str) -> AsyncIterator[Task 
     Raises RefusedError when it will not start.
     """
     said = ""
-    async for _ in store.follow(store.snapshot.index, idle_s=_SPEAK_AFTER_S):
+    async for commits in store.follow(store.snapshot.index, idle_s=_SPEAK_AFTER_S):
         if service_id not in store.snapshot.services:
             raise RefusedError("the task was removed before it started")
         for task in store.snapshot.tasks_of_service(service_id).values():
@@ -69,6 +69,6 @@ async def wait_until_ready(store: Store, service_id: str) -> AsyncIterator[Task 
                 yield task
                 return
             text = task.status.err or message_of(task.status)
-            if not _ and text != said:
+            if not commits and text != said:
                 said = text
                 yield text
