@@ -3,6 +3,7 @@
 import asyncio
 import faulthandler
 import fcntl
+import gc
 import os
 import resource
 import signal
@@ -103,6 +104,7 @@ def _import_engine() -> None:
 
 
 async def _serve(settings: Config) -> None:
+    gc.disable()  # imports leave no garbage, and the search for it would take a fifth of their time
     from swarm_worker.doctor.catalogue import refuse_unfit
     from swarm_worker.node.control import serve
     from swarm_worker.node.lifecycle import NodeLifecycle
@@ -121,6 +123,7 @@ async def _serve(settings: Config) -> None:
     notifying = loop.create_task(notifier.run())
     following = loop.create_task(node.follow_address())
     await asyncio.to_thread(_import_engine)
+    gc.enable()
     await stopping.wait()
     following.cancel()
     log.info("stopping; containers keep running")
