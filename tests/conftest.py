@@ -17,6 +17,15 @@ import pytest
 
 FOLDER_MARKS = ("integration", "e2e")
 E2E_TIMEOUT_S = 300  # with the time to boot hosts and form a cluster, on a machine that has other work
+#: The longest end-to-end files. They start first, so that no process is still at one when the others have finished.
+LONGEST_FILES = (
+    "test_network_faults", "test_over_ssh", "test_faults", "test_updates_and_jobs", "test_certificates",
+    "test_engine_versions", "test_disaster", "test_membership", "test_into_containers", "test_tutorial", "test_upgrade",
+    "test_main_job", "test_compose", "test_logs", "test_trace", "test_secrets", "test_network_modes", "test_moving",
+)  # fmt: skip
+
+# Docker starts several Go programs for each container, which would spend a third of their time collecting garbage.
+os.environ.setdefault("GOGC", "400")
 
 hypothesis.settings.register_profile("busy", deadline=None)  # wall time per example says nothing on a busy machine
 hypothesis.settings.register_profile("quick", deadline=None, max_examples=20)  # of the fast loop
@@ -48,6 +57,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
                 item.add_marker(getattr(pytest.mark, mark))
         if item.get_closest_marker("e2e") and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(E2E_TIMEOUT_S))
+
+
+@pytest.hookimpl(tryfirst=True)  # before xdist reports the order
+def pytest_collection_finish(session: pytest.Session) -> None:
+    ranks = {name: rank for rank, name in enumerate(LONGEST_FILES)}
+    session.items.sort(key=lambda item: ranks.get(item.path.stem, len(ranks)) if item.get_closest_marker("e2e") else -1)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

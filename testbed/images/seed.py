@@ -51,8 +51,8 @@ def capture(host: Host, images: Sequence[Image]) -> None:
 def plant(host: Host, images: Sequence[Image]) -> None:
     """Put the seed of these images, if there is one, on a blank host's disk."""
     with locked(_folder()):
-        if exists(host, images):
-            _copy(_seed(host, images), host.folder / "docker")
+        if (seed := _seed(host, images)).exists():
+            _copy(seed, host.folder / "docker")
 
 
 def _folder() -> Path:
