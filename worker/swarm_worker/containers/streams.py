@@ -45,15 +45,17 @@ class Input:
         self._resize = resize
         self._has_stdin = start.stdin
         self._passes_end = passes_end
-        self._size = start.terminal if start.HasField("terminal") else None
+        self._has_terminal = start.HasField("terminal")
+        self._latest_size = start.terminal
+        self._resizing = asyncio.Lock()  # the engine may complete concurrent requests in any order
         self._last = b""
         self._tasks: list[asyncio.Task[None]] = []
         self.detached = False
 
     async def __aenter__(self) -> Self:
         self._tasks.append(asyncio.create_task(self._feed()))
-        if self._size is not None:
-            self._tasks.append(asyncio.create_task(self._first_resize(self._size)))
+        if self._has_terminal:
+            self._tasks.append(asyncio.create_task(self._first_resize()))
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -65,7 +67,8 @@ class Input:
         with contextlib.suppress(ConnectionError):  # the process reads no more, and its output continues
             async for one in self._inputs:
                 if one.HasField("resize"):
-                    await self._try_resize(one.resize)
+                    self._latest_size = one.resize
+                    await self._try_resize()
                 if self._detaches(one.stdin):
                     self.detached = True
                     self._writer.close()
@@ -82,18 +85,19 @@ class Input:
         """Whether the keys that end the connection, and not the process, were typed on a terminal."""
         keys = self._last + typed
         self._last = keys[-1:]
-        return self._has_stdin and self._size is not None and _DETACH in keys
+        return self._has_stdin and self._has_terminal and _DETACH in keys
 
-    async def _first_resize(self, size: TerminalSize) -> None:
+    async def _first_resize(self) -> None:
         """Older engines take no size with the request, and refuse one until the process runs."""
         for _ in range(_RESIZE_ATTEMPTS):
-            if await self._try_resize(size):
+            if await self._try_resize():
                 return
             await asyncio.sleep(_RESIZE_AGAIN_S)
 
-    async def _try_resize(self, size: TerminalSize) -> bool:
+    async def _try_resize(self) -> bool:
         try:
-            await self._resize(size)
+            async with self._resizing:
+                await self._resize(self._latest_size)
         except EngineError:  # the process has not begun, or has ended, which its output will tell
             return False
         return True

@@ -1,0 +1,33 @@
+"""A process ends up with the latest size of the caller's terminal."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from unittest.mock import Mock
+
+import pytest
+from swarm_api.containers_pb2 import ExecStart, ProcessInput, TerminalSize
+from swarm_worker.containers.streams import Input
+from swarm_worker.tasks.runtime import RefusedError
+
+
+@pytest.mark.parametrize("first_request", ["slow", "refused"])
+async def test_the_first_size_does_not_replace_a_later_one(first_request: str) -> None:
+    asked, resized = asyncio.Event(), asyncio.Event()
+    applied: asyncio.Queue[int] = asyncio.Queue()
+
+    async def inputs() -> AsyncIterator[ProcessInput]:
+        await asked.wait()
+        resized.set()
+        yield ProcessInput(resize=TerminalSize(rows=30))
+
+    async def resize(size: TerminalSize) -> None:
+        if not asked.is_set():
+            asked.set()
+            await resized.wait()
+            if first_request == "refused":
+                raise RefusedError("the process has not started")
+        applied.put_nowait(size.rows)
+
+    async with Input(inputs(), Mock(), resize, ExecStart(terminal=TerminalSize(rows=24))):
+        await applied.get()
+        assert await applied.get() == 30
