@@ -47,7 +47,7 @@ def run(host: Host, words: Sequence[str]) -> subprocess.CompletedProcess[str]:
 
 def _server(host: Host) -> socket.socket:
     """The socket of the host's server, which starts at the first command after each boot."""
-    argv, init = host.exec_argv([sys.executable, "-P", __file__]), host.init()
+    argv, init = host.exec_argv(["python3", "-P", __file__]), host.init()  # the host's PATH has that of swarm-cli
     for ended in [key for key, (_, process) in _servers.items() if process.poll() is not None]:
         _servers.pop(ended)[0].close()
     if init not in _servers:
