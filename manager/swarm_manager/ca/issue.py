@@ -1,10 +1,18 @@
-"""Certificates of the CA that signs now, valid as long as the cluster's settings say, and the record of them."""
+"""Certificates of the cluster's CA, valid as long as the cluster's settings say, and the record of them."""
 
 from datetime import timedelta
 
 from swarm_api.defaults import CERTIFICATE_VALIDITY_S
 from swarm_api.objects_pb2 import Cluster, Node
-from swarm_api.security.identity import ROLE_ADMIN, fingerprint, load_certificate, utc_now
+from swarm_api.security.identity import (
+    ROLE_ADMIN,
+    ROLE_MANAGER,
+    NodeCredentials,
+    fingerprint,
+    load_certificate,
+    new_key_and_csr,
+    utc_now,
+)
 
 from swarm_manager.ca import pki, rotation
 from swarm_manager.core.state.times import duration_ns
@@ -23,6 +31,23 @@ def issue(cluster: Cluster, csr_pem: bytes, holder: str, role: str, valid_for_ns
         now=utc_now(),
         validity=timedelta(seconds=valid_for_ns / 1e9) if valid_for_ns else validity(cluster),
     )
+
+
+def manager_credentials(
+    cluster: Cluster, ca: pki.CertificateAuthority, node_id: str, trusted_pem: bytes
+) -> NodeCredentials:
+    """A new key and its certificate from `ca`, for a manager that issues its own while it is offline."""
+    key_pem, csr_pem = new_key_and_csr()
+    certificate_pem = pki.issue_from_csr(
+        ca,
+        csr_pem,
+        node_id=node_id,
+        role=ROLE_MANAGER,
+        cluster_id=cluster.id,
+        now=utc_now(),
+        validity=validity(cluster),
+    )
+    return NodeCredentials(trusted_pem, certificate_pem, key_pem)
 
 
 def validity(cluster: Cluster) -> timedelta:

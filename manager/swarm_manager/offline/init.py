@@ -14,14 +14,14 @@ from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, InitResponse, OverlayEncryption
 from swarm_api.objects_pb2 import Cluster, Node, ObjectKind
 from swarm_api.releases import RELEASE
-from swarm_api.security.identity import ROLE_MANAGER, NodeCredentials, new_key_and_csr, utc_now
+from swarm_api.security.identity import ROLE_MANAGER, NodeCredentials, utc_now
 from swarm_api.spec.validation import problems
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.ca import pki, rotation
 from swarm_manager.ca.identity_key import IdentityKey
-from swarm_manager.ca.issue import remember, validity
+from swarm_manager.ca.issue import manager_credentials, remember
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address
@@ -98,17 +98,7 @@ def refuse_node(settings: Settings) -> None:
 def sole_manager_credentials(node: NodeFile, cluster: Cluster) -> NodeCredentials:
     """The first certificate of the only manager of a cluster."""
     ca = pki.CertificateAuthority(cluster.root_ca.certificate_pem, cluster.root_ca.key_pem)
-    key_pem, csr_pem = new_key_and_csr()
-    certificate = pki.issue_from_csr(
-        ca,
-        csr_pem,
-        node_id=node.node_id,
-        role=ROLE_MANAGER,
-        cluster_id=cluster.id,
-        now=utc_now(),
-        validity=validity(cluster),
-    )
-    return NodeCredentials(ca.certificate_pem, certificate, key_pem)
+    return manager_credentials(cluster, ca, node.node_id, ca.certificate_pem)
 
 
 def save_sole_manager(settings: Settings, node: NodeFile, credentials: NodeCredentials) -> None:

@@ -8,10 +8,10 @@ node that was removed, whatever its certificate says.
 
 from swarm_api.node_pb2 import RejoinRequest, RejoinResponse
 from swarm_api.objects_pb2 import Cluster
-from swarm_api.security.identity import ROLE_MANAGER, CertificateError, NodeCredentials, new_key_and_csr, utc_now
+from swarm_api.security.identity import ROLE_MANAGER, CertificateError, NodeCredentials
 
-from swarm_manager.ca import pki, rotation
-from swarm_manager.ca.issue import validity
+from swarm_manager.ca import rotation
+from swarm_manager.ca.issue import manager_credentials
 from swarm_manager.ca.unlock_key import unlock_key_bytes
 from swarm_manager.config import Settings
 from swarm_manager.core.state import codec
@@ -40,17 +40,7 @@ def reissue(settings: Settings, request: RejoinRequest) -> RejoinResponse:
             f"the data in {settings.raft_dir} do not hold the key of a CA that this node trusts: use 'swarm-cli rejoin "
             "--token' while another manager works"
         )
-    key_pem, csr_pem = new_key_and_csr()
-    certificate_pem = pki.issue_from_csr(
-        authority,
-        csr_pem,
-        node_id=identity.node_id,
-        role=ROLE_MANAGER,
-        cluster_id=cluster.id,
-        now=utc_now(),
-        validity=validity(cluster),
-    )
-    new = NodeCredentials(old.ca_pem, certificate_pem, key_pem)
+    new = manager_credentials(cluster, authority, identity.node_id, old.ca_pem)
     try:
         new.save(settings.node_dir)
     except OSError as error:
