@@ -16,7 +16,7 @@ from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Membership, Store
-from swarm_manager.store.managers import api_address, cluster_of, refuse_losing_quorum
+from swarm_manager.store.managers import api_address, cluster_of, refuse_losing_quorum, unlinked_managers
 
 
 class MembershipRpcs(ServicerBase):
@@ -68,7 +68,9 @@ class MembershipRpcs(ServicerBase):
                 raise NotFoundError(f"Node {request.node_id} is not part of the cluster; join it again.")
             if node.spec.role != NodeRole.NODE_ROLE_MANAGER:
                 raise RefusedError(f"Node {request.node_id} is a worker; promote it first.")
-            if self._votes(node.id) and not (node.rejoined_with and caller().fingerprint == node.rejoined_with):
+            has_rejoined = bool(node.rejoined_with) and caller().fingerprint == node.rejoined_with
+            # The reconciler clears `rejoined_with` only some time after the link is back.
+            if self._votes(node.id) and not (has_rejoined and node.id in unlinked_managers(self._store.raft)):
                 raise DeniedError(
                     f"node {node.id} has a manager with the cluster's state, and a copy of its certificate gets no "
                     "other; if this machine lost its manager's data, run 'swarm-cli rejoin --token TOKEN' on it, with "

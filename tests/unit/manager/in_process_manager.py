@@ -56,7 +56,7 @@ from tests.unit.manager.stores import MemoryStore, cluster, node
 RULES = read_rules()
 CA = pki.create_ca("c1", identity.utc_now())
 WORKER_NODE = "w1"
-REJOINED_WITH = "f1"  # the manager's certificate: with it, it may join again
+REJOINED_WITH = "f1"  # the manager's certificate, from `rejoin --token`
 PASSES = 12
 ANSWER_WINDOW_S = 0.02  # for the first answer of a stream
 

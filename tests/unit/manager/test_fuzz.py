@@ -7,6 +7,7 @@ could stop every leader for good.
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import grpc
 import pytest
@@ -15,6 +16,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from swarm_api.dispatcher_pb2 import UpdateTaskStatusRequest
 from swarm_api.kinds import KINDS
+from swarm_api.raft_pb2 import RaftJoinRequest
 from swarm_api.security import identity
 from swarm_api.security.join_token import IdentityError, JoinToken
 from swarm_api.types_pb2 import NodeRole
@@ -67,6 +69,8 @@ def valid(manager: InProcessManager, path: str, who: Caller) -> list[Message]:
     for request in requests:
         if isinstance(request, UpdateTaskStatusRequest):
             request.session_id = manager.sessions.open(who.id, 7).id
+        elif isinstance(request, RaftJoinRequest):  # a voter that runs cannot join
+            manager.store.members["m1"] = replace(manager.store.members["m1"], voter=False)
     return requests
 
 

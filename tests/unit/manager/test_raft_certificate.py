@@ -139,6 +139,8 @@ async def test_the_right_to_join_again_ends_when_the_manager_is_back(managed: Ma
     await reconciler._correct_nodes(1)
     assert managed.store.snapshot.nodes["m2"].rejoined_with == fingerprint(mine)
     managed.set_member(voter=True, reachable=True)
+    with pytest.raises(DeniedError):  # at once, not with the reconciler's next pass
+        await managed.join(mine)
     await reconciler._correct_nodes(1)
     assert not managed.store.snapshot.nodes["m2"].rejoined_with
     managed.set_member(voter=True, reachable=False)
