@@ -34,7 +34,7 @@ from swarm_api.kinds import TASK, VOLUME, redacted
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.runtime.background_tasks import BackgroundTasks
-from swarm_api.states import has_options
+from swarm_api.states import has_options, message_of
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 
 from swarm_manager.containers.entry import require_entry
@@ -233,7 +233,7 @@ class ContainerRpcs:
         require(view, [verb], kind, permission_name(task))
         node = view.name_of_node(task.node_id)
         if not task.node_id:
-            why = task.status.err or task.status.message or "it was just created"
+            why = task.status.err or message_of(task.status) or "it was just created"
             raise RefusedError(f"Task {task_name(task, node)} is on no node yet: {why}")
         if view.node_is_gone(task.node_id):
             raise RefusedError(f"Task {task_name(task, node)} is on node {node}, which is down.")
