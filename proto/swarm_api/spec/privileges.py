@@ -70,9 +70,8 @@ def _settings_of_node(task: TaskSpec) -> Iterator[str]:
     if spec.runtime not in _RESTRICTED_RUNTIMES:
         yield f"runtime {spec.runtime}"
     for mount in spec.mounts:
-        if (
-            mount.volume_driver not in LOCAL_VOLUME_DRIVERS and mount.volume_driver_opts
-        ):  # they may name a folder of the node
+        # A plugin's options may name a folder of the node.
+        if mount.volume_driver not in LOCAL_VOLUME_DRIVERS and mount.volume_driver_opts:
             yield f"volumes {mount.source} with options for the driver {mount.volume_driver}"
     if spec.cgroup_parent:
         yield f"cgroup_parent {spec.cgroup_parent}"
