@@ -53,7 +53,7 @@ HAPPENS = (
 
 def simulate(*arguments: str) -> subprocess.CompletedProcess[str]:
     """In a process of its own: sets keep their order there, so that a seed says everything."""
-    command = [sys.executable, str(ROOT / "scripts" / "simulate"), *arguments]
+    command = [sys.executable, str(ROOT / "scripts" / "simulate"), "--jobs=1", *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=600, cwd=ROOT, check=False)
 
 
