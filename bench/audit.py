@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import subprocess
 import sys
 import tempfile
 import time
@@ -33,8 +34,9 @@ _RUN = "import sys; from swarm_manager.main import main; sys.exit(main())"
 class UnauditedManager(ManagerProcess):
     """A manager that records no changes."""
 
-    def command(self, *arguments: str) -> list[str]:
-        return [sys.executable, "-c", _UNAUDITED + _RUN, *arguments, "--state-dir", str(self.state_dir)]
+    def start(self) -> None:
+        with (self.folder / "log").open("ab") as log:
+            self.process = subprocess.Popen([sys.executable, "-c", _UNAUDITED + _RUN, "run", *self.flags], stderr=log)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -71,7 +71,7 @@ def _memory_mib(testbed: str, engine: str | None, rest_s: float) -> dict[str, fl
         flags = ("--name", "rest", "--replicas", "4", "--network", "rest", "--publish", "8080:80")
         swarm.cli("service", "create", *flags, IMAGE, "sleep", "9999")
         time.sleep(rest_s)
-        processes = [one for one in arena.hosts[0].processes() if "fork_server" not in one.command]  # the testbed's
+        processes = arena.hosts[0].processes()
         parts = {"Raftswarm": ("swarm-", "python"), "the engine": ("docker", "containerd")}
         return {
             part: sum(resident_bytes(process.pid) for process in processes if process.name.startswith(names)) / 2**20

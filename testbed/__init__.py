@@ -7,7 +7,7 @@
     machine.py  a host with systemd and sshd       roots.py    the fresh Debian that it boots
     releases.py other versions of Raftswarm        artifacts.py what scripts/package builds
     apt.py      packages of any Debian release     kernels.py  its kernel, in a virtual machine
-    swarm.py    a cluster on the hosts             fork_server.py  fast queries of it
+    swarm.py    a cluster on the hosts             fork_server.py  fast starts of programs
     cli.py      scripts/testbed                    engine_versions.py  its Docker
 
 Standard library only, so that it runs before anything is installed.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import shlex
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Sequence
@@ -27,6 +28,11 @@ DAEMON = ("swarm-worker",)
 READY = "ready"
 ASK_EVERY_S = 0.3  # more queries would take processor time from what they wait for
 _LONGEST_PAUSE_S = 1.5
+_CLI_MODULES = (
+    "swarm_cli.main",
+    "swarm_api.client.client",
+    *(f"swarm_cli.commands.{name}" for name in ("info", "network", "node", "service", "stack")),
+)
 
 Document = dict[str, Any]
 
@@ -67,18 +73,23 @@ class Swarm:
     def cli(
         self, *words: str | Path, host: Host | None = None, check: bool = True, timeout_s: float = 120
     ) -> subprocess.CompletedProcess[str]:
-        """Run swarm-cli on a host, or on the first manager that can run it."""
-        chosen = host or self._some_manager()
-        return chosen.run(["swarm-cli", *words], check=check, timeout_s=timeout_s)
+        """Run swarm-cli on a host, or on the first manager that can run it. In tests it starts from a fork server."""
+        host = host or self._some_manager()
+        if not fork_server.is_enabled() or isinstance(host, Machine) or host.own_installation.exists():
+            return host.run(["swarm-cli", *words], check=check, timeout_s=timeout_s)
+        arguments = [str(word) for word in words]
+        shown = f"{host.name}: `swarm-cli {shlex.join(arguments)}`"
+        try:
+            done = fork_server.run(_CLI_MODULES, arguments, timeout_s, host)
+        except subprocess.TimeoutExpired as error:
+            raise CommandFailed(f"{shown} did not end within {timeout_s:g} s") from error
+        except OSError as error:  # the host failed meanwhile
+            done = subprocess.CompletedProcess(arguments, -signal.SIGKILL, "", str(error))
+        return checked(done, shown) if check else done
 
     def ask(self, *words: str, host: Host | None = None) -> Any:
         """What a reading command answers, as data."""
-        host, words = host or self._some_manager(), (*words, "--format", "json")
-        if isinstance(host, Machine) or host.own_installation.exists():
-            done = self.cli(*words, host=host, check=False)
-        else:
-            done = fork_server.run(host, words)
-        said = checked(done, f"{host.name}: `swarm-cli {shlex.join(words)}`").stdout
+        said = self.cli(*words, "--format", "json", host=host).stdout
         try:
             return json.loads(said)
         except json.JSONDecodeError as error:

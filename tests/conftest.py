@@ -26,6 +26,7 @@ LONGEST_FILES = (
 
 # Docker starts several Go programs for each container, which would spend a third of their time collecting garbage.
 os.environ.setdefault("GOGC", "400")
+os.environ.setdefault("TESTBED_FORK", "1")  # see testbed/fork_server.py
 
 hypothesis.settings.register_profile("busy", deadline=None)  # wall time per example says nothing on a busy machine
 hypothesis.settings.register_profile("quick", deadline=None, max_examples=20)  # of the fast loop
@@ -46,6 +47,7 @@ def pytest_collection() -> Iterator[None]:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(20_000)  # instead of 700 new objects
         gc.enable()
 
 

@@ -4,7 +4,6 @@ import os
 import signal
 import socket
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -37,11 +36,13 @@ from swarm_api.types_pb2 import TaskState
 from swarm_manager.config import Settings
 from swarm_manager.offline.init import init
 
+from testbed import fork_server
 from tests.ports import free_ports
 
 T = TypeVar("T")
 START_S = 45.0
 NAME = channel_options()
+_MODULES = ("swarm_manager.main", "swarm_api.runtime.logs", "swarm_manager.server")
 
 
 def wait_for(what: str, probe: Callable[[], T | None], limit_s: float = START_S) -> T:
@@ -98,7 +99,8 @@ class ManagerProcess:
         self.address = f"127.0.0.1:{port}"
         self.state_dir = folder / "state"
         self.run_dir = folder / "run"
-        self.process: subprocess.Popen[bytes] | None = None
+        self.flags = ["--state-dir", str(self.state_dir), "--run-dir", str(self.run_dir), "--log-format", "json"]
+        self.process: fork_server.Child | subprocess.Popen[bytes] | None = None
         self._channels: list[grpc.Channel] = []
         self._admin: NodeCredentials | None = None
 
@@ -115,9 +117,6 @@ class ManagerProcess:
     @property
     def credentials(self) -> NodeCredentials:
         return NodeCredentials.load(self.state_dir / "node")
-
-    def command(self, *arguments: str) -> list[str]:
-        return [sys.executable, "-m", "swarm_manager.main", *arguments, "--state-dir", str(self.state_dir)]
 
     def init(self) -> InitResponse:
         """Make a new cluster; in this process, because the command spends most of its time on imports."""
@@ -137,9 +136,8 @@ class ManagerProcess:
 
     def start(self) -> None:
         self.folder.mkdir(exist_ok=True)
-        with (self.folder / "log").open("ab") as log:
-            command = self.command("run", "--run-dir", str(self.run_dir), "--log-format", "json")
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+        with (self.folder / "log").open("ab") as log, open(os.devnull, "rb") as nothing:
+            self.process = fork_server.start(_MODULES, ["run", *self.flags], (nothing, log, log))
 
     def kill(self, number: int = signal.SIGKILL) -> int:
         """Send a signal and wait for the end; the exit code."""

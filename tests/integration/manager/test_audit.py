@@ -49,8 +49,7 @@ def test_followers_record_what_passes_through_them(managers: list[ManagerProcess
 def test_a_manager_exports_all_records_through_a_crash(manager: ManagerProcess, tmp_path: Path) -> None:
     exported, config = tmp_path / "audit.jsonl", tmp_path / "raftswarm.toml"
     config.write_text(f'[manager]\naudit_export = "{exported}"\n')
-    command = manager.command
-    manager.command = lambda *words: [*command(*words), "--config", str(config)]  # type: ignore[method-assign]
+    manager.flags += ["--config", str(config)]
     for name in ("one", "two"):
         manager.kill()
         manager.start()

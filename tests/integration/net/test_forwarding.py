@@ -63,7 +63,7 @@ def inside(namespace: str, *argv: str, stdin: str = "") -> str:
 
 def ask(namespace: str, address: str, port: int) -> str:
     """The address that the server saw, or the error."""
-    return inside(namespace, "python3", "-c", ASK, address, str(port)).splitlines()[-1]
+    return inside(namespace, sys.executable, "-c", ASK, address, str(port)).splitlines()[-1]
 
 
 def write(*tables: Rules) -> None:
@@ -99,7 +99,7 @@ def node() -> Iterator[None]:
         for line in lines:
             subprocess.run(line.split(), check=True)
         for place in (CONTAINER, CLIENT):
-            server.append(subprocess.Popen(["ip", "netns", "exec", place, "python3", "-c", SERVE]))
+            server.append(subprocess.Popen(["ip", "netns", "exec", place, sys.executable, "-c", SERVE]))
             wait_until(lambda place=place: ":80 " in inside(place, "ss", "-lnt"), "the server", 30)  # type: ignore[misc]
         yield
     finally:
@@ -161,7 +161,7 @@ def test_a_port_for_programs_on_the_node_is_closed_to_a_neighbour_that_sends_to_
 @pytest.mark.parametrize("tag", ["", "81000000"], ids=["untagged", "VLAN 0"])
 def test_a_container_is_no_router_before_its_port_is_bound(node: None, tag: str) -> None:
     def becomes_router() -> bool:
-        assert inside(CLIENT, "python3", "-c", ADVERTISE, tag) == ""
+        assert inside(CLIENT, sys.executable, "-c", ADVERTISE, tag) == ""
         return "fe80::66" in inside(CONTAINER, "ip", "-6", "route")
 
     inside(NODE, *f"ip link add veth2 up master sw-red type veth peer name new netns {CLIENT}".split())

@@ -5,8 +5,6 @@ import json
 import os
 import queue
 import signal
-import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -17,10 +15,11 @@ from typing import Any
 from swarm_api.security.identity import ROLE_RAFT, NodeCredentials, new_key_and_csr, utc_now
 from swarm_manager.ca import pki
 
+from testbed import fork_server
 from tests.ports import free_port
 
 CLUSTER_ID = "c" * 25
-SCRIPT = Path(__file__).with_name("member.py")
+_MODULES = ("tests.integration.raft.member",)
 
 
 def wait_for(what: str, condition: Callable[[], Any], timeout_s: float = 20.0) -> Any:
@@ -42,18 +41,14 @@ class Refused(Exception):
 class MemberProcess:
     """One member; `ask` sends a request and waits for its answer."""
 
-    def __init__(self, spec: dict[str, Any], log: Path, preexec: Callable[[], None] | None = None) -> None:
+    def __init__(self, spec: dict[str, Any], log: Path) -> None:
         self.spec = spec
         self.acks: list[str] = []
         self._answers: queue.Queue[Any] = queue.Queue()
-        self.process = subprocess.Popen(
-            [sys.executable, str(SCRIPT), json.dumps(spec)],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=log.open("ab"),
-            text=True,
-            preexec_fn=preexec,
-        )
+        (stdin, requests), (answers, stdout) = os.pipe(), os.pipe()
+        with open(stdin, "rb") as reads, open(stdout, "wb") as writes, log.open("ab") as errors:
+            self.process = fork_server.start(_MODULES, [json.dumps(spec)], (reads, writes, errors))
+        self.stdin, self.stdout = os.fdopen(requests, "w"), os.fdopen(answers)
         threading.Thread(target=self._listen, daemon=True).start()
         first = self._answers.get(timeout=20)
         if isinstance(first, dict) and "refused" in first:
@@ -61,8 +56,7 @@ class MemberProcess:
             raise Refused(f"{first['refused']}: {first['text']}")
 
     def _listen(self) -> None:
-        assert self.process.stdout is not None
-        for line in self.process.stdout:
+        for line in self.stdout:
             if not line.endswith("\n"):
                 break  # it was killed while speaking
             said = json.loads(line)
@@ -73,9 +67,8 @@ class MemberProcess:
         self._answers.put(None)
 
     def ask(self, do: str, **arguments: Any) -> Any:
-        assert self.process.stdin is not None
-        self.process.stdin.write(json.dumps({"do": do, **arguments}) + "\n")
-        self.process.stdin.flush()
+        self.stdin.write(json.dumps({"do": do, **arguments}) + "\n")
+        self.stdin.flush()
         said = self._answers.get(timeout=30)
         if said is None:
             raise AssertionError(f"the member {self.spec['node_id']} has ended")
@@ -92,8 +85,7 @@ class MemberProcess:
         wait_for("the pipe to close", lambda: self._answers.queue and self._answers.queue[-1] is None)
 
     def stop(self) -> int:
-        assert self.process.stdin is not None
-        self.process.stdin.close()
+        self.stdin.close()
         return self.process.wait(20)
 
 
@@ -134,7 +126,6 @@ class Cluster:
         folder = self.dir(node_id)
         if not (folder / "node").exists():
             self.credentials(node_id).save(folder / "node")
-        preexec = changes.pop("preexec", None)
         address = self.addresses.setdefault(node_id, f"127.0.0.1:{free_port()}")
         spec = {
             "dir": str(folder),
@@ -145,7 +136,7 @@ class Cluster:
             "settings": self.settings,
             **changes,
         }
-        self.members[node_id] = MemberProcess(spec, self.folder / "log", preexec)
+        self.members[node_id] = MemberProcess(spec, self.folder / "log")
         return self.members[node_id]
 
     def join(self, node_id: str) -> MemberProcess:
@@ -190,10 +181,9 @@ class Cluster:
             if member.alive:
                 member.process.kill()
             member.process.wait(10)
-            for pipe in (member.process.stdin, member.process.stdout):
-                if pipe is not None:
-                    with contextlib.suppress(OSError):
-                        pipe.close()
+            for pipe in (member.stdin, member.stdout):
+                with contextlib.suppress(OSError):
+                    pipe.close()
 
 
 @contextlib.contextmanager
@@ -206,17 +196,6 @@ def running(folder: Path, n: int = 3, **settings: Any) -> Iterator[Cluster]:
         yield cluster
     finally:
         cluster.close()
-
-
-def file_limit(size_bytes: int) -> Callable[[], None]:
-    """For `preexec`: writes beyond this file size fail, as on a full disk."""
-    import resource
-
-    def limit() -> None:
-        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
-        resource.setrlimit(resource.RLIMIT_FSIZE, (size_bytes, resource.RLIM_INFINITY))
-
-    return limit
 
 
 def cpu_seconds(pid: int) -> float:

@@ -7,6 +7,7 @@ Requests on stdin, answers on stdout; `load` streams acknowledgements until the 
 
 import json
 import logging
+import resource
 import struct
 import sys
 import threading
@@ -177,8 +178,11 @@ class Console:
 
 def main() -> None:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s %(message)s", stream=sys.stderr)
+    spec = json.loads(sys.argv[1])
+    if "max_file_bytes" in spec:  # longer writes fail, as on a full disk
+        resource.setrlimit(resource.RLIMIT_FSIZE, (spec["max_file_bytes"], resource.RLIM_INFINITY))
     try:
-        console = Console(json.loads(sys.argv[1]))
+        console = Console(spec)
     except (RaftError, OSError) as error:
         print(json.dumps({"refused": type(error).__name__, "text": str(error)}), flush=True)
         sys.exit(1)

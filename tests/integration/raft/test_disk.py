@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.raft.cluster import Cluster, Refused, file_limit, running, wait_for
+from tests.integration.raft.cluster import Cluster, Refused, running, wait_for
 
 
 def files(cluster: Cluster, node_id: str, prefix: str) -> list[Path]:
@@ -116,7 +116,7 @@ def test_a_disk_that_is_full_at_the_start_is_named(tmp_path: Path) -> None:
         for path in (cluster.dir(node_id) / "raft").iterdir():
             path.unlink()
         with pytest.raises(Refused, match=r"File too large|cannot write its journal"):
-            cluster.start(node_id, preexec=file_limit(20))
+            cluster.start(node_id, max_file_bytes=20)
 
 
 def test_two_processes_cannot_share_a_folder(tmp_path: Path) -> None:
