@@ -165,6 +165,7 @@ def _fork_on_request(requests: socket.socket) -> tuple[bytes, list[int]]:
 
 
 def _main() -> None:
+    inherited = set(os.environ)  # what the imports add stays
     gc.disable()
     program, *_ = map(import_module, sys.argv[1:])
     gc.freeze()  # a collection in a child would copy all pages
@@ -177,6 +178,8 @@ def _main() -> None:
         os.dup2(stream, number)
         os.close(stream)
     sys.argv[1:], environment, folder = json.loads(request)
+    for name in inherited:
+        os.environ.pop(name, None)
     os.environ.update(environment)
     os.chdir(folder)
     sys.exit(program.main())
