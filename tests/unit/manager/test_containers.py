@@ -324,6 +324,7 @@ async def test_a_node_deletes_the_volume_that_its_caller_may_remove_and_no_other
 
 async def test_a_refused_connection_does_not_keep_the_next_one_out_of_the_audit_log() -> None:
     waiting = task("shop_web", node_id="")
+    waiting.status.waiting_for = waiting.status.WAITING_FOR_SERVICES
     store, recorded = furnished(cluster(), node("w1"), waiting, person("bob", "deployer@shop")), []
 
     async def record(records: list[bytes]) -> None:
@@ -342,7 +343,7 @@ async def test_a_refused_connection_does_not_keep_the_next_one_out_of_the_audit_
         async for _ in door.stream(Caller(USER, "bob", fingerprint="of bob", proof=b"x"), path, requests()):
             pass
 
-    with pytest.raises(StatusError, match="on no node yet"):
+    with pytest.raises(StatusError, match="on no node yet: waits for other services"):
         await connect()
     assert not recorded
     waiting.node_id = "w1"
