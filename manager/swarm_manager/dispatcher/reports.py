@@ -11,10 +11,7 @@ import structlog
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.objects_pb2 import NodeDescription
-from swarm_api.releases import Release, cluster_version
-from swarm_api.states import LEFT_IN_0_1
 from swarm_api.store_pb2 import Change
-from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.cluster import absence
 from swarm_manager.core.state import status
@@ -152,8 +149,7 @@ def _merged(view: View, batch: dict[str, _FromNode], now: Timestamp) -> list[Cha
     for node_id, node in batch.items():
         # One change of the node at most: a second would conflict with the first, and fail the whole batch.
         if node.leaves:
-            left = cluster_version(view.cluster) > Release(0, 1)  # a leader of 0.1 would never clear the field
-            changes += status.node_lost(view, node_id, NodeState.NODE_STATE_DOWN, LEFT_IN_0_1, now, left=left)
+            changes += status.node_left(view, node_id, now)
         elif node.restarts:
             changes += absence.announced(view, node_id, now)
         elif node.description is not None:

@@ -123,7 +123,7 @@ def test_the_events_of_a_node_say_where_its_tasks_went(cluster: ServedCluster, s
     cluster.add_node("n2")
     cluster.lose_node("n1")
     assert messages(swarm(*history(cluster), "--filter", "node=n1").out)[-2:] == [
-        "node n1 is down: no heartbeat for 3 s; 1 task ran on it",
+        "node n1 is down: it sends no heartbeats; 1 task ran on it",
         "task web.1 on n2 replaces the one on n1, which was lost: its node is down",
     ]
     assert "its node is down" in swarm("service", "ps", "web").out, "the same words as in the events"

@@ -40,7 +40,7 @@ def test_node_ls_shows_the_problems_of_nodes(cluster: ServedCluster, swarm: Run)
     lame.description.engine_error = "Docker does not run"
     lame.description.disk.free_bytes = 5 * 2**30
     cluster.put(lame)
-    down, idle = "Down for 0 seconds. no heartbeat for 3 s", "cannot run tasks: Docker does not run"
+    down, idle = "Down for 0 seconds. It sends no heartbeats.", "cannot run tasks: Docker does not run"
     assert swarm("node", "ls").out.splitlines() == [
         (
             "ID   HOSTNAME   STATUS   AVAILABILITY   MANAGER   ADDRESS       CPUS   MEMORY   FREE DISK   "

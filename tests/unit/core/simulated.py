@@ -22,8 +22,9 @@ from swarm_api.objects_pb2 import (
 )
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.store_pb2 import Change, ChangeSet
-from swarm_api.types_pb2 import NodeAvailability, NodeState, Share, TaskState
+from swarm_api.types_pb2 import NodeAvailability, Share, TaskState
 from swarm_manager.core import planner
+from swarm_manager.core.cluster import absence
 from swarm_manager.core.dispatch import NOTHING, Assignments, Differences, NodeAssignments, affected_nodes
 from swarm_manager.core.events.derive import events_of
 from swarm_manager.core.invariants import backward_steps, early_starts, index_drift, unsettled, violations
@@ -35,7 +36,7 @@ from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.machine import Committed, Conflict, Outcome, apply
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
-from swarm_manager.core.state.status import merge_reports, node_lost, node_seen
+from swarm_manager.core.state.status import merge_reports, node_seen
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
 from swarm_manager.core.state.transaction import Transaction
 from swarm_manager.store.change_sets import change_set, record_events, split_changes
@@ -238,7 +239,8 @@ class SimulatedCluster:
     def lose(self, node_id: str) -> None:
         """The node misses its heartbeats; its containers may still run."""
         self.cut_off.add(node_id)
-        self.commit(node_lost(self.snapshot, node_id, NodeState.NODE_STATE_DOWN, "no heartbeat for 3 s", self.now))
+        if not self.snapshot.node_is_gone(node_id):
+            self.commit(absence.silent(self.snapshot, self.snapshot.nodes[node_id], self.now))
 
     def remove_node(self, node_id: str) -> None:
         self.cut_off.add(node_id)

@@ -49,7 +49,7 @@ def test_a_lost_node_and_its_tasks() -> None:
     cluster.lose(lost)
     cluster.run(30)
     assert told(cluster.snapshot, before) == [
-        f"node {lost} is down: no heartbeat for 3 s; 1 task ran on it",
+        f"node {lost} is down: it sends no heartbeats; 1 task ran on it",
         f"task web.{slot} on {other} replaces the one on {lost}, which was lost: its node is down",
         f"task web.{slot} on {other} is running",
     ]

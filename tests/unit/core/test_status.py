@@ -9,7 +9,7 @@ from swarm_manager.core.dispatch import assignments_for
 from swarm_manager.core.dispatch.assignments import is_serving
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.objects import copy_of
-from swarm_manager.core.state.status import merge_reports, node_lost, node_seen
+from swarm_manager.core.state.status import merge_reports, node_left, node_seen
 from swarm_manager.core.state.times import ns
 
 from tests.unit.core.simulated import SimulatedCluster, report, service_spec
@@ -120,12 +120,12 @@ def test_a_node_that_says_the_same_again_changes_nothing() -> None:
     assert change.object.node.status.since == node.status.since
 
 
-def test_a_node_is_lost_once() -> None:
+def test_a_node_leaves_once() -> None:
     cluster = SimulatedCluster("n1")
-    cluster.lose("n1")
-    assert cluster.snapshot.nodes["n1"].status.message == "no heartbeat for 3 s"
-    assert node_lost(cluster.snapshot, "n1", NodeState.NODE_STATE_DOWN, "again", cluster.now) == []
-    assert node_lost(cluster.snapshot, "n9", NodeState.NODE_STATE_DOWN, "?", cluster.now) == []
+    cluster.commit(node_left(cluster.snapshot, "n1", cluster.now))
+    assert cluster.snapshot.nodes["n1"].status.state == NodeState.NODE_STATE_DOWN
+    assert node_left(cluster.snapshot, "n1", cluster.now) == []
+    assert node_left(cluster.snapshot, "n9", cluster.now) == []
 
 
 def test_progress_says_what_is_waited_for() -> None:

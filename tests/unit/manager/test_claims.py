@@ -12,7 +12,7 @@ from swarm_api.node_claims import hostname_of, usable_resources
 from swarm_api.objects_pb2 import Node, NodeDescription, TaskStatus
 from swarm_api.spec.constraints import parse_constraint
 from swarm_api.spec.validation import problems
-from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
+from swarm_api.types_pb2 import PortConfig, TaskState
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.core.state import status
 from swarm_manager.core.state.objects import copy_of
@@ -115,9 +115,7 @@ async def test_the_operator_may_allow_less(store: MemoryStore) -> None:
 
 async def test_a_machine_that_left_may_return_under_its_name(store: MemoryStore) -> None:
     before = await join(store, "n1")
-    await store.propose(
-        change_set(status.node_lost(store.snapshot, before, NodeState.NODE_STATE_DOWN, "", now_timestamp(), left=True))
-    )
+    await store.propose(change_set(status.node_left(store.snapshot, before, now_timestamp())))
     after = await join(store, "n1")
     assert hostname_of(store.snapshot.nodes[after]) == "n1"
     assert hostname_of(store.snapshot.nodes[before]) == f"n1-{before[:5]}"

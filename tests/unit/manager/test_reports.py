@@ -171,3 +171,11 @@ async def test_a_node_has_left_until_it_is_seen_again(store: MemoryStore, report
     assert (status.left, status.message) == (bool(version), "It left the cluster.")
     await reports.submit("n0", [], NodeDescription(hostname="host-n0"))
     assert not has_left(store.snapshot.nodes["n0"])
+
+
+async def test_a_node_that_is_declared_down_while_it_leaves_has_left(store: MemoryStore, reports: Reports) -> None:
+    down = node("n0")
+    down.status.state = NodeState.NODE_STATE_DOWN
+    store.put(down)
+    await reports.submit("n0", [], leaves=True)
+    assert has_left(store.snapshot.nodes["n0"])

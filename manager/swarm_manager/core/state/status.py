@@ -10,7 +10,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import Stored, kind_of, wrap
 from swarm_api.objects_pb2 import Node, NodeDescription, Task, TaskStatus
-from swarm_api.states import may_advance
+from swarm_api.releases import Release, cluster_version
+from swarm_api.states import LEFT_IN_0_1, may_advance
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
@@ -102,16 +103,14 @@ def _accept_first(view: View, node: Node, hostname: str) -> list[Change]:
     return [] if renamed is None else _update(view.nodes[renamed.id], renamed)
 
 
-def node_lost(
-    view: View, node_id: str, state: NodeState.ValueType, message: str, now: Timestamp, *, left: bool = False
-) -> list[Change]:
-    """The changes when a node becomes DOWN or DISCONNECTED (`state`). None when it is already, or is unknown."""
+def node_left(view: View, node_id: str, now: Timestamp) -> list[Change]:
+    """The changes when a node leaves the cluster: it is DOWN, and not expected back."""
     node = view.nodes.get(node_id)
-    if node is None or node.status.state == state:
+    if node is None:
         return []
     new = copy_of(node)
-    _set_state(new, state, message, now)
-    new.status.left = left
+    _set_state(new, NodeState.NODE_STATE_DOWN, LEFT_IN_0_1, now)
+    new.status.left = cluster_version(view.cluster) > Release(0, 1)  # a leader of 0.1 would never clear the field
     return _update(node, new)
 
 
