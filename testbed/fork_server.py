@@ -1,10 +1,10 @@
 """Starts Python programs without their imports, which take most of a short run. Tests start thousands.
 
 A server is this file, run on this machine or in a host. It imports one program and forks for each start. The child
-calls the program's `main` with its own arguments, streams, environment and folder; it shares only the hash seed with
-other children. A server ends with its host, or with the process that started it.
+calls the program's `main` with its own arguments, streams, environment and folder. Children share the hash seed and
+what modules compute at import. A server ends with its host, or with the process that started it.
 
-Only tests use it: they set TESTBED_FORK=1. Benchmarks and the demo start programs as users do.
+Only tests use it: they set TESTBED_FORK=1. Soaks, benchmarks and the demo start programs as users do.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Sequence
 from importlib import import_module
 from typing import IO, TYPE_CHECKING, Any
@@ -182,6 +183,9 @@ def _main() -> None:
         os.environ.pop(name, None)
     os.environ.update(environment)
     os.chdir(folder)
+    if session := sys.modules.get("swarm_cli.session"):
+        # Otherwise swarm-cli takes the server's age for a slow start, and waits longer than it does for a user.
+        vars(session)["_STARTED_S"] = time.monotonic()
     sys.exit(program.main())
 
 

@@ -3,6 +3,7 @@
 import signal
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -39,3 +40,12 @@ def test_a_child_runs_until_it_is_killed() -> None:
     assert child.poll() is None
     child.kill()
     assert child.wait(60) == -signal.SIGKILL
+
+
+def test_the_age_of_the_server_is_not_a_slow_start() -> None:
+    """After a slow start, swarm-cli waits longer for its first answer. Tests must not get more time than users."""
+    modules = ("timeit", "swarm_cli.session")
+    words = ["-n", "1", "-r", "1", "from swarm_cli import session; print(session._STARTED_S)"]
+    fork_server.run(modules, words, timeout_s=60)
+    before_s = time.monotonic()
+    assert float(fork_server.run(modules, words, timeout_s=60).stdout.splitlines()[0]) >= before_s
