@@ -124,8 +124,8 @@ class Etcd:
 
     def _leaders(self) -> int:
         """How many leaders the members name, if all answer."""
-        told = [self._status(host) for host in self.hosts]
-        return len({status["leader"] for status in told if status}) if all(told) else 0
+        statuses = [self._status(host) for host in self.hosts]
+        return len({status["leader"] for status in statuses if status}) if all(statuses) else 0
 
     def _leads(self, host: Host) -> bool:
         status = self._status(host)
@@ -136,8 +136,8 @@ class Etcd:
         files = [f"--{option}={DATA}/tls/{option}.pem" for option in ("cert", "key")]
         endpoint = f"--endpoints=https://{host.address}:{CLIENT_PORT}"
         etcdctl = [str(self._bin / "etcdctl"), endpoint, *files, f"--cacert={DATA}/tls/ca.pem"]
-        told = host.run([*etcdctl, "endpoint", "status", "-w=json"], check=False).stdout
-        status: dict[str, Any] = json.loads(told)[0]["Status"] if told.startswith("[{") else {}
+        printed = host.run([*etcdctl, "endpoint", "status", "-w=json"], check=False).stdout
+        status: dict[str, Any] = json.loads(printed)[0]["Status"] if printed.startswith("[{") else {}
         return status if status.get("leader") else {}
 
 

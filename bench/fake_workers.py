@@ -218,12 +218,12 @@ class _Crew:
 
 
 async def _tell(crew: _Crew) -> None:
-    told: tuple[int, ...] = ()
+    reported: tuple[int, ...] = ()
     while True:
         crew.check()
         standing = crew.standing()
-        if (now := (standing.joined, standing.sessions, standing.running)) != told:
-            told = now
+        if (now := (standing.joined, standing.sessions, standing.running)) != reported:
+            reported = now
             print(json.dumps(asdict(standing)), flush=True)
         await asyncio.sleep(TELL_PERIOD_S)
 

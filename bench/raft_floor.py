@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Self
 
 PAGE = bytes(4096)
-PAUSE_S = 0.005
+INTERVAL_S = 0.005
 
 
 class SyncFloor:
@@ -41,5 +41,5 @@ class SyncFloor:
             os.write(handle, PAGE)
             os.fdatasync(handle)
             self.longest_ms = max(self.longest_ms, (time.monotonic() - began) * 1000)
-            self._over.wait(PAUSE_S)
+            self._over.wait(INTERVAL_S)
         os.close(handle)

@@ -169,12 +169,12 @@ class RaftHosts:
         return found if found is not None else self.leader()
 
     def _complete_leader(self) -> Host | None:
-        told = {name: process.ask("status") for name, process in self._running.items()}
-        if len({status["term"] for status in told.values()}) > 1:
+        statuses = {name: process.ask("status") for name, process in self._running.items()}
+        if len({status["term"] for status in statuses.values()}) > 1:
             return None  # one that has just started, or was cut off, does not know of the newest yet
         for host in self.hosts:
-            status = told.get(host.name)
-            if status and status["ready"] and status["responding"] == len(told) - 1:
+            status = statuses.get(host.name)
+            if status and status["ready"] and status["responding"] == len(statuses) - 1:
                 return host
         return None
 

@@ -150,7 +150,7 @@ class HostCgroup:
 
 
 def hosts_of(testbed: str) -> list[str]:
-    """The hosts of a testbed that still own a control group somewhere, told from the kernel alone."""
+    """The hosts of a testbed that still own a control group somewhere, read from the kernel alone."""
     names = {host.name for tree in _trees() for host in _subgroups(tree / PARENT / testbed)}
     return sorted(names)
 

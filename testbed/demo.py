@@ -49,10 +49,10 @@ import json, sys, urllib.request
 for address in sys.argv[1:]:
     try:
         with urllib.request.urlopen(f"http://{address}/", timeout=10) as answer:
-            told = json.load(answer) | {"front": answer.headers.get("X-Front")}
+            reply = json.load(answer) | {"front": answer.headers.get("X-Front")}
     except (OSError, ValueError) as error:
-        told = {"error": f"{error} {getattr(error, 'read', bytes)().decode().strip()}"}
-    print(json.dumps({"address": address, **told}), flush=True)
+        reply = {"error": f"{error} {getattr(error, 'read', bytes)().decode().strip()}"}
+    print(json.dumps({"address": address, **reply}), flush=True)
 """
 
 
@@ -69,7 +69,7 @@ class Answer:
     visits: int
     front: str
     worker: str
-    node: str  # as the worker knows it: the orchestrator told it, by a template in the compose file
+    node: str  # as the worker knows it: from a template in the compose file
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -187,7 +187,7 @@ def _wait_for_first_answer(hosts: Sequence[Host]) -> None:
     """Nothing is wrong with a first answer that is late: a published port follows its first healthy task."""
 
     def answered() -> bool:
-        return all("visits" in told for host in hosts for told in _told(host, hosts))
+        return all("visits" in reply for host in hosts for reply in _replies(host, hosts))
 
     wait_until(answered, "an answer through every host", timeout_s=30, period_s=0.2)
 
@@ -234,17 +234,17 @@ def _expect(holds: bool, what: str) -> None:
 def _ask(asker: Host, hosts: Sequence[Host]) -> list[Answer]:
     """Ask through every host, from one of them."""
     answers = []
-    for told in _told(asker, hosts):
-        if "visits" not in told:
-            raise DemoFailed(f"{asker.name} asked {told['address']} and got no count: {told.get('error')}")
-        who = (asker.name, str(told["address"]))
+    for reply in _replies(asker, hosts):
+        if "visits" not in reply:
+            raise DemoFailed(f"{asker.name} asked {reply['address']} and got no count: {reply.get('error')}")
+        who = (asker.name, str(reply["address"]))
         answers.append(
-            Answer(*who, int(str(told["visits"])), *(str(told.get(key)) for key in ("front", "worker", "node")))
+            Answer(*who, int(str(reply["visits"])), *(str(reply.get(key)) for key in ("front", "worker", "node")))
         )
     return answers
 
 
-def _told(asker: Host, hosts: Sequence[Host]) -> list[dict[str, object]]:
+def _replies(asker: Host, hosts: Sequence[Host]) -> list[dict[str, object]]:
     addresses = [f"{host.address}:{PORT}" for host in hosts]
     said = asker.run(["python3", "-c", _ASK, *addresses]).stdout
     return [json.loads(line) for line in said.splitlines()]

@@ -78,11 +78,11 @@ def _parser() -> argparse.ArgumentParser:
             "--run-dir", metavar="DIR", help=f"for manager.sock, which makes root an admin (default {defaults.RUN_DIR})"
         )
     run.add_argument("--listen-address", metavar="IP:PORT", help="where to listen (default: as given at init or join)")
-    run.add_argument("--metrics-address", metavar="IP:PORT", help="serve metrics to Prometheus there (default: off)")
+    run.add_argument("--metrics-address", metavar="IP:PORT", help="address for Prometheus metrics (default: off)")
     run.add_argument(
         "--metrics-token-file", metavar="FILE", help="token that readers must send; required except on 127.0.0.1"
     )
-    run.add_argument("--log-level", choices=LOG_LEVELS, help="(default info)")
+    run.add_argument("--log-level", choices=LOG_LEVELS, help="minimum log level (default: info)")
     run.add_argument("--log-format", choices=LOG_FORMATS, help="auto: console on a terminal, else JSON (default)")
     return parser
 

@@ -1,4 +1,4 @@
-"""The pace of the loops that look at something regularly."""
+"""The pace of periodic loops."""
 
 import asyncio
 

@@ -77,7 +77,7 @@ class InitRequest(_message.Message):
     def address_pools(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def ignored_checks(self) -> _containers.RepeatedScalarFieldContainer[_doctor_pb2.Check.Subject.ValueType]:
-        """their failures are no reason to refuse"""
+        """go on even if these fail"""
 
     def __init__(
         self,

@@ -1212,7 +1212,7 @@ class Service(_message.Message):
 
     @_builtins.property
     def stop_grace_period(self) -> _duration_pb2.Duration:
-        """How long its present containers have to stop, until the planner has told their tasks; unset: as their specs say."""
+        """How long its present containers have to stop, until the planner has updated their tasks; unset: as their specs say."""
 
     def __init__(
         self,

@@ -95,6 +95,6 @@ def test_a_pull_is_among_the_events(swarm: Swarm) -> None:
     swarm.wait(lambda: bool(host.run(["curl", "-s", "http://127.0.0.1:5000/v2/"]).stdout), "the registry", 60)
     swarm.cli("service", "create", "-d", "--name", "pulled", "--constraint", "node.hostname == n2", image, "none")
     ask = ("events", "--since", "1h", "--until", "0s", "-f", "event=pull-start,pull", "--format", "jsonpath=.message")
-    told = [f"task pulled.1 on n2 {words} its image: {image}" for words in ("pulls", "has pulled")]
-    swarm.wait(lambda: swarm.cli(*ask).stdout.splitlines() == told, "the events of the pull", 60)
+    pull_events = [f"task pulled.1 on n2 {words} its image: {image}" for words in ("pulls", "has pulled")]
+    swarm.wait(lambda: swarm.cli(*ask).stdout.splitlines() == pull_events, "the events of the pull", 60)
     swarm.cli("service", "rm", "pulled")

@@ -23,10 +23,10 @@ def rnn(swarm: Swarm) -> Swarm:
 def answer(host: Host, address: str) -> dict[str, object]:
     said = host.run(["curl", "-sS", "-m", "5", f"http://{address}:8080/"], check=False).stdout
     try:
-        told = json.loads(said)
+        reply = json.loads(said)
     except json.JSONDecodeError:
         return {}
-    return told if isinstance(told, dict) else {}
+    return reply if isinstance(reply, dict) else {}
 
 
 def names_in_dns(swarm: Swarm, name: str) -> set[str]:
@@ -59,9 +59,9 @@ def test_the_published_port_answers_on_every_host_and_the_count_goes_up(rnn: Swa
     counts = []
     for asker in rnn.hosts:
         for address in ("127.0.0.1", *(host.address for host in rnn.hosts)):
-            told = answer(asker, address)
-            assert "visits" in told, f"{asker.name} asked {address}: {told}"
-            counts.append(told["visits"])
+            reply = answer(asker, address)
+            assert "visits" in reply, f"{asker.name} asked {address}: {reply}"
+            counts.append(reply["visits"])
     assert counts == sorted(set(counts))  # every answer counted once, in Redis, by whichever worker
 
 

@@ -15,7 +15,7 @@ from swarm_api.client.client import Client
 from swarm_api.client.errors import ClientError
 from swarm_api.specs_pb2 import ConfigSpec
 
-PAUSE_S = 0.02  # leaves the machine time for what is tested
+INTERVAL_S = 0.02  # leaves the machine time for what is tested
 
 
 def main() -> None:
@@ -33,7 +33,7 @@ def main() -> None:
             if stop.exists():
                 return
             print(write(client, f"{name}-{number}", read=options.read), file=out)
-            time.sleep(PAUSE_S)
+            time.sleep(INTERVAL_S)
 
 
 def write(client: Client, name: str, *, read: bool) -> str:

@@ -183,8 +183,8 @@ def test_the_status_tells_what_is_wrong(testbed: Testbed, hosts: list[Host]) -> 
     hosts[0].engine.crash()
     hosts[1].power_off()
     testbed.switch.set_port("n3", up=False)
-    told = {status.name: (status.power, status.link, status.engine) for status in testbed.status()}
-    assert told == {"n1": ("on", "in", "down"), "n2": ("off", "none", "down"), "n3": ("on", "cut", "up")}
+    reported = {status.name: (status.power, status.link, status.engine) for status in testbed.status()}
+    assert reported == {"n1": ("on", "in", "down"), "n2": ("off", "none", "down"), "n3": ("on", "cut", "up")}
 
 
 def test_down_cleans_up_after_its_maker_was_killed() -> None:

@@ -107,7 +107,7 @@ def test_a_dockerfile_is_read(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "told"),
+    ("line", "message"),
     [
         ("FROM alpine", "not alpine"),
         ("RUN make install", "RUN can only be"),
@@ -117,7 +117,7 @@ def test_a_dockerfile_is_read(tmp_path: Path) -> None:
         ("CMD [broken", "line 2"),
     ],
 )
-def test_what_cannot_be_built_is_refused_by_line(tmp_path: Path, line: str, told: str) -> None:
-    with pytest.raises(RecipeError, match=told) as caught:
+def test_what_cannot_be_built_is_refused_by_line(tmp_path: Path, line: str, message: str) -> None:
+    with pytest.raises(RecipeError, match=message) as caught:
         written(tmp_path, f"# first\n{line}\n")
     assert "Dockerfile, line 2" in str(caught.value)

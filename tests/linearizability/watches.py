@@ -39,7 +39,7 @@ def _order_faults(watch: str, seen: Sequence[Seen]) -> Iterable[str]:
     last = seen[0].version
     for message in seen[1:]:
         if message.changes and message.version <= last:
-            yield f"{watch} showed version {message.version} after it had shown {last}: {_told(message.changes)}"
+            yield f"{watch} showed version {message.version} after it had shown {last}: {_describe(message.changes)}"
         elif message.version < last:
             yield f"{watch} went back from version {last} to {message.version}"
         last = max(last, message.version)
@@ -61,8 +61,8 @@ def _missing(watch: str, seen: Sequence[Seen], happened: Mapping[int, frozenset[
     shown = {message.version: set(message.changes) for message in seen[1:] if message.changes}
     for version in sorted(version for version in happened if began < version <= ended):
         if missed := happened[version] - shown.get(version, set()):
-            yield f"{watch} left out {_told(missed)} of version {version}"
+            yield f"{watch} left out {_describe(missed)} of version {version}"
 
 
-def _told(changes: Iterable[Change]) -> str:
+def _describe(changes: Iterable[Change]) -> str:
     return ", ".join(" ".join(part for part in change if part) for change in sorted(changes))

@@ -47,7 +47,7 @@ RETRY_FOR_S = 20.0
 FINAL_TRIES_S = 30.0
 TAG = "tag"
 WATCHERS = 3
-PAUSE_S = 0.02  # a client's own time between requests
+INTERVAL_S = 0.02  # a client's own time between requests
 REFUSALS = {
     grpc.StatusCode.ALREADY_EXISTS: Outcome.TAKEN,
     grpc.StatusCode.ABORTED: Outcome.CONFLICT,
@@ -84,7 +84,7 @@ class Client:
 
     def work(self, stop: threading.Event) -> None:
         """Until told to stop."""
-        while not stop.wait(self._rng.random() * PAUSE_S):
+        while not stop.wait(self._rng.random() * INTERVAL_S):
             shared = self._pool.pick(self._rng)
             act = self._rng.choices(
                 [self._create, self._update, self._remove, self._read, self._look], weights=(3, 9, 1, 9, 2)
@@ -187,7 +187,7 @@ class Client:
                 lost = True
                 if not persistent or not is_retried(error) or time.monotonic() > give_up_at:
                     raise Unanswered from error
-                time.sleep(PAUSE_S)
+                time.sleep(INTERVAL_S)
 
     def _ask(self, manager: str, method: Any, request: Any) -> Any:
         invoked = time.monotonic()
@@ -239,7 +239,7 @@ class Client:
             while not self.read_through(manager, stub, Shared(name)):
                 if time.monotonic() > deadline:
                     return False
-                time.sleep(PAUSE_S)
+                time.sleep(INTERVAL_S)
         return True
 
 

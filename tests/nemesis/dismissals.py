@@ -24,7 +24,7 @@ from tests.nemesis.reach import Managers, Settings
 from tests.nemesis.recording import Complaint, Recorder
 
 CALL_S = 5.0
-PAUSE_S = 0.02
+INTERVAL_S = 0.02
 TIMEOUT_S = 20.0
 AFTERWARDS_S = 1.5
 
@@ -49,7 +49,7 @@ class Dismissal:
             try:
                 self._dismiss()
             except _Lost:
-                time.sleep(PAUSE_S)
+                time.sleep(INTERVAL_S)
         self._recorder.refused("a dismissed user", self._refused)
 
     def _dismiss(self) -> None:
@@ -94,13 +94,13 @@ class Dismissal:
             except grpc.RpcError as error:
                 if not is_retried(error) or time.monotonic() > give_up_at:
                     raise _Lost from error
-            time.sleep(PAUSE_S)
+            time.sleep(INTERVAL_S)
 
     def _try_to_work(self, own: Managers, seconds: float, *, may: bool) -> None:
         """Write and read in the user's name; not one call may be served when it may not."""
         end = time.monotonic() + seconds
         while time.monotonic() < end:
-            time.sleep(PAUSE_S)
+            time.sleep(INTERVAL_S)
             manager, stub = own.any()
             config = ConfigSpec(annotations=Annotations(name=f"clerk-{new_id()}"), data=b"x")
             calls: list[tuple[Any, Any]] = [

@@ -30,7 +30,7 @@ from tests.nemesis.reach import Managers, Settings
 from tests.nemesis.recording import Complaint, Recorder
 
 CALL_S = 5.0
-PAUSE_S = 0.03
+INTERVAL_S = 0.03
 
 
 @dataclass(frozen=True)
@@ -80,7 +80,7 @@ class Intruder:
     def work(self, stop: threading.Event) -> None:
         """Until told to stop."""
         refused = 0
-        while not stop.wait(PAUSE_S):
+        while not stop.wait(INTERVAL_S):
             manager, stub = self._managers.any()
             method, request = self._rng.choice(_calls(stub))
             refused += self._is_refused(manager, method, request)

@@ -18,7 +18,7 @@ from tests.nemesis.reach import Managers, Settings
 from tests.nemesis.recording import Complaint, Recorder
 
 WATCH_S = 4.0  # at most through one manager
-PAUSE_S = 0.05
+INTERVAL_S = 0.05
 LAST_MESSAGE_S = 30.0
 TAG = "tag"
 
@@ -54,7 +54,7 @@ class Watcher:
                         return
             except grpc.RpcError as error:
                 self._failed(manager, error)
-            time.sleep(PAUSE_S)
+            time.sleep(INTERVAL_S)
 
     def _is_through(self, last_version: Future[int]) -> bool:
         return last_version.done() and self._version >= last_version.result()

@@ -106,10 +106,10 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--state-dir", metavar="DIR", help=f"identity and data (default: {STATE_DIR})")
     parser.add_argument("--run-dir", metavar="DIR", help=f"sockets, pid file, secrets in memory (default: {RUN_DIR})")
     parser.add_argument("--docker-host", metavar="ADDRESS", help=f"the Docker engine (default: {DOCKER_HOST})")
-    parser.add_argument("--metrics-address", metavar="IP:PORT", help="serve metrics to Prometheus there (default: off)")
+    parser.add_argument("--metrics-address", metavar="IP:PORT", help="address for Prometheus metrics (default: off)")
     parser.add_argument(
         "--metrics-token-file", metavar="FILE", help="token that readers must send; required except on 127.0.0.1"
     )
-    parser.add_argument("--log-level", choices=LOG_LEVELS, help="least important events to log (default: info)")
+    parser.add_argument("--log-level", choices=LOG_LEVELS, help="minimum log level (default: info)")
     parser.add_argument("--log-format", choices=LOG_FORMATS, help="auto: console on a terminal, else JSON lines")
     return parser

@@ -164,7 +164,7 @@ def _networks(client: Client) -> list[Network]:
 
 
 def _public(found: dict[str, Any]) -> Iterator[str]:
-    """Names and images, which are no secrets even if someone has one of them as a password."""
+    """Names and images, which are not secrets even if someone has one of them as a password."""
     for service in found["services"].services if "services" in found else ():
         yield from (name_of(service), service.spec.task.container.image)
     for node in found["nodes"].nodes if "nodes" in found else ():

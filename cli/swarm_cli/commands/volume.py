@@ -209,7 +209,7 @@ def restore(name: str, file: IO[bytes], node: str, force: bool) -> None:
     The volume is created if it is missing. The restore is atomic. FILE may be - for standard input.
     """
     client, chunks = current().client, read_archive(file)
-    first = next(chunks)  # a file that is no backup creates no volume
+    first = next(chunks)  # a file that is not a backup creates no volume
     found = client.volumes.list(make_filter(names=[name]))
     if {one.id for one in client.nodes.list()}.isdisjoint(data.node_id for one in found for data in one.data):
         if not node:

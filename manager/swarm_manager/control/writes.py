@@ -119,7 +119,7 @@ async def _uninterrupted(proposal: Awaitable[Outcome]) -> Outcome:
 def _fingerprint(request: Message, view: View) -> bytes:
     """What tells a request from others with the same id: the RPC, the person, and the message in canonical form.
 
-    Without the person, another one could repeat the request with guesses of a secret.  Root is no person here: a client
+    Without the person, another one could repeat the request with guesses of a secret.  Root is left out: a client
     on a manager begins with the local socket, and repeats the request elsewhere with the node's certificate.
     """
     found = sha256(method().encode() + b"\0", usedforsecurity=False)

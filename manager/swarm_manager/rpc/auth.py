@@ -181,26 +181,26 @@ class Authenticator:
         if caller.judged_by and not any(map(is_not, caller.judged_by, now)):
             return caller
 
-        def look(view: View) -> Caller:
+        def identify_in(view: View) -> Caller:
             if caller.via:
                 self._check_forwarder(caller.via, MANAGER, shown=None)
             if caller.proof == LOCAL_ROOT:
                 return caller
             return self._holder(caller.proof, caller.address, view, caller.via)
 
-        return await self._certain(look)
+        return await self._certain(identify_in)
 
-    async def _certain(self, look: Callable[[View], Caller]) -> Caller:
-        """What `look` finds; whatever is to the caller's disadvantage, it must find in an up-to-date state.
+    async def _certain(self, identify_in: Callable[[View], Caller]) -> Caller:
+        """What `identify_in` finds; whatever is to the caller's disadvantage, it must find in an up-to-date state.
 
         It is given a state that is not newer than the one it looks at, to remember what it was judged by.
         """
         with contextlib.suppress(DeniedError):
-            found = look(self._store.snapshot)
+            found = identify_in(self._store.snapshot)
             if not self._is_demoted(found):
                 return found
         await self._freshness.confirm()
-        return look(self._store.snapshot)
+        return identify_in(self._store.snapshot)
 
     def _is_demoted(self, found: Caller) -> bool:
         return found.role == WORKER and self._identify(found.proof).identity.role == ROLE_MANAGER

@@ -97,7 +97,7 @@ def _carry(
     if references is None:
         place.warnings.add(
             place.position,
-            f"is too large to be sent to the nodes, or no plain file: {source} must exist on the node of each task.",
+            f"is too large to send to the nodes, or not a regular file: {source} must exist on the node of each task.",
         )
     else:
         if not mount.read_only:

@@ -168,7 +168,7 @@ class OtherFiles:
         if self._parts > 2 * MAX_PARTS or self._characters > MAX_CHARACTERS:
             raise TooLargeError(f"{path}: included and extended files are too large together; split the project.")
         if "\0" not in path and not os.path.isfile(path):  # noqa: PTH113 - never raises; a pipe would never end
-            raise ComposeError(f"the file {path} does not exist, or is no plain file.")
+            raise ComposeError(f"the file {path} does not exist, or is not a regular file.")
         text, name = read_file(path)
         self._characters += len(text)
         documents = parse(text, name)

@@ -102,7 +102,7 @@ def long_volumes(section: Section) -> list[Volume]:
 
 
 def _long_form(text: str, warn: Callable[[str], None]) -> dict[str, Any]:
-    """The long form of `[SOURCE:]TARGET[:OPTIONS]`; ValueError when it is no volume."""
+    """The long form of `[SOURCE:]TARGET[:OPTIONS]`; ValueError when it is not a volume."""
     short = parse_short_volume(text)
     found: dict[str, Any] = {"type": "bind" if short.is_path else "volume", "target": short.target}
     if short.source:

@@ -152,7 +152,7 @@ def test_data_from_before_encryption_are_still_read(manager: ManagerProcess) -> 
     manager.control.CreateService(CreateServiceRequest(spec=service("a-service-of-ours")), timeout=5)
     manager.kill()
     folder = manager.state_dir / "manager"
-    unseal(folder)
+    decrypt_in_place(folder)
     assert search(folder / "raft", [b"a-service-of-ours"])
     manager.start()
     manager.wait_until_serving()
@@ -164,7 +164,7 @@ def test_data_from_before_encryption_are_still_read(manager: ManagerProcess) -> 
     manager.wait_until_serving()
 
 
-def unseal(folder: Path) -> None:
+def decrypt_in_place(folder: Path) -> None:
     """Make of a manager's data what the version before would have left."""
     keys = KeyFile(LocalDisk(folder / "keys"))
     encrypted = open_folder(folder / "raft", keys)

@@ -15,7 +15,7 @@ from tests.integration.manager.test_three_managers import leader_of
 
 pytestmark = pytest.mark.integration
 DEADLINE_S = 10.0  # a manager answers long before; if it does not, gRPC says DEADLINE_EXCEEDED, and the test fails
-PAUSE_S = 0.05
+INTERVAL_S = 0.05
 CLIENTS = 4
 
 
@@ -37,7 +37,7 @@ class Client:
             if self._is_done(control, CreateServiceRequest(spec=service(name, replicas=0), request_id=f"r-{name}")):
                 self.done.append(name)
             else:
-                self.stop.wait(PAUSE_S)
+                self.stop.wait(INTERVAL_S)
 
     def _is_done(self, control: ControlStub, request: CreateServiceRequest) -> bool:
         try:

@@ -298,12 +298,12 @@ def test_a_worker_is_promoted_and_demoted_again(manager: ManagerProcess, tmp_pat
         node.spec.role = role
         manager.control.UpdateNode(UpdateNodeRequest(id=node.id, version=node.meta.version, spec=node.spec), timeout=5)
 
-    def wait_to_be_told(role: "NodeRole.ValueType") -> None:
+    def wait_for_role(role: "NodeRole.ValueType") -> None:
         worker.open(manager)  # again: it sent no heartbeats meanwhile
-        told = worker.messages[-1]
-        while not (told.HasField("node") and told.node.role == role):
+        received = worker.messages[-1]
+        while not (received.HasField("node") and received.node.role == role):
             worker.heartbeat()
-            told = worker.take()
+            received = worker.take()
 
     def renew() -> ca_pb2.IssueNodeCertificateResponse:
         stub = CaStub(manager.channel(worker.credentials))
@@ -311,13 +311,13 @@ def test_a_worker_is_promoted_and_demoted_again(manager: ManagerProcess, tmp_pat
         return stub.RenewNodeCertificate(request, timeout=5)
 
     set_role(NodeRole.NODE_ROLE_MANAGER)
-    wait_to_be_told(NodeRole.NODE_ROLE_MANAGER)
+    wait_for_role(NodeRole.NODE_ROLE_MANAGER)
     second.become(renew(), worker.credentials.key_pem)
     second.start()
     try:
         wait_for("two voters", lambda: sum(m.voter for m in manager.info().managers) == 2)
         set_role(NodeRole.NODE_ROLE_WORKER)
-        wait_to_be_told(NodeRole.NODE_ROLE_WORKER)  # only once it is out of Raft, so that the quorum is never at stake
+        wait_for_role(NodeRole.NODE_ROLE_WORKER)  # only once it is out of Raft, so that the quorum is never at stake
         assert [m.node_id for m in manager.info().managers] == [manager.node_id]
         assert renew().role == NodeRole.NODE_ROLE_WORKER
         assert second.process is not None

@@ -34,8 +34,8 @@ def messages(out: str) -> list[str]:
 def test_history_tells_why_a_task_was_replaced(cluster: ServedCluster, swarm: Run) -> None:
     cluster.end_image("nginx:1", TaskState.TASK_STATE_FAILED)
     web(cluster)
-    told = messages(swarm(*history(cluster), "--filter", "service=web").out)
-    assert told == [
+    printed = messages(swarm(*history(cluster), "--filter", "service=web").out)
+    assert printed == [
         "service web was created",
         "task web.1 on n1 failed: exit code 1",
         "task web.1 on n1 replaces its predecessor, which failed: exit code 1",

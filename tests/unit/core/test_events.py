@@ -20,7 +20,7 @@ from swarm_manager.store.change_sets import change_set, record_events
 from tests.unit.core.simulated import SimulatedCluster, report, service_spec
 
 
-def told(view: View, after: int = 0) -> list[str]:
+def event_texts(view: View, after: int = 0) -> list[str]:
     """The events' sentences."""
     found = []
     for _, line in view.events.after(after):
@@ -48,7 +48,7 @@ def test_a_lost_node_and_its_tasks() -> None:
     slot = next(task.slot for task in cluster.running("web") if task.node_id == lost)
     cluster.lose(lost)
     cluster.run(30)
-    assert told(cluster.snapshot, before) == [
+    assert event_texts(cluster.snapshot, before) == [
         f"node {lost} is down: it sends no heartbeats; 1 task ran on it",
         f"task web.{slot} on {other} replaces the one on {lost}, which was lost: its node is down",
         f"task web.{slot} on {other} is running",
@@ -84,7 +84,7 @@ def test_how_a_container_ended(status: TaskStatus, action: str, exit_code: int |
     event = ClusterEvent.FromString(cluster.snapshot.events.line(before + 1) or b"")
     assert (event.action, event.exit_code if event.HasField("exit_code") else None) == (action, exit_code)
     cluster.plan()
-    assert told(cluster.snapshot, before) == [
+    assert event_texts(cluster.snapshot, before) == [
         f"task web.1 on n1 {sentence}",
         f"task web.1 on n1 replaces its predecessor, which {sentence}",
     ]
@@ -100,7 +100,7 @@ def test_a_pull_has_its_events_once_whichever_reports_arrive(steps: tuple[str, .
         said = report(task_id, TaskState.TASK_STATE_PREPARING)
         said.status.pull = TaskStatus.Pull.Value(f"PULL_{step}")
         cluster.commit(merge_reports(cluster.snapshot, "n1", [said], cluster.now))
-    assert told(cluster.snapshot, before) == [
+    assert event_texts(cluster.snapshot, before) == [
         "task web.1 on n1 pulls its image: web:1",
         "task web.1 on n1 has pulled its image: web:1",
     ]
@@ -111,7 +111,7 @@ def test_a_long_reason_is_cut() -> None:
     (task,) = cluster.running("web")
     said = report(task.id, TaskState.TASK_STATE_FAILED, "x" * 1000)
     cluster.commit(merge_reports(cluster.snapshot, "n1", [said], cluster.now))
-    assert told(cluster.snapshot, before) == [f"task web.1 on n1 failed: {'x' * 299}…"]
+    assert event_texts(cluster.snapshot, before) == [f"task web.1 on n1 failed: {'x' * 299}…"]
 
 
 def test_tasks_that_fit_nowhere_make_one_event_a_service() -> None:
@@ -120,7 +120,7 @@ def test_tasks_that_fit_nowhere_make_one_event_a_service() -> None:
     large.task.resources.reservations.memory_bytes = 2**50
     cluster.create(large)
     cluster.run(60)
-    created, waits = told(cluster.snapshot, before)
+    created, waits = event_texts(cluster.snapshot, before)
     assert created == "service large was created"
     assert waits.startswith("service large cannot start 20 tasks: No suitable node: 1 node lacks memory")
 
@@ -129,7 +129,7 @@ def test_an_update_does_not_say_of_each_task_why_it_is_replaced() -> None:
     cluster, before = running("n1", replicas=1)
     cluster.update("web", image="web:2")
     cluster.run(60)
-    assert told(cluster.snapshot, before) == [
+    assert event_texts(cluster.snapshot, before) == [
         "service web was updated: task.container.image",
         "service web begins to replace its tasks",
         "task web.1 on n1 stopped",
@@ -142,7 +142,7 @@ def test_a_restart_does_not_blame_the_nodes() -> None:
     cluster, before = running("n1", replicas=1)
     cluster.put(restarted(cluster.service("web"), "ann", cluster.now))
     cluster.run(60)
-    assert told(cluster.snapshot, before) == [
+    assert event_texts(cluster.snapshot, before) == [
         "service web begins to replace its tasks",
         "task web.1 on n1 stopped",
         "task web.1 on n1 is running",
@@ -163,7 +163,9 @@ def test_a_task_leaves_a_node_that_does_not_fit_any_more() -> None:
     changed.spec.annotations.labels["disk"] = "hdd"
     cluster.put(changed)
     cluster.run(30)
-    assert any(text.endswith("leaves: its node does not fit any more") for text in told(cluster.snapshot, before))
+    assert any(
+        text.endswith("leaves: its node does not fit any more") for text in event_texts(cluster.snapshot, before)
+    )
 
 
 def test_who_asked_for_a_change() -> None:
@@ -171,7 +173,7 @@ def test_who_asked_for_a_change() -> None:
     changed = copy_of(cluster.service("web"))
     changed.spec.replicated.replicas, changed.spec_changed_by = 3, "ann"
     cluster.put(changed)
-    assert told(cluster.snapshot, before) == ["service web was scaled by ann: from 1 to 3"]
+    assert event_texts(cluster.snapshot, before) == ["service web was scaled by ann: from 1 to 3"]
 
 
 def test_network_problems_of_a_node_come_and_go() -> None:
@@ -180,7 +182,7 @@ def test_network_problems_of_a_node_come_and_go() -> None:
         changed = copy_of(cluster.snapshot.nodes["n1"])
         changed.description.network_problems[:] = problems
         cluster.put(changed)
-    assert told(cluster.snapshot, before) == [
+    assert event_texts(cluster.snapshot, before) == [
         "node n1 has a network problem: nft is missing",
         "node n1 has a network problem: wg is missing",
         "node n1 has no network problems any more",
@@ -193,7 +195,7 @@ def test_a_drained_node_and_a_scaled_service() -> None:
     cluster.set_availability(node, NodeAvailability.NODE_AVAILABILITY_DRAIN)
     cluster.update("web", replicas=0)
     cluster.run(30)
-    assert told(cluster.snapshot, before) == [
+    assert event_texts(cluster.snapshot, before) == [
         f"node {node} is drained",
         "service web was scaled: from 1 to 0",
         f"task web.1 on {node} stopped",
@@ -212,7 +214,7 @@ def test_objects_of_every_kind_come_change_and_go(noun: str) -> None:
     changed.spec.annotations.labels["a"] = "b"
     cluster.put(changed)
     cluster.commit([Change(kind=kind.number, id="x", delete=True)])
-    assert told(cluster.snapshot, before) == [
+    assert event_texts(cluster.snapshot, before) == [
         f"{noun} mine {'joined' if noun == 'node' else 'was created'}",
         f"{noun} mine was updated: annotations.labels",
         f"{noun} mine was removed",
@@ -228,7 +230,10 @@ def test_new_data_of_a_config_is_an_update() -> None:
     renamed.spec.annotations.name, renamed.replaced_by = "settings@7", "c2"
     new.spec.annotations.name = "settings"
     cluster.commit([cluster.change(renamed), cluster.change(new)])
-    assert told(cluster.snapshot, before) == ["config settings was created", "config settings was updated: new data"]
+    assert event_texts(cluster.snapshot, before) == [
+        "config settings was created",
+        "config settings was updated: new data",
+    ]
 
 
 def test_the_history_is_bounded_and_travels_in_snapshots() -> None:
@@ -252,12 +257,12 @@ def test_a_change_that_is_refused_leaves_no_event() -> None:
     stale.expected_version = 1
     stale.object.service.spec.replicated.replicas = 9
     cluster.propose([stale])
-    assert told(cluster.snapshot, before) == []
+    assert event_texts(cluster.snapshot, before) == []
 
 
 def test_a_restored_cluster_says_so() -> None:
     cluster, before = running("n1")
     restoration = Restoration(epoch=3, restored_at=cluster.now, taken_at=cluster.now)
     reset = ClusterReset(copy_of(cluster.snapshot.nodes["n1"]), 10_000, restoration)
-    (event,) = told(reset_cluster(cluster.snapshot, reset), before)
+    (event,) = event_texts(reset_cluster(cluster.snapshot, reset), before)
     assert event.startswith("cluster cluster was restored: from a backup of 2023-11-14")

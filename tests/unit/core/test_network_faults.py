@@ -6,7 +6,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.status import node_seen
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
-from tests.unit.core.test_events import told
+from tests.unit.core.test_events import event_texts
 
 RULES_LOST = NetworkFaults(engine_rules_lost=True)
 
@@ -46,7 +46,7 @@ def test_a_task_whose_host_port_is_dead_moves() -> None:
     report(cluster, "n1", RULES_LOST)
     cluster.run(30)
     assert cluster.nodes_of("web") == ["n2"]
-    assert any("which leaves: its node has a network problem" in sentence for sentence in told(cluster.snapshot))
+    assert any("which leaves: its node has a network problem" in sentence for sentence in event_texts(cluster.snapshot))
     assert [task.evades_network_fault for task in cluster.running("web")] == [True]
 
 

@@ -88,7 +88,7 @@ async def test_what_a_full_disk_refuses_is_said_once_and_done_later() -> None:
     assert keeping.opens_with(key)
 
 
-async def test_keys_that_seal_nothing_any_more_are_forgotten() -> None:
+async def test_keys_that_encrypt_nothing_any_more_are_forgotten() -> None:
     keeping = Keeping()
     keeping.disk.replace("vote", [b"with the first key"])
     await keeping.follow(new_unlock_key(), 1)

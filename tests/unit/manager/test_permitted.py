@@ -224,18 +224,18 @@ async def test_events_are_those_of_objects_that_the_caller_may_see(door: Door, s
     until.GetCurrentTime()
     request = ReadEventsRequest(since=Timestamp(), until=until, stale=True).SerializeToString()
 
-    async def told(who: str) -> list[str]:
+    async def event_texts(who: str) -> list[str]:
         caller = Caller(auth.USER, who, fingerprint=f"of {who}", proof=b"a certificate")
         messages = [ReadEventsResponse.FromString(raw) async for raw in door.stream(caller, PATH, request)]
         return [event.message for message in messages for event in message.events]
 
-    assert {"service shop_service was created", "service blog_service was created"} <= set(await told("alice"))
-    seen = await told("bob")
+    assert {"service shop_service was created", "service blog_service was created"} <= set(await event_texts("alice"))
+    seen = await event_texts("bob")
     assert {"service shop_service was created", "node host-n1 joined", "task shop_service.1 on host-n1 stopped"} <= set(
         seen
     )
     assert not any("blog" in message or "user" in message for message in seen)
-    assert await told("carl") == ["cluster default was created", "task shop_service.1 on n1 stopped"]
+    assert await event_texts("carl") == ["cluster default was created", "task shop_service.1 on n1 stopped"]
 
 
 async def test_refusals_do_not_name_what_one_may_not_see(ask: Ask, store: MemoryStore) -> None:

@@ -115,9 +115,9 @@ async def test_who_joins_learns_whom_to_accept_before_it_has_the_state(managed: 
     changed.manager_keys["m1"] = b"key"
     rotation.begin(changed, identity.utc_now(), force=False)
     managed.store.put(changed)
-    told = (await managed.join(managed.certificate_pem)).cluster
-    assert (rotation.doubted(told), dict(told.manager_keys)) == ([CA.certificate_pem], {"m1": b"key"})
-    assert b"PRIVATE" not in told.SerializeToString()
+    received = (await managed.join(managed.certificate_pem)).cluster
+    assert (rotation.doubted(received), dict(received.manager_keys)) == ([CA.certificate_pem], {"m1": b"key"})
+    assert b"PRIVATE" not in received.SerializeToString()
 
 
 async def test_with_the_managers_token_it_joins_again_without_its_vote(managed: Managed) -> None:

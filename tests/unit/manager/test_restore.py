@@ -88,11 +88,11 @@ def held_by(settings: Settings) -> OfflineState:
 
 def backup_of(folder: Path, state: Snapshot, **head: object) -> Path:
     path = folder / "cluster.backup"
-    told = BackupHead(schema_version=codec.SCHEMA_VERSION, term=OLD_TERM, index=state.index, cluster_id="c1")
-    told.taken_at.FromSeconds(1_700_000_000)
+    backup_head = BackupHead(schema_version=codec.SCHEMA_VERSION, term=OLD_TERM, index=state.index, cluster_id="c1")
+    backup_head.taken_at.FromSeconds(1_700_000_000)
     for name, value in head.items():
-        setattr(told, name, value)
-    path.write_bytes(b"".join(write_backup(told, codec.dump(state), PASSPHRASE, work_factor=1)))
+        setattr(backup_head, name, value)
+    path.write_bytes(b"".join(write_backup(backup_head, codec.dump(state), PASSPHRASE, work_factor=1)))
     return path
 
 
@@ -376,7 +376,7 @@ def test_what_there_was_is_kept_next_to_it(survivor: Settings) -> None:
     (old,) = survivor.raft_dir.parent.glob("raft.before-*")
     survivor.raft_dir.rename(survivor.raft_dir.with_name("gone"))
     old.rename(survivor.raft_dir)
-    assert held_by(survivor).term == OLD_TERM, "sealed with keys that are still there"
+    assert held_by(survivor).term == OLD_TERM, "encrypted with keys that are still there"
 
 
 def test_recovering_again_begins_another_epoch(survivor: Settings) -> None:

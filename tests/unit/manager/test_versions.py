@@ -100,9 +100,9 @@ async def test_a_task_keeps_the_data_it_began_with(control: ControlRpcs, store: 
     task.status.state = TaskState.TASK_STATE_ASSIGNED
     store.put(task)
     await update(control, "key", b"two")
-    told = assignments_for(store.snapshot, "n1")
-    assert [key for key in told if key.startswith("secret/")] == [f"secret/{old.id}"]
-    assert told[f"secret/{old.id}"].secret.data == b"one"
+    assigned = assignments_for(store.snapshot, "n1")
+    assert [key for key in assigned if key.startswith("secret/")] == [f"secret/{old.id}"]
+    assert assigned[f"secret/{old.id}"].secret.data == b"one"
 
 
 async def test_versions_that_nothing_wants_are_forgotten(control: ControlRpcs, store: MemoryStore) -> None:

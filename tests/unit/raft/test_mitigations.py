@@ -138,7 +138,7 @@ def check_a_damaged_snapshot_is_refused_and_never_an_empty_state() -> None:
         write(lab, first, b"%d" % number)
     run_until(lab, lambda: "snapshot" in first.durable_files.files)
     lab.crash(first, power=False)
-    disk = first.open_disk()  # the damage is one that the seal below does not know of
+    disk = first.open_disk()  # the damage is one that the encryption below does not know of
     content = bytearray(disk.read("snapshot"))
     content[len(content) // 2] ^= 1
     disk.replace("snapshot", [content])
@@ -313,8 +313,8 @@ def check_idle_links_stay_up() -> None:
                 side.links.tick()
             for side in (one, other):
                 side.poller.poll(0.001)
-            assert one.told.up, "the link ended"
-            assert other.told.up, "the link ended"
+            assert one.recorder.up, "the link ended"
+            assert other.recorder.up, "the link ended"
     finally:
         one.close()
         other.close()

@@ -270,7 +270,7 @@ def test_the_core_has_all_that_its_parts_may_use() -> None:
 
 
 def test_settings_are_all_known_to_pysyncobj() -> None:
-    """Stock ignores an unknown name silently; so a misspelt one would be a silent default."""
+    """PySyncObj ignores an unknown name silently; so a misspelt one would be a silent default."""
     lab = world(members=1)
     member = leader(lab)
     assert member.core is not None

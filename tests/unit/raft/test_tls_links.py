@@ -46,11 +46,11 @@ class Side:
         with socket.create_server(("127.0.0.1", 0)) as free:
             self.address = f"127.0.0.1:{free.getsockname()[1]}"
         self.poller = Poller()
-        self.told = Recorder()
+        self.recorder = Recorder()
         self.identity = TlsIdentity(node_id, "c", role=ROLE_RAFT)
         self.renew()
         self.links = TlsLinks(self.identity, self.poller, clock, listen=self.address)
-        self.links.open(self.told)
+        self.links.open(self.recorder)
 
     def renew(self) -> None:
         """Take another certificate."""
@@ -76,7 +76,7 @@ def sides() -> Iterator[tuple[Side, Side]]:
 def poll_until_linked(one: Side, other: Side) -> None:
     other.links.set_peers({"a": one.address})
     for _ in range(POLLS):
-        if one.told.up and other.told.up:
+        if one.recorder.up and other.recorder.up:
             return
         other.links.tick()
         for side in (one, other):
@@ -91,7 +91,7 @@ def test_silent_connections_do_not_keep_a_member_out(sides: tuple[Side, Side]) -
             crowd.enter_context(socket.create_connection(split_address(one.address), timeout=5))
             one.poller.poll(0.01)
         poll_until_linked(one, other)
-    assert one.told.up == ["b"]
+    assert one.recorder.up == ["b"]
 
 
 def test_a_peer_that_sent_data_and_hung_up_before_the_handshake_is_forgotten(sides: tuple[Side, Side]) -> None:
@@ -102,7 +102,7 @@ def test_a_peer_that_sent_data_and_hung_up_before_the_handshake_is_forgotten(sid
             stranger.sendall(b"bye")
         one.poller.poll(0.01)
     poll_until_linked(one, other)
-    assert one.told.frames == []
+    assert one.recorder.frames == []
 
 
 @pytest.mark.long
@@ -117,8 +117,8 @@ def test_the_links_survive_whatever_an_unknown_peer_sends(chunks: list[bytes], s
                 for _ in range(rng.randrange(3)):
                     one.poller.poll(0.001)
         poll_until_linked(one, other)
-        assert one.told.up == ["b"]
-        assert one.told.frames == []
+        assert one.recorder.up == ["b"]
+        assert one.recorder.frames == []
 
 
 @pytest.mark.long
@@ -137,7 +137,7 @@ def test_managers_that_renew_their_certificates_together_replace_their_link_once
                 for side in pair:
                     side.links.tick()
                     side.poller.poll(0.001)
-        assert (one.told.up, other.told.up) == (["b", "b"], ["a", "a"])
+        assert (one.recorder.up, other.recorder.up) == (["b", "b"], ["a", "a"])
     finally:
         for side in pair:
             side.close()
@@ -150,11 +150,11 @@ def test_a_frame_that_is_too_long_is_refused_before_it_is_collected(sides: tuple
     link._outbox.append(memoryview(struct.pack(">I", MAX_FRAME_BYTES + 1) + b"x" * 100))
     link._flush()
     for _ in range(POLLS):
-        if not one.told.up:
+        if not one.recorder.up:
             break
         one.poller.poll(0.001)
-    assert not one.told.up, "the link is closed"
-    assert one.told.frames == []
+    assert not one.recorder.up, "the link is closed"
+    assert one.recorder.frames == []
 
 
 GROUPS = st.lists(st.lists(st.binary(min_size=1, max_size=3000), min_size=1, max_size=4), min_size=1, max_size=8)
@@ -167,11 +167,11 @@ def send_and_compare(groups: list[list[bytes]]) -> None:
         for group in groups:
             assert other.links.send("a", *group)
         for _ in range(POLLS):
-            if len(one.told.frames) == len(frames):
+            if len(one.recorder.frames) == len(frames):
                 break
             for side in (one, other):
                 side.poller.poll(0.001)
-        assert one.told.frames == frames
+        assert one.recorder.frames == frames
 
 
 @pytest.mark.long
@@ -192,4 +192,4 @@ def test_a_link_ends_when_its_peer_is_no_longer_admitted(sides: tuple[Side, Side
     assert one.links.certificates() == {"a": one.identity.certificate_der, "b": other.identity.certificate_der}
     one.identity.admits = lambda _, shown: shown != other.identity.certificate_der
     one.links.tick()
-    assert one.told.up == []
+    assert one.recorder.up == []

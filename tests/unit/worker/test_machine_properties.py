@@ -175,10 +175,10 @@ class World:
         self.tell(events.StepDeferred(task_id, step, "no answer") if lost or answer is None else answer)
 
     def dies(self) -> None:
-        code, told = self.random.choice([0, 1, 137]), self.random.random() < 0.7
+        code, sends_event = self.random.choice([0, 1, 137]), self.random.random() < 0.7
         for container_id in self.some_running():
             self.engine.change(container_id, phase=Phase.EXITED, exit_code=code)
-            if told and self.engine.up:
+            if sends_event and self.engine.up:
                 self.tell(events.ContainerExited(self.engine.containers[container_id].task_id, container_id, code))
 
     def health_changes(self) -> None:

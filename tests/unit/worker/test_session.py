@@ -49,18 +49,18 @@ async def node(folder: Path, *managers: str, engine: FakeEngine | None = None) -
     """A node at work."""
     fake, network = engine or FakeEngine(), FakeNetwork()
     agent = Agent(fake, network, AssignmentsFile(folder), FilesOnDisk(folder), node_id="n1", cluster_id="cl")
-    told = Node(agent, None, fake, network)  # type: ignore[arg-type]  # set below
-    told.session = Session(
+    under_test = Node(agent, None, fake, network)  # type: ignore[arg-type]  # set below
+    under_test.session = Session(
         agent,
-        ChannelPool(told.open_channel),
+        ChannelPool(under_test.open_channel),
         managers,
         node_address="10.0.0.9",
-        on_managers=told.managers.append,
-        on_node=told.specs.append,
+        on_managers=under_test.managers.append,
+        on_node=under_test.specs.append,
     )
-    running = [asyncio.create_task(agent.run()), asyncio.create_task(told.session.run())]
+    running = [asyncio.create_task(agent.run()), asyncio.create_task(under_test.session.run())]
     try:
-        yield told
+        yield under_test
     finally:
         for task in running:
             task.cancel()

@@ -1,4 +1,4 @@
-"""The life of a task on a node, told as stories."""
+"""The life of a task on a node."""
 
 import pytest
 from swarm_api.types_pb2 import TaskState

@@ -324,7 +324,7 @@ def _reconcile(record: TaskRecord, container: Container | None) -> None:
     else:
         if known is not None and known.id == container.id:
             container = replace(container, last_output=known.last_output)
-            if known.phase is Phase.EXITED:  # its event told for sure how it ended
+            if known.phase is Phase.EXITED:  # its exit event is authoritative
                 container = replace(container, was_stopped=known.was_stopped)
         record.container, record.started = container, True
         if known is not None and known.paused != container.paused:

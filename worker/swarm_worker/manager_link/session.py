@@ -307,7 +307,7 @@ class Session:
                     await session.stub.UpdateTaskStatus(request, timeout=REPORT_TIMEOUT_S)
             except grpc.aio.AioRpcError as error:
                 if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-                    continue  # slow to commit is no reason for a new session: heartbeats tell whether the leader lives
+                    continue  # a slow commit does not end the session: heartbeats tell whether the leader lives
                 raise session_error(error, session.address) from error
             agent.reports.acknowledge(reports)
             self._reported_description = description

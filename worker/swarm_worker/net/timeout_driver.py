@@ -71,7 +71,7 @@ class TimeoutDriver:
         return Call(self._threads.submit(work, self._driver))
 
     def is_answered(self, lookup: Call[Any]) -> bool:
-        """Wait for a lookup; with timeouts only for a moment, and `retry` is called at its end. That is no failure."""
+        """Wait for a lookup; with timeouts only for a moment, and `retry` is called at its end. It has not failed."""
         return self._ends_in_time(lookup, _LOOKUP_TIMEOUT_S)
 
     def wait(self, call: Call[Any]) -> None:

@@ -147,18 +147,18 @@ def of_endpoints(scope: Scope, service: str, tasks: Sequence[Task]) -> TraceStep
         return broken(ENDPOINT, f"Service {service} has no tasks.", f"Run 'swarm-cli service scale {service}=1'.")
     serving = [scope.task(task) for task in tasks if scope.serves(task)]
     waiting = [task for task in tasks if is_wanted(task) and not scope.serves(task)]
-    look = f"See 'swarm-cli service ps {service}' and 'swarm-cli service logs {service}'."
+    advice = f"See 'swarm-cli service ps {service}' and 'swarm-cli service logs {service}'."
     if serving:
         finding = f"Running and healthy: {first_few(serving)}"
         return (
-            warning(ENDPOINT, f"{finding}; {_state(scope, waiting[0])}.", look)
+            warning(ENDPOINT, f"{finding}; {_state(scope, waiting[0])}.", advice)
             if waiting
             else ok(ENDPOINT, f"{finding}.")
         )
     latest = max(tasks, key=lambda task: (bool(task.node_id), is_wanted(task), task.meta.version.index))
     if scope.is_down(latest):
-        look = f"Bring the node back, or let the service run elsewhere: see 'swarm-cli service ps {service}'."
-    return broken(ENDPOINT, f"No healthy task is there: {_state(scope, latest)}.", look)
+        advice = f"Bring the node back, or let the service run elsewhere: see 'swarm-cli service ps {service}'."
+    return broken(ENDPOINT, f"No healthy task is there: {_state(scope, latest)}.", advice)
 
 
 def _state(scope: Scope, task: Task) -> str:

@@ -101,7 +101,7 @@ def _are_used_up(attempts: list[_Attempt], policy: RestartPolicy) -> bool:
         failed += 1
         if window_ns and attempt.lived_ns >= window_ns:
             break
-    return failed > policy.max_attempts  # the first one is no retry
+    return failed > policy.max_attempts  # the first one is not a retry
 
 
 def _delay_ns(attempts: list[_Attempt], policy: RestartPolicy) -> int:

@@ -223,7 +223,7 @@ class Update:
         reason = f"{len(failed)} of {target} tasks failed; last error: {error}"
         is_forward = self._status.state in (UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_CANARY)
         service = self._reconciler.service
-        is_restart = service.HasField("restart_asked_at")  # the spec is not new, so an earlier one is no remedy
+        is_restart = service.HasField("restart_asked_at")  # the spec is not new, so an earlier one cannot help
         can_roll_back = is_forward and not is_restart and spec_before_update(service) is not None
         if action == UpdateConfig.FAILURE_ACTION_ROLLBACK and can_roll_back:
             self._roll_back(reason)

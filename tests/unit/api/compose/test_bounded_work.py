@@ -26,7 +26,7 @@ CASES = {
     "more than 1000 volumes": "services: {web: {image: x, volumes: [" + "".join(f"/{n}," for n in range(9000)) + "]}}",
     "more than 20 services": "services:\n s0: {image: x}\n"
     + "".join(f" s{n + 1}: {{image: x, volumes_from: [s{n}]}}\n" for n in range(500)),
-    "no plain file": "services: {web: {extends: {file: /dev/stdin, service: x}}}",
+    "not a regular file": "services: {web: {extends: {file: /dev/stdin, service: x}}}",
     "NUL": 'services: {web: {extends: {file: "a\\0", service: x}}}',
 }
 

@@ -275,7 +275,7 @@ def test_a_folder_with_a_broken_link_stays_a_path_of_the_node(converted: Convert
     (tmp_path / "conf").mkdir()
     (tmp_path / "conf" / "gone").symlink_to("nowhere")
     (warning,) = converted("services: {web: {image: x, volumes: ['./conf:/conf']}}").warnings
-    assert "is too large to be sent to the nodes, or no plain file" in warning
+    assert "is too large to send to the nodes, or not a regular file" in warning
 
 
 def test_files_of_the_project_are_carried_to_the_nodes(converted: Convert, tmp_path: Path) -> None:

@@ -29,7 +29,7 @@ _MTU_OPTIONS = {socket.AF_INET: (socket.IPPROTO_IP, 14), socket.AF_INET6: (socke
 _MAX_PACKET_BYTES = 65535
 _ETHERNET_MTU = 1500
 _MAX_ROUTES_READ = 4096  # a router has a million
-#: Routes to more than this are no claim to an address: half of the Internet through a VPN, a company's 10.0.0.0/8.
+#: Routes to more than this do not claim an address: half of the Internet through a VPN, a company's 10.0.0.0/8.
 _WIDEST_CONNECTED, _WIDEST_ROUTED, _WIDEST_IPV6 = 8, 16, 48
 
 
