@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 
+from swarm_api.addresses import join_address
 from swarm_api.client.port_forwarder import CHUNK_BYTES, Find, PortForwarder
 from swarm_api.naming import task_name
 from swarm_api.runtime.background_tasks import connection_handler
@@ -22,8 +23,8 @@ async def forward_ports(find: Find, address: str, ports: Sequence[tuple[int, int
         for local, remote in ports:
             server = await _listen(forwarder, address, local, remote)
             await stack.enter_async_context(server)
-            chosen = server.sockets[0].getsockname()[1]
-            echo(f"{address}:{chosen} leads to port {remote} of {task_name(found.task, found.node)} on {found.node}.")
+            listening = join_address(address, server.sockets[0].getsockname()[1])
+            echo(f"{listening} leads to port {remote} of {task_name(found.task, found.node)} on {found.node}.")
         await asyncio.Event().wait()
 
 
@@ -41,4 +42,4 @@ async def _listen(forwarder: PortForwarder, address: str, local: int, remote: in
             raise InputError(
                 f"Only root may listen on port {local}; choose another one: {8000 + local}:{remote}."
             ) from None
-        raise CliError(f"This machine cannot listen on {address}:{local}: {error.strerror}.") from error
+        raise CliError(f"This machine cannot listen on {join_address(address, local)}: {error.strerror}.") from error

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 import click
+from swarm_api.addresses import join_address
 from swarm_api.objects_pb2 import Service
 from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import PortConfig, TaskState
@@ -97,7 +98,9 @@ def show_ports(service: Service, target: PortConfig | None, slot: int | None = N
     for published, address in _addresses(service, slot):
         if target is None or (published.target_port, published.protocol) == (target.target_port, target.protocol):
             protocol = label(PortConfig.Protocol, published.protocol)
-            table.add(f"{published.target_port}/{protocol}", f"{address}:{published.published_port}", of=published)
+            table.add(
+                f"{published.target_port}/{protocol}", join_address(address, published.published_port), of=published
+            )
     if not table.rows:
         what = "no port" if target is None else f"no port {target.target_port}"
         raise CliError(f"{service.spec.annotations.name} publishes {what}, or none of its tasks runs.")

@@ -1,5 +1,6 @@
 """`service stop|start|restart|port|diff` and `task restart`."""
 
+import copy
 import json
 
 import pytest
@@ -124,3 +125,11 @@ def test_a_task_that_failed_shows_its_last_lines(web: ServedCluster, swarm: Run)
 def test_version(swarm: Run) -> None:
     done = swarm("--version")
     assert (done.code, done.out.startswith("swarm-cli ")) == (0, True)
+
+
+def test_port_puts_an_ipv6_address_in_brackets(web: ServedCluster, swarm: Run) -> None:
+    for node in web.snapshot.nodes.values():
+        moved = copy.deepcopy(node)
+        moved.status.address = "fd00::1"
+        web.put(moved)
+    assert swarm("service", "port", "web", "80").out == "[fd00::1]:8080\n"
