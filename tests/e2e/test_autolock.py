@@ -13,8 +13,6 @@ from testbed.process import wait_until
 from testbed.swarm import STATE_DIR, Swarm
 from tests.e2e.test_bad_input import refused
 
-pytestmark = pytest.mark.soak
-
 IMAGE = "busybox:local"
 
 

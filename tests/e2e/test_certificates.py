@@ -94,7 +94,6 @@ def test_all_certificates_are_renewed_on_live_links_without_a_failed_write(hasty
     hasty.wait_ready()
 
 
-@pytest.mark.soak
 def test_a_cluster_that_was_off_until_all_certificates_ended_is_recovered_by_commands(
     hasty: Swarm, testbed: Testbed
 ) -> None:

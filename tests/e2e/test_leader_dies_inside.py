@@ -14,8 +14,6 @@ import pytest
 from testbed.host import Host
 from testbed.swarm import Document, Swarm
 
-pytestmark = pytest.mark.soak
-
 IMAGE = "busybox:local"
 REPLICAS = 6
 

@@ -151,9 +151,7 @@ def running(swarm: Swarm, service: str) -> list[Document]:
     return [task for task in found if task["desired_state"] == "running" and task["status"]["state"] == "running"]
 
 
-@pytest.mark.parametrize(
-    ("noun", "path"), [("secret", "/run/secrets/live"), pytest.param("config", "/live", marks=pytest.mark.soak)]
-)
+@pytest.mark.parametrize(("noun", "path"), [("secret", "/run/secrets/live"), ("config", "/live")])
 def test_an_update_reaches_the_users_one_after_the_other_and_can_be_rolled_back(
     swarm: Swarm, data: Path, noun: str, path: str
 ) -> None:
