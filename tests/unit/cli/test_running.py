@@ -133,3 +133,11 @@ def test_port_puts_an_ipv6_address_in_brackets(web: ServedCluster, swarm: Run) -
         moved.status.address = "fd00::1"
         web.put(moved)
     assert swarm("service", "port", "web", "80").out == "[fd00::1]:8080\n"
+
+
+@pytest.mark.parametrize("count", ["100001", "9" * 23, "9" * 5000], ids=len)
+def test_too_many_replicas_of_one_service_scale_none(web: ServedCluster, swarm: Run, count: str) -> None:
+    swarm("service", "create", "--name", "db", "nginx:1")
+    done = swarm("service", "scale", "web=1", f"db={count}")
+    assert web.service("web").spec.replicated.replicas == 3
+    assert (done.code, f"Cannot scale db to {count}: a service has at most 100000" in done.err) == (1, True)
