@@ -45,6 +45,10 @@ def complete_address(text: str) -> str:
     if ":" not in text.rpartition("]")[2]:
         text = f"{text}:{API_PORT}"
     raft_address(text)  # its port must exist, too
+    try:
+        split_address(text)[0].encode("idna")  # as each lookup does, whose callers expect only OSError
+    except UnicodeError:
+        raise AddressError(f"must have an IP address or a known host name, not {text!r}") from None
     return text
 
 

@@ -28,7 +28,7 @@ ENDLESS = {
     r"attach .*|.*logs -f .*": ("tick", CTRL_C),
     r"top": ("Ready", "q"),
     r"stats": (r"web\.2", CTRL_C),
-    r"port-forward .*": ("leads to", CTRL_C),
+    r"port-forward .*": ("Forwarding from", CTRL_C),
     r"events( --since 2h)?": ("was updated", CTRL_C),
 }
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import os
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from functools import partial
@@ -17,6 +18,7 @@ from swarm_cli.render.output import echo
 
 async def forward_ports(find: Find, address: str, ports: Sequence[tuple[int, int]]) -> None:
     """Forward each (local, remote) port until cancelled."""
+    address = address.removeprefix("[").removesuffix("]")
     forwarder = PortForwarder(find, lambda problem: echo(problem, err=True))
     found = await forwarder.find()
     async with AsyncExitStack() as stack:
@@ -24,7 +26,7 @@ async def forward_ports(find: Find, address: str, ports: Sequence[tuple[int, int
             server = await _listen(forwarder, address, local, remote)
             await stack.enter_async_context(server)
             listening = join_address(address, server.sockets[0].getsockname()[1])
-            echo(f"{listening} leads to port {remote} of {task_name(found.task, found.node)} on {found.node}.")
+            echo(f"Forwarding from {listening} -> {remote} ({task_name(found.task, found.node)} on {found.node})")
         await asyncio.Event().wait()
 
 
@@ -32,14 +34,21 @@ async def _listen(forwarder: PortForwarder, address: str, local: int, remote: in
     serve = connection_handler(partial(forwarder.serve, remote))
     try:
         return await asyncio.start_server(serve, address, local, limit=CHUNK_BYTES)
+    except UnicodeError:
+        raise InputError(f"--address {address!r} is not an IP address or a host name.") from None
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             raise InputError(
-                f"Port {local} of this machine is taken by another program; choose another one, such as "
-                f"{local + 1}:{remote}, or 0:{remote} for any that is free."
+                f"Port {local} of this machine is taken by another program; choose another one, "
+                f"or 0:{remote} for any that is free."
             ) from None
         if error.errno == errno.EACCES:
             raise InputError(
                 f"Only root may listen on port {local}; choose another one: {8000 + local}:{remote}."
             ) from None
-        raise CliError(f"This machine cannot listen on {join_address(address, local)}: {error.strerror}.") from error
+        # asyncio's own text has Python's tuple of the address. Errors of the resolver have negative numbers.
+        number = error.errno or errno.EADDRNOTAVAIL
+        reason = os.strerror(number) if number > 0 else error.strerror
+        raise CliError(
+            f"This machine cannot listen on {join_address(address, local)}: {reason}; check --address."
+        ) from error

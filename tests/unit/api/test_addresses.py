@@ -86,3 +86,9 @@ def test_raft_listens_one_port_further(api: str, raft: str) -> None:
 @pytest.mark.parametrize(("address", "listens"), [("10.0.0.1:7", "0.0.0.0:7"), ("[fd00::1]:7", "[::]:7")])
 def test_a_manager_listens_in_the_ip_version_of_its_address(address: str, listens: str) -> None:
     assert on_all_interfaces(address) == listens
+
+
+@pytest.mark.parametrize("text", ["a..b", ".a:2377", "x" * 64])
+def test_a_name_that_cannot_be_looked_up_is_refused(text: str) -> None:
+    with pytest.raises(AddressError, match="must have an IP address or a known host name"):
+        complete_address(text)

@@ -10,7 +10,7 @@ import pytest
 from swarm_api.client.access import Endpoint
 from swarm_api.containers_pb2 import FindTaskResponse, ForwardRequest, ForwardResponse
 from swarm_cli.actions.forward_ports import forward_ports
-from swarm_cli.errors import InputError
+from swarm_cli.errors import CliError, InputError
 
 from tests.unit.cli.conftest import Run
 from tests.unit.worker.waiting import until
@@ -102,3 +102,16 @@ async def test_a_port_that_is_taken_is_said_with_a_way_out() -> None:
 def test_what_is_not_a_port(text: str, swarm: Run) -> None:
     done = swarm("port-forward", "web", text)
     assert (done.code, "is not a port; write REMOTE or LOCAL:REMOTE" in done.err) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("address", "reason"),
+    [
+        ("a..b", r"--address 'a..b' is not an IP address or a host name\.$"),
+        ("192.0.2.1", r"cannot listen on 192.0.2.1:8080: [\w ]+; check --address\.$"),
+        ("[2001:db8::1]", r"cannot listen on \[2001:db8::1\]:8080: [\w ]+; check --address\.$"),
+    ],
+)
+async def test_an_address_that_is_not_of_this_machine(address: str, reason: str) -> None:
+    with pytest.raises(CliError, match=reason):
+        await forward_ports(lambda: (FindTaskResponse(), Endpoint("127.0.0.1:1")), address, [(8080, 80)])
