@@ -98,7 +98,7 @@ def _copy_in(path: str, name: str, target: str, *, keep_owner: bool, follow: boo
         return
     source = local_place(path)
     if not source.exists:
-        raise InputError(f"There is no {path} on this machine.")
+        raise InputError(f"Cannot copy {path}: no such file or directory on this machine.")
     folder, new_name = placed(source, place)
     top = new_name or top_entry(posixpath.join(Path.cwd(), path))  # an entry named ".." would lead out of the folder
     containers.put_archive(task_id, folder, packed(path, top, follow=follow, keep_owner=keep_owner))

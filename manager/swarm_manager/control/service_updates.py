@@ -188,7 +188,7 @@ def returned_to(service: Service, spec: ServiceSpec, at: Timestamp) -> Service:
     start_over(service, changed)
     changed.ClearField("canary")
     changed.update_status.CopyFrom(
-        UpdateStatus(state=UpdateStatus.STATE_ROLLBACK_STARTED, started_at=at, message="Rollback asked for by a user.")
+        UpdateStatus(state=UpdateStatus.STATE_ROLLBACK_STARTED, started_at=at, message="Manually requested rollback.")
     )
     return changed
 

@@ -49,7 +49,7 @@ _OF_NODE = {
     "daemon-start": Action("has its daemon again"),
     "promote": Action("is to be a manager"),
     "demote": Action("is to be a worker"),
-    "lead": Action("leads the managers"),
+    "lead": Action("was elected leader"),
     "certificate": Action("has a new certificate"),
 }
 _OF_SERVICE = {

@@ -174,7 +174,7 @@ def test_what_cp_cannot_copy_is_said_and_nothing_arrives(web: Container, swarm: 
     for line, code, sentence in [
         ("site other", 2, "One of SOURCE and TARGET must be in a container"),
         ("web:/etc web:/srv", 2, "One of SOURCE and TARGET must be in a container"),
-        ("nothing web:/srv", 2, "There is no nothing on this machine."),
+        ("nothing web:/srv", 2, "Cannot copy nothing: no such file or directory on this machine."),
         ("site web:/pipe", 2, "web:/pipe is neither a folder nor a file."),
         ("site web:/loop", 2, "/loop has too many symbolic links."),
         ("site web:/no/such", 1, "There is no /no in the container."),
