@@ -121,7 +121,9 @@ def test_all_lose_power_locked_and_with_the_keys_everything_acknowledged_is_ther
         wrong = refused(manager, new_unlock_key())
         assert wrong.startswith("FAILED_PRECONDITION: This is not the key that unlocks this manager"), wrong
         unlock(manager, old if manager is late else new)
-    found = leader_of(managers).control.ListServices(ListRequest(), timeout=5).services
+    leader = leader_of(managers)
+    leader.wait_until_serving()
+    found = leader.control.ListServices(ListRequest(), timeout=5).services
     assert {one.spec.annotations.name for one in found} == {"a-service-of-ours", "created-last"}
     assert refused(managers[0], new) == "FAILED_PRECONDITION: This manager is not locked."
     wait_for("the late one to follow", lambda: wrapped_by(late) == wrapped_by(others[0]))

@@ -79,7 +79,7 @@ def test_what_a_failed_sync_dropped_is_written_again(manager: ManagerProcess, di
     manager.kill()
     disk.lose_power(everything=True)
     manager.start()
-    wait_for("the manager to lead again", lambda: manager.info().leader_id)
+    manager.wait_until_serving()
     assert names(manager) == seen
 
 
@@ -91,7 +91,7 @@ def test_a_power_loss_takes_nothing_that_was_acknowledged(manager: ManagerProces
         manager.kill()
         disk.lose_power()
         manager.start()
-        wait_for("the manager to lead again", lambda: manager.info().leader_id)
+        manager.wait_until_serving()
         assert names(manager) == {f"s{n}" for n in range(number + 1)}
 
 
@@ -133,5 +133,5 @@ def test_a_damaged_or_missing_snapshot_is_named_and_never_becomes_an_empty_state
         assert "join again" in said
     snapshot.write_bytes(whole)
     manager.start()
-    wait_for("the manager to lead again", lambda: manager.info().leader_id)
+    manager.wait_until_serving()
     assert manager.control.ListConfigs(ListRequest(), timeout=10).configs
