@@ -19,6 +19,8 @@ from swarm_cli.render.output import echo
 async def forward_ports(find: Find, address: str, ports: Sequence[tuple[int, int]]) -> None:
     """Forward each (local, remote) port until cancelled."""
     address = address.removeprefix("[").removesuffix("]")
+    if not address:  # asyncio would listen on all interfaces
+        raise InputError("--address is empty: give an address of this machine, or 0.0.0.0 for all of them.")
     forwarder = PortForwarder(find, lambda problem: echo(problem, err=True))
     found = await forwarder.find()
     async with AsyncExitStack() as stack:

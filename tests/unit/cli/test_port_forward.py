@@ -115,3 +115,10 @@ def test_what_is_not_a_port(text: str, swarm: Run) -> None:
 async def test_an_address_that_is_not_of_this_machine(address: str, reason: str) -> None:
     with pytest.raises(CliError, match=reason):
         await forward_ports(lambda: (FindTaskResponse(), Endpoint("127.0.0.1:1")), address, [(8080, 80)])
+
+
+@pytest.mark.parametrize("address", ["", "[]"])
+async def test_an_empty_address_does_not_mean_all_interfaces(address: str) -> None:
+    with pytest.raises(InputError, match="--address is empty"):
+        async with asyncio.timeout(5):
+            await forward_ports(lambda: (FindTaskResponse(), Endpoint("127.0.0.1:1")), address, [(0, 80)])
