@@ -39,9 +39,9 @@ def test_an_error_never_repeats_the_password() -> None:
 @pytest.mark.parametrize(
     ("said", "reason"),
     [
-        ("dial tcp: lookup reg.example on 10.0.0.1:53: no such host", "no such host"),
+        ("dial tcp: lookup reg.example on 10.0.0.1:53: no such host", "DNS lookup failed"),
         ("dial tcp 10.0.0.9:443: connect: connection refused", "connection refused"),
-        ("dial tcp: lookup reg.example on [::1]:53: read udp [::1]:4->[::1]:53: i/o timeout", "no such host"),
+        ("dial tcp: lookup reg.example on [::1]:53: read udp [::1]:4->[::1]:53: i/o timeout", "DNS lookup failed"),
     ],
 )
 def test_a_registry_out_of_reach_takes_few_words(said: str, reason: str) -> None:

@@ -114,7 +114,7 @@ def words_of(error: EngineError, source: RegistrySource, host: str) -> str:
 
 def _reason(source: RegistrySource, text: str) -> str:
     if "dial tcp" in text:  # Go's chain of errors would push the remedy out of a table's column
-        why = "no such host" if "dial tcp: lookup" in text else text.rpartition(": ")[2]
+        why = "DNS lookup failed" if "dial tcp: lookup" in text else text.rpartition(": ")[2]
         return f"{source.host} cannot be reached: {why[:_LONGEST_REASON]}"
     if not any(words in text.lower() for words in _LOGIN_REFUSALS):
         return f"{source.host}: {text[:_LONGEST_REASON]}"
