@@ -30,13 +30,6 @@ from swarm_manager.ca.credentials import CredentialsFile
 from swarm_manager.ca.server_certificate import ServerCertificates
 from swarm_manager.ca.trust import TrustSource
 from swarm_manager.config import Settings, check_listen_address, metrics_endpoint, read_node
-from swarm_manager.containers.builds import BuildRpcs
-from swarm_manager.containers.doctor import DoctorRpcs
-from swarm_manager.containers.images import ImageRpcs
-from swarm_manager.containers.registries import RegistryRpcs
-from swarm_manager.containers.service import ContainerRpcs
-from swarm_manager.containers.transfers import TransferRpcs
-from swarm_manager.containers.volumes import VolumeDataRpcs
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
@@ -68,6 +61,13 @@ from swarm_manager.raft.storage.data_keys import KeyFile
 from swarm_manager.raft.storage.disk import LocalDisk
 from swarm_manager.raft.storage.encrypted_disk import EncryptedDisk, open_folder
 from swarm_manager.raft.storage.measured_disk import MeasuredDisk
+from swarm_manager.relay.builds import BuildRpcs
+from swarm_manager.relay.doctor import DoctorRpcs
+from swarm_manager.relay.images import ImageRpcs
+from swarm_manager.relay.registries import RegistryRpcs
+from swarm_manager.relay.service import ContainerRpcs
+from swarm_manager.relay.transfers import TransferRpcs
+from swarm_manager.relay.volumes import VolumeDataRpcs
 from swarm_manager.rpc.auth import MANAGER, Authenticate, Authenticator, Caller, Recheck, caller, local_admin
 from swarm_manager.rpc.authorization import guarded, still_permitted
 from swarm_manager.rpc.caller_proof import CallerProofs

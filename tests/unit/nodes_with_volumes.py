@@ -16,7 +16,6 @@ from swarm_api.node_paths import NodePaths
 from swarm_api.security.identity import ROLE_WORKER
 from swarm_manager.rpc.status import StatusError
 from swarm_worker.config import Config
-from swarm_worker.containers.service import ContainerService
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.http import EngineHttp
@@ -24,6 +23,7 @@ from swarm_worker.errors import CallError
 from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import ImageStore
 from swarm_worker.node.images import IMAGE_RPCS, Images
+from swarm_worker.rpc.service import ContainerService
 from swarm_worker.transfers.service import Transfers
 
 from tests.unit.worker.fake_ca import FakeCa

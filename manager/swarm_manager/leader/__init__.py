@@ -1,4 +1,4 @@
 """The control loops that run only while this manager leads, and what starts and ends them.
 
-May import containers, dispatcher, rpc, ca, store and core.
+May import relay, dispatcher, rpc, ca, store and core.
 """

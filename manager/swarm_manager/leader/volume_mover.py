@@ -20,11 +20,11 @@ from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
 from swarm_api.transfers_pb2 import TransferSource
 
-from swarm_manager.containers.transfers import located
 from swarm_manager.core.orchestrate.volume_moves import fail, finish, obstacles, volumes_of_move, writers
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import ManagerError, NotFoundError, RefusedError, TooOldError, UnavailableError
+from swarm_manager.relay.transfers import located
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store

@@ -16,11 +16,11 @@ from swarm_api.builds_pb2 import BuildImageRequest, BuildStart
 from swarm_api.images.image_archive import PIECE_BYTES, loadable
 from swarm_api.images.image_names import digest_of, id_bytes, pinned_name
 from swarm_api.transfers_pb2 import TransferSource
-from swarm_manager.containers import volumes as volume_rpcs
+from swarm_manager.relay import volumes as volume_rpcs
 from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller
 from swarm_manager.rpc.status import StatusError
-from swarm_worker.containers import builds as build_rpcs
 from swarm_worker.images.supply import Supply
+from swarm_worker.rpc import builds as build_rpcs
 from swarm_worker.tasks.runtime import UnavailableError
 from swarm_worker.transfers import service as transfers
 

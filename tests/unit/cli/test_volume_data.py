@@ -22,9 +22,9 @@ from swarm_api.volumes_pb2 import FilePart, RestoreVolumeRequest, VolumeChunk
 from swarm_manager.leader import volume_mover
 from swarm_manager.rpc.auth import USER, Caller
 from swarm_manager.rpc.status import StatusError
-from swarm_worker.containers import volumes as worker_volumes
 from swarm_worker.core.events import Container, Phase
 from swarm_worker.core.record import TaskRecord
+from swarm_worker.rpc import volumes as worker_volumes
 from swarm_worker.volumes.staging import clear_noted
 
 from tests.unit.cli.conftest import Run

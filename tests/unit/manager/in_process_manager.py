@@ -14,14 +14,6 @@ from swarm_api.security.identity import NodeCredentials
 from swarm_api.types_pb2 import NodeRole
 from swarm_manager.audit import confidential_reads
 from swarm_manager.ca import pki
-from swarm_manager.containers.builds import BuildRpcs
-from swarm_manager.containers.doctor import DoctorRpcs
-from swarm_manager.containers.images import ImageRpcs
-from swarm_manager.containers.registries import RegistryRpcs
-from swarm_manager.containers.service import ContainerRpcs
-from swarm_manager.containers.transfers import TransferRpcs
-from swarm_manager.containers.use_audit import Record
-from swarm_manager.containers.volumes import VolumeDataRpcs
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.core.dispatch import Assignments
@@ -36,6 +28,14 @@ from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.dispatcher.tunnels import NodeCalls, Tunnels
 from swarm_manager.errors import NotLeaderError
 from swarm_manager.membership.service import MembershipRpcs
+from swarm_manager.relay.builds import BuildRpcs
+from swarm_manager.relay.doctor import DoctorRpcs
+from swarm_manager.relay.images import ImageRpcs
+from swarm_manager.relay.registries import RegistryRpcs
+from swarm_manager.relay.service import ContainerRpcs
+from swarm_manager.relay.transfers import TransferRpcs
+from swarm_manager.relay.use_audit import Record
+from swarm_manager.relay.volumes import VolumeDataRpcs
 from swarm_manager.rpc.auth import Caller
 from swarm_manager.rpc.authorization import guarded
 from swarm_manager.rpc.caller_proof import CallerProofs

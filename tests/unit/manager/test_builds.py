@@ -10,12 +10,12 @@ from swarm_api.naming import BUILDER_LABEL
 from swarm_api.objects_pb2 import Secret
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER, RegistrySource
-from swarm_manager.containers.builds import admit
 from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.dispatch.affected import affected_nodes
 from swarm_manager.core.dispatch.assignments import assignments_for
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
+from swarm_manager.relay.builds import admit
 from swarm_manager.rpc.auth import LOCAL_ADMIN, USER, Caller, set_caller
 
 from tests.unit.manager.stores import cluster, furnished, node

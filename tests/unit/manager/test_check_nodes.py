@@ -6,8 +6,8 @@ import pytest
 from swarm_api.doctor_pb2 import Check, CheckList, CheckNodesRequest, PrepareJoinRequest
 from swarm_api.node_doctor_pb2 import SendProbesRequest
 from swarm_api.security.identity import JOINER_MANAGER, JOINER_WORKER
-from swarm_manager.containers.doctor import DoctorRpcs
 from swarm_manager.errors import UnavailableError
+from swarm_manager.relay.doctor import DoctorRpcs
 from swarm_manager.rpc.auth import USER, Caller
 from swarm_manager.rpc.status import StatusError
 

@@ -31,11 +31,11 @@ from swarm_api.control_pb2 import CreateServiceRequest, CreateServiceResponse, R
 from swarm_api.objects_pb2 import Network, Service, Task, Volume
 from swarm_api.specs_pb2 import NetworkSpec, PrivilegePolicy
 from swarm_api.types_pb2 import NodeState, TaskState
-from swarm_manager.containers.service import ContainerRpcs
-from swarm_manager.containers.use_audit import program_name
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.tunnels import serialized
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError
+from swarm_manager.relay.service import ContainerRpcs
+from swarm_manager.relay.use_audit import program_name
 from swarm_manager.rpc.auth import LOCAL_ADMIN, USER, Caller, set_caller
 from swarm_manager.rpc.door import Door
 from swarm_manager.rpc.status import StatusError

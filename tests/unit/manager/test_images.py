@@ -29,11 +29,11 @@ from swarm_api.types_pb2 import (
     TASK_STATE_REJECTED,
     TASK_STATE_RUNNING,
 )
-from swarm_manager.containers import image_sources
-from swarm_manager.containers import images as image_rpcs
-from swarm_manager.containers.images import MAX_OFFERS_TO_NODE, ImageRpcs
-from swarm_manager.containers.transfers import TransferRpcs, located
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError, UnavailableError
+from swarm_manager.relay import image_sources
+from swarm_manager.relay import images as image_rpcs
+from swarm_manager.relay.images import MAX_OFFERS_TO_NODE, ImageRpcs
+from swarm_manager.relay.transfers import TransferRpcs, located
 from swarm_manager.rpc.auth import LOCAL_ADMIN, WORKER, Caller, set_caller
 
 from tests.unit.manager.stores import cluster, furnished, node

@@ -16,9 +16,9 @@ from swarm_api.trace_pb2 import (
     TraceStep,
     VirtualIpState,
 )
-from swarm_manager.containers.service import ContainerRpcs
-from swarm_manager.containers.trace.walk import MAX_FOLLOWED
 from swarm_manager.errors import UnavailableError
+from swarm_manager.relay.service import ContainerRpcs
+from swarm_manager.relay.trace.walk import MAX_FOLLOWED
 from swarm_manager.rpc.auth import USER, Caller
 from swarm_manager.rpc.status import StatusError
 

@@ -6,7 +6,7 @@ import grpc
 import pytest
 from swarm_api.containers_pb2 import ContainerUsage, NodeUsage, WatchUsageRequest
 from swarm_api.types_pb2 import NodeState, TaskState
-from swarm_manager.containers.service import ContainerRpcs
+from swarm_manager.relay.service import ContainerRpcs
 from swarm_manager.rpc.auth import USER, Caller
 from swarm_manager.rpc.status import StatusError
 from swarm_worker.manager_link import tunnels as node_side
@@ -80,7 +80,7 @@ async def test_a_node_that_cannot_be_asked_is_named_while_others_answer(monkeypa
 @pytest.mark.long
 async def test_with_a_period_a_node_that_gets_a_task_later_is_asked_too(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("swarm_manager.dispatcher.tunnels.OPEN_TIMEOUT_S", 0.1)
-    monkeypatch.setattr("swarm_manager.containers.usage.POLL_INTERVAL_S", 0.01)
+    monkeypatch.setattr("swarm_manager.relay.usage.POLL_INTERVAL_S", 0.01)
     async with linked() as link:
         answers = Cluster(link).watch("alice", period_s=0.5)
         assert (await anext(answers)).node_id == "w1"

@@ -1,7 +1,7 @@
 """Why a command did not start, whatever the engine's version says."""
 
 import pytest
-from swarm_worker.containers.commands import _refused
+from swarm_worker.rpc.commands import _refused
 
 OCI = b'OCI runtime exec failed: exec failed: unable to start container process: exec: "x": '
 

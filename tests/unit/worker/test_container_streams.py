@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 from swarm_api.containers_pb2 import ExecStart, ProcessInput, TerminalSize
-from swarm_worker.containers.streams import Input
 from swarm_worker.engine.frames import demultiplexed
+from swarm_worker.rpc.streams import Input
 from swarm_worker.tasks.runtime import RefusedError
 
 from tests.unit.worker.waiting import until

@@ -5,7 +5,7 @@ import signal
 from pathlib import Path
 
 import pytest
-from swarm_worker.containers.hang_up import hang_up, mark
+from swarm_worker.rpc.hang_up import hang_up, mark
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 from swarm_api.containers_pb2 import ExecStart, ProcessInput, TerminalSize
-from swarm_worker.containers.streams import Input
+from swarm_worker.rpc.streams import Input
 from swarm_worker.tasks.runtime import RefusedError
 
 

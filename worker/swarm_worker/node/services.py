@@ -21,7 +21,6 @@ from swarm_api.raft_pb2_grpc import RaftMembershipStub
 from swarm_api.specs_pb2 import NodeSpec
 
 from swarm_worker.config import Config, metrics_endpoint
-from swarm_worker.containers.hang_up import hang_up
 from swarm_worker.errors import ManagerError
 from swarm_worker.manager_link.channels import ChannelPool, open_channel, open_tunnel_channel
 from swarm_worker.manager_link.session import SESSION_CONNECT_TIMEOUT_S, Session
@@ -34,6 +33,7 @@ from swarm_worker.node.manager_command import manager_command
 from swarm_worker.node.storage import NodeStore
 from swarm_worker.node.supervisor import Supervisor
 from swarm_worker.node.systemd import is_shutting_down
+from swarm_worker.rpc.hang_up import hang_up
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.files import TaskFiles
@@ -41,8 +41,8 @@ from swarm_worker.tasks.runtime import Runtime
 from swarm_worker.transfers.service import Transfers
 
 if TYPE_CHECKING:
-    from swarm_worker.containers.service import ContainerService
     from swarm_worker.images.service import ImageService
+    from swarm_worker.rpc.service import ContainerService
 
 LEAVE_RAFT_S = 10.0
 NEW_ROLE_S = 5.0  # for a node whose manager has left Raft to become a worker
@@ -165,7 +165,7 @@ class NodeServices:
 
     def _load_containers(self, images: "ImageService") -> "ContainerService":
         # Imported here, not above: aiohttp takes several megabytes.
-        from swarm_worker.containers.service import container_service
+        from swarm_worker.rpc.service import container_service
 
         return container_service(self._config.docker_host, self.agent, self._config, self._transfers, images)
 

@@ -10,8 +10,8 @@ import dns.message
 import dns.rcode
 import dns.rrset
 import pytest
-from swarm_worker.containers.namespaces import read_etc
 from swarm_worker.net.trace.lookup import look_up
+from swarm_worker.rpc.namespaces import read_etc
 
 RECORDS = {"db.": "10.0.0.1", "db.corp.": "10.0.0.2", "wiki.corp.": "10.0.0.3"}
 

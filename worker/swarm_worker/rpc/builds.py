@@ -17,10 +17,10 @@ from swarm_api.files.machine_files import on_machine
 from swarm_api.images.image_names import pinned_name
 from swarm_api.namespaces import namespace_of
 
-from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.engine.api import LONG_TIMEOUT_S
 from swarm_worker.engine.build_session import build_session
 from swarm_worker.engine.http import EngineHttp
+from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import EngineError, RefusedError
 
 MAX_BUILDS = 4

@@ -10,13 +10,13 @@ from swarm_api.spec.validation_container import image_problems
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 
-from swarm_manager.containers.use_audit import Record, UseAudit
 from swarm_manager.control.permitted import find, require
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.registries import is_insecure, login_of, source_of, sources_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import BadRequestError, RefusedError
+from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.auth import method
 from swarm_manager.store.interface import Store
 

@@ -13,8 +13,8 @@ from swarm_api.registries_pb2 import (
     ResolveImageResponse,
 )
 
-from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.engine import registry
+from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import EngineError, RefusedError
 
 _THREADS = ThreadPoolExecutor(8, "registry")  # a slow registry must not hold the event loop's own

@@ -26,11 +26,11 @@ from swarm_api.containers_pb2 import (
 from swarm_api.defaults import LOG_WINDOW
 from swarm_api.objects_pb2 import ObjectKind
 
-from swarm_manager.containers.fan_out import FanOut
-from swarm_manager.containers.log_selection import Selection
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import BadRequestError, ManagerError, TooOldError
+from swarm_manager.relay.fan_out import FanOut
+from swarm_manager.relay.log_selection import Selection
 from swarm_manager.rpc.auth import method
 from swarm_manager.rpc.status import status_of
 from swarm_manager.store.interface import Store

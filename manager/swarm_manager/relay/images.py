@@ -29,9 +29,6 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NodeState
 
-from swarm_manager.containers import image_sources as sources
-from swarm_manager.containers.fan_out import FanOut
-from swarm_manager.containers.use_audit import Record, UseAudit
 from swarm_manager.control.permitted import described, find, require, visible
 from swarm_manager.control.stack_history import request_of
 from swarm_manager.core.access.changes import permission_name
@@ -39,6 +36,9 @@ from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError, UnavailableError
+from swarm_manager.relay import image_sources as sources
+from swarm_manager.relay.fan_out import FanOut
+from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.interface import Store

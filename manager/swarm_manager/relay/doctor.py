@@ -35,7 +35,6 @@ from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.ca import limited_tokens
-from swarm_manager.containers.fan_out import FanOut
 from swarm_manager.control.permitted import find, may_change, require, visible
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.allocate.port_ledger import vxlan_port
@@ -43,6 +42,7 @@ from swarm_manager.core.cluster.warnings import Problem, problems
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import BadRequestError, ManagerError, RefusedError, UnavailableError
+from swarm_manager.relay.fan_out import FanOut
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import now_timestamp

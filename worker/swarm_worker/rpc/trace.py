@@ -19,11 +19,11 @@ from swarm_api.trace_pb2 import (
     VirtualIpState,
 )
 
-from swarm_worker.containers.base import ContainerRpcs
-from swarm_worker.containers.namespaces import in_network_of, read_etc
 from swarm_worker.net.errors import NetworkError
 from swarm_worker.net.kernel.host import tcp_listeners
 from swarm_worker.net.trace import kernel, lookup, probes
+from swarm_worker.rpc.base import ContainerRpcs
+from swarm_worker.rpc.namespaces import in_network_of, read_etc
 from swarm_worker.tasks.runtime import RefusedError
 
 T = TypeVar("T")

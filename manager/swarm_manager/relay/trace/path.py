@@ -7,8 +7,8 @@ from swarm_api.addresses import join_address, split_address
 from swarm_api.objects_pb2 import Network, Task
 from swarm_api.trace_pb2 import PathEndState, Probe, TraceStep
 
-from swarm_manager.containers.trace.scope import Scope
-from swarm_manager.containers.trace.steps import (
+from swarm_manager.relay.trace.scope import Scope
+from swarm_manager.relay.trace.steps import (
     ADDRESS,
     PORT,
     RULES,

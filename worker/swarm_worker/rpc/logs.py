@@ -12,8 +12,8 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import LogChunk, LogRead, ReadLogsRequest, ReadLogsResponse
 
-from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.engine.frames import frame
+from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
 
 _POLL_INTERVAL_S = 0.1

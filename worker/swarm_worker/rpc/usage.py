@@ -7,7 +7,7 @@ from swarm_api.containers_pb2 import ContainerUsage, NodeUsage, WatchUsageReques
 from swarm_api.naming import stable_task_name
 from swarm_api.objects_pb2 import Task
 
-from swarm_worker.containers.base import ContainerRpcs
+from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.usage import Usage, UsageReader, usage_of
 
 FIRST_S = 1.0  # over which the use of processors is measured for the first answer

@@ -8,7 +8,7 @@ from swarm_api.images_pb2 import (
     RemoveImageResponse,
 )
 
-from swarm_worker.containers.base import ContainerRpcs
+from swarm_worker.rpc.base import ContainerRpcs
 
 
 class ImageRpcs(ContainerRpcs):

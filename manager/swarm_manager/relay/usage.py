@@ -16,13 +16,13 @@ from swarm_api.states import is_wanted
 from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import TaskState
 
-from swarm_manager.containers.fan_out import FanOut
-from swarm_manager.containers.targets import tasks_of
 from swarm_manager.control.permitted import sees
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, UnavailableError, sentence
+from swarm_manager.relay.fan_out import FanOut
+from swarm_manager.relay.targets import tasks_of
 from swarm_manager.rpc.auth import method
 from swarm_manager.store.interface import Store
 from swarm_manager.store.lookup import shown_name

@@ -27,12 +27,12 @@ from swarm_api.trace_pb2 import (
     VirtualIpState,
 )
 
-from swarm_manager.containers.trace import steps
-from swarm_manager.containers.trace.path import Path
-from swarm_manager.containers.trace.scope import Scope
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import BadRequestError, ManagerError, UnavailableError
+from swarm_manager.relay.trace import steps
+from swarm_manager.relay.trace.path import Path
+from swarm_manager.relay.trace.scope import Scope
 from swarm_manager.store.lookup import first_few
 
 M = TypeVar("M", bound=Message)

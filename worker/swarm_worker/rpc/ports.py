@@ -11,10 +11,10 @@ from functools import partial
 from swarm_api.containers_pb2 import ForwardRequest, ForwardResponse
 from swarm_api.streams.payloads import CHUNK_BYTES, carrying
 
-from swarm_worker.containers.base import ContainerRpcs
-from swarm_worker.containers.namespaces import in_network_of
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.net.families import family_of
+from swarm_worker.rpc.base import ContainerRpcs
+from swarm_worker.rpc.namespaces import in_network_of
 from swarm_worker.tasks.runtime import RefusedError, UnavailableError
 
 _CONNECT_TIMEOUT_S = 5.0

@@ -15,12 +15,12 @@ from swarm_api.volumes_pb2 import (
     VolumeSize,
 )
 
-from swarm_manager.containers.fan_out import FanOut
-from swarm_manager.containers.use_audit import Record, UseAudit
 from swarm_manager.control.permitted import find, may_be_privileged, require, visible
 from swarm_manager.control.volumes import node_with_data, refuse_used_volume
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import ManagerError, RefusedError
+from swarm_manager.relay.fan_out import FanOut
+from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.store.interface import Store
 

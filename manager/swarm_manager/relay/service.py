@@ -37,19 +37,19 @@ from swarm_api.runtime.background_tasks import BackgroundTasks
 from swarm_api.states import has_options, message_of
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 
-from swarm_manager.containers.entry import require_entry
-from swarm_manager.containers.log_selection import NodeLogs, Selection, TaskLogs
-from swarm_manager.containers.logs import LogCall
-from swarm_manager.containers.one_off import one_off_spec, wait_until_ready
-from swarm_manager.containers.targets import find_service, find_task
-from swarm_manager.containers.trace.walk import Trace
-from swarm_manager.containers.usage import UsageCall
-from swarm_manager.containers.use_audit import Record, UseAudit, program_name
 from swarm_manager.control.permitted import find, require
 from swarm_manager.control.volumes import refuse_used_volume
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
+from swarm_manager.relay.entry import require_entry
+from swarm_manager.relay.log_selection import NodeLogs, Selection, TaskLogs
+from swarm_manager.relay.logs import LogCall
+from swarm_manager.relay.one_off import one_off_spec, wait_until_ready
+from swarm_manager.relay.targets import find_service, find_task
+from swarm_manager.relay.trace.walk import Trace
+from swarm_manager.relay.usage import UsageCall
+from swarm_manager.relay.use_audit import Record, UseAudit, program_name
 from swarm_manager.rpc.auth import method
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.rpc.status import StatusError
@@ -68,7 +68,7 @@ _LONGEST_END = 64  # bytes; longer messages have output
 class ContainerRpcs:
     """Every RPC of containers.proto.
 
-    To add one: declare it in the .proto, answer it in `swarm_worker.containers`, and relay it here.
+    To add one: declare it in the .proto, answer it in `swarm_worker.rpc`, and relay it here.
     """
 
     def __init__(self, store: Store, nodes: NodeCalls, record: Record, ask: Ask) -> None:

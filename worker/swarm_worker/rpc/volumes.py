@@ -24,8 +24,8 @@ from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferV
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest, RestoreVolumeResponse, VolumeChunk
 
-from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.errors import CallError
+from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
 from swarm_worker.transfers.disk import require_room
 from swarm_worker.volumes.copying import DamagedError, Receiver, frames

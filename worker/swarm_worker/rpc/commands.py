@@ -26,11 +26,11 @@ from swarm_api.containers_pb2 import (
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker import procfs
-from swarm_worker.containers.base import ContainerRpcs
-from swarm_worker.containers.hang_up import hang_up, mark
-from swarm_worker.containers.streams import Input, outputs
 from swarm_worker.core.events import UserConnected
 from swarm_worker.core.record import TaskRecord
+from swarm_worker.rpc.base import ContainerRpcs
+from swarm_worker.rpc.hang_up import hang_up, mark
+from swarm_worker.rpc.streams import Input, outputs
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 
 _NOT_EXECUTABLE, _NOT_FOUND = 126, 127  # exit codes, as a shell has them; some engines know only one

@@ -19,10 +19,10 @@ from swarm_api.states import has_engine
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 
-from swarm_manager.containers.transfers import located
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import ManagerError, UnavailableError
+from swarm_manager.relay.transfers import located
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.lookup import first_few
 

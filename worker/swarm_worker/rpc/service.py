@@ -9,23 +9,23 @@ from swarm_api.containers_pb2 import ReadLogsRequest, ReadLogsResponse
 from swarm_api.node_paths import NodePaths
 from swarm_api.streams.heap import reuse_large_buffers
 
-from swarm_worker.containers.archives import ArchiveRpcs
-from swarm_worker.containers.base import Tasks
-from swarm_worker.containers.builds import BuildRpcs
-from swarm_worker.containers.commands import CommandRpcs
-from swarm_worker.containers.images import ImageRpcs
-from swarm_worker.containers.logs import LogRpcs
-from swarm_worker.containers.node_logs import read_node_log
-from swarm_worker.containers.ports import PortRpcs
-from swarm_worker.containers.registries import RegistryRpcs
-from swarm_worker.containers.trace import TraceRpcs
-from swarm_worker.containers.usage import UsageRpcs
-from swarm_worker.containers.volumes import VolumeRpcs
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.errors import CallError
 from swarm_worker.images.service import ImageService
 from swarm_worker.manager_link.tunnels import call_method
+from swarm_worker.rpc.archives import ArchiveRpcs
+from swarm_worker.rpc.base import Tasks
+from swarm_worker.rpc.builds import BuildRpcs
+from swarm_worker.rpc.commands import CommandRpcs
+from swarm_worker.rpc.images import ImageRpcs
+from swarm_worker.rpc.logs import LogRpcs
+from swarm_worker.rpc.node_logs import read_node_log
+from swarm_worker.rpc.ports import PortRpcs
+from swarm_worker.rpc.registries import RegistryRpcs
+from swarm_worker.rpc.trace import TraceRpcs
+from swarm_worker.rpc.usage import UsageRpcs
+from swarm_worker.rpc.volumes import VolumeRpcs
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, UnavailableError
 from swarm_worker.transfers.service import Transfers
 

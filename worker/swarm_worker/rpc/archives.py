@@ -22,8 +22,8 @@ from swarm_api.containers_pb2 import (
 )
 from swarm_api.streams.payloads import CHUNK_BYTES, carrying
 
-from swarm_worker.containers.base import ContainerRpcs
 from swarm_worker.core.events import Phase
+from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 

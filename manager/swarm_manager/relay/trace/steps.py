@@ -12,7 +12,7 @@ from swarm_api.text.similar_names import did_you_mean
 from swarm_api.trace_pb2 import NameLookup, Probe, TraceStep, VirtualIpState
 from swarm_api.types_pb2 import TaskState
 
-from swarm_manager.containers.trace.scope import Scope
+from swarm_manager.relay.trace.scope import Scope
 from swarm_manager.store.lookup import first_few
 
 NAME, NETWORK, VIP = TraceStep.STAGE_NAME, TraceStep.STAGE_NETWORK, TraceStep.STAGE_VIP

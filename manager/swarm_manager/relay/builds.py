@@ -22,8 +22,6 @@ from swarm_api.objects_pb2 import Node
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
 from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, Platform
 
-from swarm_manager.containers.registries import require_image_for, working_nodes
-from swarm_manager.containers.use_audit import Record, UseAudit
 from swarm_manager.control.permitted import find, may_be_privileged, may_change, require
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
@@ -32,6 +30,8 @@ from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
+from swarm_manager.relay.registries import require_image_for, working_nodes
+from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.store.interface import Store
