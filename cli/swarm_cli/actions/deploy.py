@@ -15,7 +15,7 @@ from swarm_cli.actions.provide_images import provide_images
 from swarm_cli.actions.wait import Wait, wait_for, wait_until_stopped
 from swarm_cli.errors import EXIT_WOULD_CHANGE
 from swarm_cli.render.document import print_document
-from swarm_cli.render.output import warn
+from swarm_cli.render.output import echo, warn
 from swarm_cli.render.stacks import show_changes, show_plan
 from swarm_cli.session import Session
 
@@ -71,10 +71,14 @@ def _make_absent_dependencies_optional(session: Session, request: DeployStackReq
 
 def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool) -> None:
     """Print the changes, and wait until the services run; a dry run that has changes exits with EXIT_WOULD_CHANGE."""
+    for warning in response.warnings:
+        warn(warning)
     if session.format != "table":
         print_document(response, session.format)
     elif not wait.quiet:
         (show_plan if dry_run else show_changes)(response.changes)
+        for note in response.notes:
+            echo(note)
     if not dry_run:
         wait_for(session, running_services(response), wait)
     elif any(change.action != StackChange.ACTION_UNCHANGED for change in response.changes):
