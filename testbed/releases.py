@@ -18,7 +18,7 @@ from testbed.host import Host
 from testbed.layout import CHECKOUT
 from testbed.process import run
 
-PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.1.0", "dd7a2deba3bc4ee081de355e5a5abb1c40668863"
+PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.2.0", "fdb8e1dfe5d6d35213f37d6d499f9a2875d37b2d"
 _SOURCES = ("pyproject.toml", "README.md", "LICENSE", "proto", "manager", "worker", "cli")
 _GIT = ("git", "-C", str(CHECKOUT))
 

@@ -1849,11 +1849,14 @@ class GetAccessResponse(_message.Message):
     PERMISSIONS_FIELD_NUMBER: _builtins.int
     ALLOWED_FIELD_NUMBER: _builtins.int
     REFUSAL_FIELD_NUMBER: _builtins.int
+    CLUSTER_VERSION_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     """empty: root on a manager, who may do everything"""
     allowed: _builtins.bool
     refusal: _builtins.str
     """when not allowed: what is missing, and who can grant it"""
+    cluster_version: _builtins.str
+    """such as "0.3": it decides which requests are taken. Empty from a manager before 0.3"""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -1871,10 +1874,11 @@ class GetAccessResponse(_message.Message):
         permissions: _abc.Iterable[Global___NamespacedPermission] | None = ...,
         allowed: _builtins.bool = ...,
         refusal: _builtins.str = ...,
+        cluster_version: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "groups", b"groups", "permissions", b"permissions", "refusal", b"refusal", "roles", b"roles", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "cluster_version", b"cluster_version", "groups", b"groups", "permissions", b"permissions", "refusal", b"refusal", "roles", b"roles", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

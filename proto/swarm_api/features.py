@@ -2,7 +2,7 @@
 
 Protobuf ignores unknown fields, so a node of the previous release would accept these and do something else. Managers
 refuse them, and so do clients, because their manager may be of the previous release. The table is emptied when work on
-the next release begins: a manager of that one never runs in a cluster that is older than this one.
+the next release begins: a manager of that one admits no node that is older than this one.
 """
 
 from collections.abc import Iterator
@@ -14,44 +14,7 @@ from google.protobuf.message import Message
 from swarm_api.releases import RELEASE, Release
 
 #: Requests, fields and enum values, and what people call them.
-NEW_FEATURES = {
-    "AttachStart.detach": "A detached command",
-    "BackupVolumeRequest": "Backing up a volume",
-    "BuildImageRequest": "Building an image",
-    "CancelVolumeMoveRequest": "Moving a volume",
-    "CheckLoginRequest": "A login to a registry",
-    "ClusterSpec.insecure_registries": "An insecure registry",
-    "ClusterSpec.maintenance_grace": "The setting --maintenance-grace",
-    "ClusterSpec.registry_mirrors": "A mirror of a registry",
-    "ClusterSpec.restart_grace": "The setting --restart-grace",
-    "ContainerSpec.clear_args": "An empty command",
-    "ContainerSpec.clear_command": "An empty entrypoint",
-    "ContainerSpec.image_pin": "A built or pinned image",
-    "ContainerSpec.post_start": "A post_start hook",
-    "ContainerSpec.pre_stop": "A pre_stop hook",
-    "CreateVolumeRequest": "Creating a volume",
-    "DeleteVolumeDataRequest.keep_folder": "Removing a volume with options",
-    "DeployStackRequest.keep_services": "Pruning a stack while deploying only a part of it",
-    "DeployStackRequest.recreate": "Recreating tasks in a deploy",
-    "DnsConfig.aliases": "An alias in external_links",
-    "ExecStart.detach": "A detached command",
-    "GlobalService.stopped": "Stopping a global service",
-    "ListVolumeSizesRequest": "Measuring volumes",
-    "Mount.tmpfs_options": "A tmpfs with exec, uid, gid, nr_inodes or a size in percent",
-    "MoveVolumesRequest": "Moving a volume",
-    "NodeAvailability.NODE_AVAILABILITY_MAINTENANCE": "The availability 'maintenance'",
-    "PauseTaskRequest": "Pausing a task",
-    "PublishImageRequest": "Pushing to a registry",
-    "RemoveImageRequest": "Removing an image",
-    "RemoveStackRequest.keep_services": "Removing only a part of a stack",
-    "RemoveStackRequest.stop_grace_period": "A timeout for stopping",
-    "ResolveImageRequest": "Asking a registry",
-    "RestoreVolumeRequest": "Restoring a volume",
-    "RollbackStackRequest": "Rolling back a stack",
-    "RunStart.detach": "A detached command",
-    "SpreadImageRequest": "Pushing an image",
-    "UpdateServiceRequest.stop_grace_period": "A timeout for stopping",
-}
+NEW_FEATURES: dict[str, str] = {}
 
 
 def new_feature(request: Message) -> str:

@@ -1,7 +1,8 @@
 """Which versions of Raftswarm work together (docs/upgrading.md).
 
 A cluster has a version of its own: the release whose formats and features it uses. Its nodes run that release or the
-next one. A client may be one release older or newer than the manager that it calls. Patch versions do not count.
+next one, so that they understand each other during an upgrade. Stored state and clients have no such limit: a release
+opens the state of all earlier ones, and serves their clients. Patch versions do not count.
 """
 
 import re
@@ -11,7 +12,7 @@ if TYPE_CHECKING:
     from swarm_api.objects_pb2 import Cluster, Node
 
 #: Of the code that runs. The package's metadata are those of the files, which an upgrade replaces under a daemon.
-VERSION = "0.2.0"
+VERSION = "0.3.0"
 #: The version of whatever names none.
 FIRST_VERSION = "0.1.0"
 #: Sent with every call to a manager.
@@ -43,6 +44,8 @@ class Release(NamedTuple):
 
 
 RELEASE = Release.of(VERSION)
+#: The oldest release whose nodes work beside nodes of this one.
+PREVIOUS_RELEASE = Release(0, 2)
 
 
 def cluster_version(cluster: "Cluster | None") -> Release:
@@ -77,12 +80,19 @@ def node_refusal(version: str, cluster: Release) -> str:
     return ""
 
 
+def admission_refusal(version: str, cluster: Release) -> str:
+    """`node_refusal` in a cluster that this release manages, whose state may be of any earlier one."""
+    if cluster <= Release.of(version) < PREVIOUS_RELEASE:
+        return f"Raftswarm {version} is too old to work beside this cluster's managers: install {RELEASE}."
+    return node_refusal(version, max(cluster, PREVIOUS_RELEASE))
+
+
 def client_refusal(version: str, manager_version: str) -> str:
     """Why a client of this version cannot use the manager, as a sentence; empty: it can."""
     client, manager = Release.of(version), Release.of(manager_version)
-    if max(client, manager) <= min(client, manager).next:
+    if client <= manager.next:
         return ""
     return (
-        f"This client ({version}) is too {'old' if client < manager else 'new'} for the manager ({manager_version}), "
-        f"as they may differ by one minor version: install swarm-cli {manager}."
+        f"This client ({version}) is too new for the manager ({manager_version}), which would ignore a part of what it "
+        f"asks for: install swarm-cli {manager}."
     )

@@ -28,7 +28,7 @@ from swarm_api.images_pb2 import NodeImages
 from swarm_api.kinds import name_of
 from swarm_api.naming import shortened
 from swarm_api.objects_pb2 import Config
-from swarm_api.releases import RELEASE
+from swarm_api.releases import Release
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec, ServiceSpec
 from swarm_api.types_pb2 import NODE_STATE_READY
@@ -114,7 +114,7 @@ class Pins:
     def are_supported(self) -> bool:
         """False during an upgrade from a release without pins."""
         with contextlib.suppress(DeniedError):
-            return self._client.connection.cluster_version() >= RELEASE
+            return self._client.connection.cluster_version() >= Release(0, 2)
         return True
 
     @cached_property

@@ -3,6 +3,7 @@
 from swarm_api.control_pb2 import GetAccessRequest, GetAccessResponse
 from swarm_api.kinds import USER
 from swarm_api.objects_pb2 import User
+from swarm_api.releases import cluster_version
 from swarm_api.spec.permissions import ALL, KINDS, VERBS, permission_problems
 from swarm_api.specs_pb2 import Permission
 
@@ -33,6 +34,7 @@ class AccessRpcs(ServicerBase):
         if request.verb:
             answer.refusal = _refusal(allowed, request, answer.user)
             answer.allowed = not answer.refusal
+        answer.cluster_version = str(cluster_version(view.cluster))
         return answer
 
 

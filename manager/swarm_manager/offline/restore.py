@@ -18,7 +18,6 @@ from swarm_api.naming import node_name
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import RestoreRequest, RestoreResponse
 from swarm_api.objects_pb2 import Cluster, Node, Restoration
-from swarm_api.releases import VERSION, cluster_version, node_refusal
 from swarm_api.security import backup_file
 from swarm_api.security.identity import ROLE_MANAGER
 from swarm_api.types_pb2 import NodeState
@@ -96,8 +95,6 @@ def read_backup(path: Path, passphrase: bytes) -> Backup:
         raise StartError(f"{path}: {error}") from error
     if loaded.cluster is None:
         raise StartError(f"{path} holds no cluster: it was taken while the cluster was being made; use another backup")
-    if node_refusal(VERSION, version := cluster_version(loaded.cluster)):
-        raise StartError(f"{path} holds a cluster of version {version}: restore it with raftswarm {version}")
     return Backup(head, loaded, loaded.cluster)
 
 

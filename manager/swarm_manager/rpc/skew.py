@@ -30,7 +30,7 @@ def checking_versions(authenticate: Authenticate, store: Store) -> Authenticate:
         refusal = ""
         if peer.method in _ENTRANCES:
             cluster = releases.cluster_version(store.snapshot.cluster)
-            refusal = releases.node_refusal(version or releases.FIRST_VERSION, cluster)
+            refusal = releases.admission_refusal(version or releases.FIRST_VERSION, cluster)
         elif version and caller.role == USER and peer.method != _GET_INFO:
             refusal = releases.client_refusal(version, releases.VERSION)
         return replace(caller, refused=RefusedError(refusal)) if refusal else caller

@@ -44,7 +44,7 @@ from swarm_api.client.manager_channel import (
     tls_credentials,
 )
 from swarm_api.client.probe import ProbeOutcome, ProbeResult, first_reachable, probe
-from swarm_api.control_pb2 import GetClusterRequest
+from swarm_api.control_pb2 import GetAccessRequest, GetClusterRequest
 from swarm_api.control_pb2_grpc import ControlStub
 from swarm_api.features import feature_refusal, new_feature
 from swarm_api.releases import RELEASE, Release, cluster_version
@@ -56,6 +56,7 @@ _REFUSED_TIMEOUT_S = 2.0  # when nothing listens, wait this long for a manager t
 _PROBE_TIMEOUT_S = 0.5
 _BACKOFF_S = (0.05, 0.4)  # between rounds: first and longest
 _MIN_ATTEMPT_S = 0.4  # a manager without a leader reports that shortly before the deadline
+_VERSION_MAX_AGE_S = 5.0  # how long a client may go on as before an upgrade was finalized
 _KEEPALIVE = keepalive(10, 3)  # a stream must notice that its manager lost power, or is frozen
 
 _Request = TypeVar("_Request", bound=Message)
@@ -128,6 +129,8 @@ class ManagerConnection:
         self._stubs: dict[int, ControlStub] = {}
         self._preferred: int | None = 0 if len(endpoints) == 1 or endpoints[0].is_local else None
         self._first = 0  # to try, when none is preferred
+        self._version: Release | None = None  # the cluster's, as last read
+        self._version_read_at = 0.0
 
     @property
     def endpoint(self) -> Endpoint:
@@ -160,14 +163,28 @@ class ManagerConnection:
 
     def cluster_version(self) -> Release:
         """The release whose formats and features the cluster uses."""
-        return cluster_version(self.call(lambda stub: stub.GetCluster, GetClusterRequest()).cluster)
+        try:
+            self._version = cluster_version(self.call(lambda stub: stub.GetCluster, GetClusterRequest()).cluster)
+        except DeniedError:  # GetAccess needs no permission; a manager of 0.2 leaves the version out
+            said = self.call(lambda stub: stub.GetAccess, GetAccessRequest()).cluster_version
+            self._version = Release.of(said or "0.2")
+        self._version_read_at = time.monotonic()
+        return self._version
+
+    def is_finalized(self) -> bool:
+        """Whether the cluster takes this release's new requests. The answer is remembered, so ask freely."""
+        return self._recent_version(_VERSION_MAX_AGE_S) >= RELEASE
 
     def refuse_new_feature(self, request: Message) -> None:
         """Raise PreconditionError when the request asks for what a manager of the previous release would ignore."""
-        if feature := new_feature(request):
-            with contextlib.suppress(DeniedError):  # then only the manager can tell
-                if (cluster := self.cluster_version()) < RELEASE:
-                    raise PreconditionError(feature_refusal(feature, cluster))
+        if (feature := new_feature(request)) and (cluster := self._recent_version(0)) < RELEASE:
+            raise PreconditionError(feature_refusal(feature, cluster))
+
+    def _recent_version(self, max_age_s: float) -> Release:
+        """The cluster's version. It only rises, so it is not read again once it has reached this release."""
+        if self._version and (self._version >= RELEASE or time.monotonic() - self._version_read_at < max_age_s):
+            return self._version
+        return self.cluster_version()
 
     def _call(
         self,

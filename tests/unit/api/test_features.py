@@ -17,18 +17,13 @@ from swarm_manager.core.state.codec import SCHEMAS
 from swarm_manager.rpc.permissions import read_rules
 
 from tests.unit.core.simulated import service_spec
+from tests.unit.previous_release import sample_features  # noqa: F401 - a fixture
 from tests.unit.served_cluster import ServedCluster, Server
 
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
-HARMLESS = {
-    "DeployStackRequest.external_volumes",  # only for a check
-    "DeployStackRequest.folder",  # only for a warning
-    "LogSelection.network",  # a debug bundle gets the node's log in its place
-    "Mount.bind_create_on_only_node",  # the task is rejected for its missing folder, as on several nodes
-    "RemoveStackRequest.id",  # these two are RemoveRequest's, which it replaced
-    "RemoveStackRequest.request_id",
-}
+#: New fields that a node of the previous release may ignore, each with the reason.
+HARMLESS: set[str] = set()
 
 
 def requests() -> dict[str, set[str]]:
@@ -46,6 +41,7 @@ def test_every_new_field_of_an_old_request_is_accounted_for() -> None:
     assert NEW_FEATURES.keys() <= set().union(*present.values()) - previous
 
 
+@pytest.mark.usefixtures("sample_features")
 def test_features_are_found_in_lists_and_enums() -> None:
     deploy, update = DeployStackRequest(folder="/shop"), UpdateNodeRequest()
     deploy.services.add().task.container.labels["a"] = "b"
@@ -77,13 +73,13 @@ def test_the_version_is_the_packages_and_has_the_latest_schema_to_itself() -> No
 @pytest.mark.parametrize(
     ("version", "node", "client"),
     [
-        ("0.7.9", "old", "old"),
+        ("0.7.9", "old", ""),
         ("0.8.0", "old", ""),
         ("0.9.3", "", ""),
         ("0.10.0rc1", "", ""),
         ("0.11.0", "new", "new"),
         ("1.9.0", "new", "new"),
-        ("unreadable", "old", "old"),
+        ("unreadable", "old", ""),
     ],
 )
 def test_skew(version: str, node: str, client: str) -> None:

@@ -17,13 +17,15 @@ from swarm_api.kinds import STACK
 from swarm_api.releases import RELEASE, VERSION
 from swarm_api.store_pb2 import SnapshotHeader
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import MemberStatus
 
 from tests.unit.cli.conftest import Run
 from tests.unit.manager import stores
+from tests.unit.previous_release import sample_features, set_cluster_version  # noqa: F401 - a fixture
 from tests.unit.served_cluster import ServedCluster
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("sample_features")]
 
 
 @pytest.fixture(autouse=True)
@@ -98,12 +100,36 @@ def test_the_state_keeps_the_previous_format_until_then(cluster: ServedCluster, 
     assert after_deploy("web:1") == (2, 2, 0)
     report(cluster, "n2", is_running=True)
     client.upgrade.finalize()
-    assert after_deploy("web:2") == (3, 3, 2)
+    assert after_deploy("web:2") == (4, 4, 2)
     with pytest.raises(PreconditionError, match="cannot go back"):
         client.upgrade.plan("0.1.0")
 
 
-def test_a_client_two_releases_away_learns_only_the_version(swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_client_sees_finalize_and_then_stops_asking(cluster: ServedCluster, client: Client, swarm: Run) -> None:
+    assert not client.connection.is_finalized()
+    report(cluster, "n2", is_running=True)
+    swarm("cluster", "finalize", "--yes")
+    client.connection.refuse_new_feature(ExecStart(detach=True))
+    cluster.requests.clear()
+    client.connection.refuse_new_feature(ExecStart(detach=True))
+    assert (client.connection.is_finalized(), cluster.requests) == (True, [])
+
+
+@pytest.mark.parametrize("release", [releases.PREVIOUS_RELEASE, RELEASE])
+def test_who_may_not_read_the_cluster_learns_its_version(
+    cluster: ServedCluster, client: Client, release: releases.Release
+) -> None:
+    set_cluster_version(cluster, release)
+    cluster.fails_next.append(StatusError(grpc.StatusCode.PERMISSION_DENIED, "You may not get the cluster."))
+    assert client.connection.is_finalized() == (release == RELEASE)
+
+
+def test_a_client_of_any_earlier_release_is_served(swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(manager_channel, "USER_AGENT", f"raftswarm/{releases.FIRST_VERSION}")
+    assert swarm("node", "ls").code == 0
+
+
+def test_a_client_two_releases_ahead_learns_only_the_version(swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(manager_channel, "USER_AGENT", f"raftswarm/{RELEASE.next}.0")
     assert swarm("node", "ls").code == 0
     monkeypatch.setattr(manager_channel, "USER_AGENT", f"raftswarm/{RELEASE.next.next}.0")
@@ -122,14 +148,15 @@ def test_nodes_that_do_not_fit_are_refused(cluster: ServedCluster, client: Clien
             channel.unary_unary(f"/swarm.v1.{rpc}")(b"")
         return str(raised.value.details()).partition(" too ")[2][:3]
 
-    agents = ("", releases.USER_AGENT, f"raftswarm/{RELEASE.next}.0")
-    assert list(map(refusal, agents)) == ["", "", "new"]
+    agents = ("", f"raftswarm/{releases.PREVIOUS_RELEASE}.0", releases.USER_AGENT, f"raftswarm/{RELEASE.next}.0")
+    assert list(map(refusal, agents)) == ["old", "", "", "new"]
     report(cluster, "n2", is_running=True)
     client.upgrade.finalize()
-    assert list(map(refusal, agents)) == ["old", "", ""]
+    assert list(map(refusal, agents)) == ["old", "old", "", ""]
 
 
 def test_the_plan_takes_followers_first_and_keeps_the_quorum(cluster: ServedCluster, client: Client) -> None:
+    set_cluster_version(cluster)
     cluster.add_node("n3")
     add_manager(cluster, "n3", reachable=True)
     assert [node.description.hostname for node in client.upgrade.plan(f"{RELEASE}.99")] == ["n3", "n1", "n2"]

@@ -201,13 +201,6 @@ def test_a_state_that_only_a_newer_version_knows(settings: Settings, tmp_path: P
     assert nothing_happened(settings)
 
 
-def test_a_release_cannot_be_skipped(settings: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("swarm_manager.offline.restore.VERSION", "9.9.0")
-    with pytest.raises(StartError, match=r"restore it with raftswarm 0\."):
-        restore(settings, request(backup_of(tmp_path, a_state())))
-    assert nothing_happened(settings)
-
-
 def test_a_backup_without_a_cluster(settings: Settings, tmp_path: Path) -> None:
     with pytest.raises(StartError, match="holds no cluster"):
         restore(settings, request(backup_of(tmp_path, Snapshot())))
