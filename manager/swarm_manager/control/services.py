@@ -23,7 +23,8 @@ from swarm_api.spec.field_diff import changed_fields
 from swarm_api.specs_pb2 import ServiceSpec
 
 from swarm_manager.control.permitted import find, require, select
-from swarm_manager.control.resource import ResourceServicer, leaving
+from swarm_manager.control.preparation import PreparingServicer
+from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_updates import (
     paused,
@@ -51,7 +52,7 @@ _COMMANDS = {
 }
 
 
-class ServiceRpcs(ResourceServicer):
+class ServiceRpcs(PreparingServicer):
     """ListServices, GetService, CreateService, UpdateService, RemoveService."""
 
     async def ListServices(self, request: ListRequest) -> ListServicesResponse:
@@ -69,10 +70,19 @@ class ServiceRpcs(ResourceServicer):
 
     async def CreateService(self, request: CreateServiceRequest) -> CreateServiceResponse:
         """Create a service; the planner creates its tasks."""
-        return await self._create(SERVICE, request, CreateServiceResponse, _new_acyclic_service)
+        prepared = await self._prepare(request)
+
+        def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> CreateServiceResponse:
+            require(snapshot, ["create"], SERVICE.noun, request.spec.annotations.name)
+            service = _new_acyclic_service(snapshot, prepared.request.spec)
+            changes.create(service)
+            return CreateServiceResponse(service=service, warnings=prepared.warnings)
+
+        return await write(self._store, request, CreateServiceResponse, decide)
 
     async def UpdateService(self, request: UpdateServiceRequest) -> UpdateServiceResponse:
         """Give a service another spec or an earlier one, or pause, resume or promote its update."""
+        prepared = await self._prepare(request)
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> UpdateServiceResponse:
             service = find(snapshot, SERVICE, request.id)
@@ -92,7 +102,7 @@ class ServiceRpcs(ResourceServicer):
                 if changed.spec == service.spec:
                     return UpdateServiceResponse(service=service)
             else:
-                spec = resolve_spec(snapshot, request.spec, service)
+                spec = resolve_spec(snapshot, prepared.request.spec, service)
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))
             if changed.spec.depends_on != service.spec.depends_on:  # an old cycle does not keep it from being scaled
                 refuse_cycle(snapshot, [changed])
@@ -102,7 +112,7 @@ class ServiceRpcs(ResourceServicer):
                 changed = with_grace(changed, request.stop_grace_period)
             if changed != service:
                 changes.update(changed)
-            return UpdateServiceResponse(service=changed)
+            return UpdateServiceResponse(service=changed, warnings=prepared.warnings)
 
         return await write(self._store, request, UpdateServiceResponse, decide)
 

@@ -35,6 +35,7 @@ from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.data_objects import new_data_object, require_comparison
 from swarm_manager.control.networks import new_network
 from swarm_manager.control.permitted import find, sees, select, visible
+from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.references import members_of, references, refuse_in_use, users_of
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
@@ -52,12 +53,11 @@ from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.transaction import Transaction
 from swarm_manager.errors import AlreadyExistsError, RefusedError
 from swarm_manager.rpc.auth import caller_name
-from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import first_few
 
 
-class StackRpcs(ServicerBase):
+class StackRpcs(PreparingServicer):
     """ListStacks, DeployStack, GetStackHistory, RollbackStack, RemoveStack."""
 
     async def ListStacks(self, request: ListRequest) -> ListStacksResponse:
@@ -71,9 +71,12 @@ class StackRpcs(ServicerBase):
     async def DeployStack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Create what is missing and update what changed; with `dry_run`, only return the changes."""
         check_spec(request)
+        prepared = await self._prepare(request)
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
-            return Deployment(snapshot, changes, request).run()
+            response = Deployment(snapshot, changes, prepared.request).run()
+            response.warnings.extend(prepared.warnings)
+            return response
 
         return await self._deploy(request, decide)
 

@@ -1,0 +1,57 @@
+"""Steps that complete a request before it is decided, with facts that only nodes or registries have.
+
+A decision is a function of a snapshot and cannot wait, so whatever takes time happens here, outside the write's turn.
+The steps edit a copy.  `write` still gets the request as it came: a repetition must have the same fingerprint, whatever
+the nodes answer the second time.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
+
+from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, UpdateServiceRequest
+from swarm_api.specs_pb2 import ServiceSpec
+
+from swarm_manager.control.resource import ResourceServicer
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.store.interface import Store
+
+R = TypeVar("R", DeployStackRequest, CreateServiceRequest, UpdateServiceRequest)
+
+
+@dataclass(slots=True)
+class Prepared(Generic[R]):
+    """A copy of a request, and what the steps have found out for it."""
+
+    request: R
+    warnings: list[str] = field(default_factory=list)  # for the reply
+
+    @property
+    def specs(self) -> Sequence[ServiceSpec]:
+        """The specs of the services in the request."""
+        if isinstance(self.request, DeployStackRequest):
+            return self.request.services
+        return [self.request.spec] if self.request.HasField("spec") else []
+
+
+#: Edits the request or adds findings; raises ManagerError to refuse.  Neither the specs nor the caller's permission
+#: for their names have been checked yet, and the decision may see a later state.
+Step = Callable[[View, Prepared[Any]], Awaitable[None]]
+
+
+class PreparingServicer(ResourceServicer):
+    """A servicer whose requests carry the specs of services."""
+
+    def __init__(self, store: Store, steps: Sequence[Step] = ()) -> None:
+        super().__init__(store)
+        self._steps = steps
+
+    async def _prepare(self, request: R) -> Prepared[R]:
+        """Run the steps in order, unless the request has been committed before and only needs its first reply."""
+        prepared = Prepared(copy_of(request))
+        is_dry_run = isinstance(request, DeployStackRequest) and request.dry_run
+        if is_dry_run or self._store.snapshot.requests.get(request.request_id) is None:
+            for step in self._steps:
+                await step(self._store.snapshot, prepared)
+        return prepared
