@@ -15,7 +15,7 @@ from swarm_api.compose.convert_networks import used_networks
 from swarm_api.compose.convert_service import device_of, environment, labels_of, long_ports
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, names_of
-from swarm_api.compose.paths import absolute, additional_context, build_context
+from swarm_api.compose.paths import additional_context, build_context
 from swarm_api.compose.reader import Octal
 from swarm_api.compose.section import Section, Warnings, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies, named_volumes
@@ -85,7 +85,7 @@ def _escaped(value: Any) -> Any:
 def _definition(project: Project, definition: dict[str, Any]) -> dict[str, Any]:
     """A network, a volume, a secret or a config."""
     if "file" in definition:
-        definition["file"] = absolute(project.folder, definition["file"])
+        definition["file"] = project.absolute(definition["file"])
     if "labels" in definition:
         definition["labels"] = texts_by_key(definition["labels"])
     if definition.get("external"):
@@ -121,7 +121,7 @@ def _service(project: Project, section: Section, service: Mapping[str, Any]) -> 
 
 def _build(project: Project, written: Any) -> dict[str, Any]:
     build: dict[str, Any] = {"context": written} if isinstance(written, str) else dict(written)
-    build["context"] = build_context(project.folder, str(build.get("context", ".")))
+    build["context"] = build_context(project.folder, str(build.get("context", ".")), project.files)
     if "dockerfile_inline" not in build:
         build.setdefault("dockerfile", "Dockerfile")
     if "args" in build:
@@ -130,7 +130,9 @@ def _build(project: Project, written: Any) -> dict[str, Any]:
         build["labels"] = texts_by_key(build["labels"])
     if "additional_contexts" in build:
         contexts = texts_by_key(build["additional_contexts"])
-        build["additional_contexts"] = {name: additional_context(project.folder, one) for name, one in contexts.items()}
+        build["additional_contexts"] = {
+            name: additional_context(project.folder, one, project.files) for name, one in contexts.items()
+        }
     return _with_forms(build, secrets=_references, extra_hosts=_hosts, shm_size=_size, ssh=ssh_agents)
 
 
@@ -144,7 +146,7 @@ def _volume(project: Project, section: Section, volume: Volume) -> dict[str, Any
         if folder := folder_of(project, Section(found, volume.position, section.warnings)):
             found[FOLDER_KEY] = str(folder)
         if not found.get("source", "").startswith("/"):
-            found["source"] = absolute(project.folder, found.get("source", ""))
+            found["source"] = project.absolute(found.get("source", ""))
     if found.get("bind", {}).get("create_host_path") is True:
         found["bind"] = {key: value for key, value in found["bind"].items() if key != "create_host_path"}
     return found
@@ -204,7 +206,7 @@ def _requests(value: Any) -> list[dict[str, Any]]:
 
 def _develop(project: Project, value: dict[str, Any]) -> dict[str, Any]:
     forms: dict[str, Callable[[Any], Any]] = {"ignore": texts, "include": texts, "exec": lambda hook: _hooks([hook])[0]}
-    rules = [_with_forms(rule, path=partial(absolute, project.folder), **forms) for rule in value.get("watch") or ()]
+    rules = [_with_forms(rule, path=project.absolute, **forms) for rule in value.get("watch") or ()]
     return value | {"watch": rules}
 
 

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.names import Names
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.host_paths import is_below
@@ -34,6 +35,7 @@ class CarriedFiles:
 
     names: Names
     configs: dict[Path, ConfigSpec] = field(default_factory=dict)
+    files: FileSource = DISK
 
     def carry(self, source: Path, target: str, project: Path, mounted: Iterable[str]) -> list[ConfigReference] | None:
         """The references by which a container sees a file or a folder at `target`; None when it cannot be carried.
@@ -46,21 +48,22 @@ class CarriedFiles:
         def is_shown(path: Path) -> bool:
             return not any(is_below(_place(path, source, target), one) for one in inner)
 
-        shown = [source] if source.is_file() else _small_folder(source, is_shown)
+        shown = [source] if self.files.is_file(source) else _small_folder(source, is_shown, self.files)
         if shown is None:
             return None
         size_bytes = sum(len(spec.data) for spec in self.configs.values())
-        size_bytes += sum(path.stat().st_size for path in shown if path not in self.configs)
+        size_bytes += sum(self.files.size(path) for path in shown if path not in self.configs)
         if size_bytes > MAX_SIZE_BYTES:
             return None
         return [self._reference(path, _place(path, source, target), project) for path in shown]
 
     def _reference(self, path: Path, target: str, project: Path) -> ConfigReference:
         if path not in self.configs:
-            spec = self.configs[path] = ConfigSpec(data=path.read_bytes() or b"\n")  # 0.1 refuses an empty config
+            data = self.files.read(path, MAX_SIZE_BYTES) or b"\n"  # 0.1 refuses an empty config
+            spec = self.configs[path] = ConfigSpec(data=data)
             spec.annotations.name = self._unique_name(path, project)
             spec.annotations.labels[STACK_LABEL] = self.names.stack
-        mode = path.stat().st_mode & 0o777
+        mode = self.files.mode(path)
         return ConfigReference(
             config_name=self.configs[path].annotations.name, target=FileTarget(name=target, uid="0", gid="0", mode=mode)
         )
@@ -76,22 +79,23 @@ class CarriedFiles:
         return f"{self.names.stack[: 62 - _READABLE - 9]}_{readable}-{digest}"
 
 
-def is_for_data(source: Path) -> bool:
+def is_for_data(source: Path, files: FileSource = DISK) -> bool:
     """Whether a container is to fill this folder: it is missing, or empty."""
-    return not source.exists() or (source.is_dir() and all(one.name in _PLACEHOLDERS for one in source.iterdir()))
+    for _, folders, names in files.walk(source):
+        return all(name in _PLACEHOLDERS for name in (*folders, *names))
+    return not files.exists(source)
 
 
-def _small_folder(folder: Path, is_shown: Callable[[Path], bool]) -> list[Path] | None:
+def _small_folder(folder: Path, is_shown: Callable[[Path], bool], files: FileSource) -> list[Path] | None:
     """The shown files below the folder; None when it has no files, too many, or others than plain files."""
     found: list[Path] = []
     has_entries = False
-    for inner, folders, names in os.walk(folder):
+    for inner, folders, names in files.walk(folder):
         shown = [name for name in folders if is_shown(Path(inner, name))]
         has_entries = has_entries or bool(names) or shown != folders
         folders[:] = shown
-        links = [name for name in folders if Path(inner, name).is_symlink()]  # not walked
-        found += filter(is_shown, (Path(inner, name) for name in (*names, *links)))
-        if len(found) > MAX_FILES or not all(path.is_file() for path in found):
+        found += filter(is_shown, (Path(inner, name) for name in names))
+        if len(found) > MAX_FILES or not all(map(files.is_file, found)):
             return None
     return sorted(found) if has_entries else None
 

@@ -47,7 +47,7 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
     warnings = Warnings(project.document, dict.fromkeys(project.warnings), sentences(project.problems))
     project = _without_wrong_keys(project)
     names = names_of(project, stack)
-    carried = CarriedFiles(names)
+    carried = CarriedFiles(names, files=project.files)
     request = DeployStackRequest(name=stack, source=project.source, prune=prune, dry_run=dry_run)
 
     def add(kind: str, definitions: Mapping[str, Any], make: Callable[[str, Section], Any]) -> None:

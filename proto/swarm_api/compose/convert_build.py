@@ -7,7 +7,7 @@ from typing import Any
 
 from swarm_api.builds_pb2 import BuildOptions
 from swarm_api.compose.load import Project
-from swarm_api.compose.paths import absolute, additional_context, build_context, is_remote
+from swarm_api.compose.paths import additional_context, build_context, is_remote
 from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.variables import filled
 from swarm_api.syntax.quantities import parse_size
@@ -36,7 +36,7 @@ def build_of(project: Project, section: Section, service: str, image: str, *, is
     position = (*section.position, "build")
     build = Section({"context": value} if isinstance(value, str) else value, position, section.warnings)
     written = project.services[str(section.position[-1])]
-    context = build_context(project.folder, str(build.take("context", ".")))
+    context = build_context(project.folder, str(build.take("context", ".")), project.files)
     inline = str(build.take("dockerfile_inline", ""))
     dockerfile = "Dockerfile" if inline else str(build.take("dockerfile") or "Dockerfile")
     made = Build(
@@ -48,7 +48,7 @@ def build_of(project: Project, section: Section, service: str, image: str, *, is
         dockerfile if is_remote(context) else str(Path(context, dockerfile)),
         inline,
         _options(project, build, str(written.get("platform") or "")),
-        {name: absolute(project.folder, path) if path else "" for name, path in pairs(build.take("ssh")).items()},
+        {name: project.absolute(path) if path else "" for name, path in pairs(build.take("ssh")).items()},
         tuple(_local_flags(project, build)),
         dict(_secrets(project, build)),
     )
@@ -80,7 +80,7 @@ def _options(project: Project, build: Section, platform: str) -> BuildOptions:
 
 def _local_flags(project: Project, build: Section) -> Iterator[str]:
     for name, context in texts_by_key(build.take("additional_contexts")).items():
-        yield f"--build-context={name}={additional_context(project.folder, context)}"
+        yield f"--build-context={name}={additional_context(project.folder, context, project.files)}"
     yield from (f"--cache-to={text}" for text in texts(build.take("cache_to")))
     yield from (f"--no-cache-filter={stage}" for stage in texts(build.take("no_cache_filter")))
     if (isolation := build.take("isolation")) is not None:
@@ -101,7 +101,7 @@ def _secrets(project: Project, build: Section) -> Iterator[tuple[str, Path | str
         if "environment" in definition:
             yield identity, project.lookup_at(("secrets", name))(definition["environment"])
         elif "file" in definition:
-            yield identity, Path(absolute(project.folder, definition["file"]))
+            yield identity, Path(project.absolute(definition["file"]))
         else:
             raise wanted.error(f"the secret {name!r} has neither a file nor a variable")
         wanted.finish(dict.fromkeys(("uid", "gid", "mode"), "the Dockerfile sets it, with 'RUN --mount'"))

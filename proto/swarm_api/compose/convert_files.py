@@ -6,10 +6,8 @@ from typing import Any
 from swarm_api import defaults
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
-from swarm_api.compose.paths import with_home
 from swarm_api.compose.section import Section, texts_by_key
 from swarm_api.defaults import SECRETS_FOLDER
-from swarm_api.files.bounded_file import read_bounded
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 from swarm_api.syntax.quantities import parse_mode
 from swarm_api.types_pb2 import ConfigReference, FileTarget, SecretReference
@@ -52,9 +50,9 @@ def _data(project: Project, section: Section, what: str) -> bytes:
     source, value = sources[0], str(section.take(sources[0]))
     data = value.encode()
     if source == "file":
-        path = project.folder / with_home(value)
+        path = project.folder / project.files.with_home(value)
         try:
-            data = read_bounded(path, defaults.MAX_SECRET_SIZE_BYTES)
+            data = project.files.read(path, defaults.MAX_SECRET_SIZE_BYTES)
         except OSError as error:
             reason = f"the file {path} cannot be read ({error.strerror})"
             raise section.error(reason, (*section.position, source)) from error

@@ -7,7 +7,6 @@ from typing import Any
 from swarm_api.compose.carried_files import CarriedFiles, is_for_data
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
-from swarm_api.compose.paths import absolute
 from swarm_api.compose.section import Section, Warnings, texts_by_key
 from swarm_api.compose.volumes import volumes_of
 from swarm_api.naming import STACK_LABEL
@@ -54,6 +53,8 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
             container.configs.extend(_carry(mount, carried, folder, place, mounted, stays=stays))
         if mount.bind_create_source and not is_pinned:
             mount.bind_create_source, mount.bind_create_on_only_node = False, True
+        for path in (mount.source, mount.volume_driver_opts.get("device", "")):
+            section.warnings.attempt(partial(place.parsed, path, project.files.node_path, place.position))
         if mount.target:
             container.mounts.append(mount)
     container.mounts.extend(scratch)
@@ -69,7 +70,7 @@ def _is_pinned(spec: ServiceSpec) -> bool:
 def folder_of(project: Project, volume: Section) -> Path | None:
     """The folder of the project that a bind's path belongs to; None when the path is the nodes'."""
     if written := volume.take(FOLDER_KEY):
-        return Path(str(written))
+        return project.folder / str(written)
     return None if str(volume.get("source", "")).startswith(("/", "~")) else project.folder
 
 
@@ -81,7 +82,8 @@ def _carry(
     What `stays` is written to by a task on a certain node, and is a path of that node.
     """
     source = Path(mount.source)
-    if is_for_data(source):
+    place.warnings.attempt(partial(_require_sent, mount, carried, place))
+    if is_for_data(source, carried.files):
         name = carried.volume_for(source, folder)
         mount.CopyFrom(Mount(type=Mount.TYPE_VOLUME, target=mount.target, source=name, read_only=mount.read_only))
         mount.volume_labels[STACK_LABEL] = carried.names.stack
@@ -106,6 +108,15 @@ def _carry(
     return references or []
 
 
+def _require_sent(mount: Mount, carried: CarriedFiles, place: Section) -> None:
+    """Refuse to put an empty volume in the place of what looks like a file that the user forgot to send."""
+    files, source = carried.files, Path(mount.source)
+    if not files.is_complete and not files.exists(source) and (mount.read_only or "." in source.name):
+        raise place.error(
+            f"{source} is not among the files that were sent; send it, or send '{source}/' if it is a folder for data"
+        )
+
+
 def _name_volume(project: Project, names: Names, mount: Mount, short: str) -> None:
     """The full name, driver and labels of a named volume; nothing for an anonymous one."""
     if not short:
@@ -124,7 +135,7 @@ def driver_options(project: Project, definition: dict[str, Any]) -> dict[str, st
     """The `driver_opts` of a definition; the folder that a local volume binds is relative to the project's."""
     options = texts_by_key(definition.get("driver_opts"))
     if definition.get("driver") == "local" and options.get("o") == "bind" and "device" in options:
-        options["device"] = absolute(project.folder, options["device"])
+        options["device"] = project.absolute(options["device"])
     return options
 
 
@@ -135,7 +146,7 @@ def _mount(project: Project, names: Names, section: Section) -> Mount:
     )
     source = str(section.take("source", ""))
     if mount.type == Mount.TYPE_BIND:
-        mount.source = absolute(project.folder, source)
+        mount.source = project.absolute(source)
     elif mount.type == Mount.TYPE_VOLUME:
         _name_volume(project, names, mount, source)
     else:

@@ -1,7 +1,6 @@
 """A service of a compose file as a ServiceSpec."""
 
 import ipaddress
-import os
 import re
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -19,7 +18,6 @@ from swarm_api.compose.convert_networks import attachments, reachable_ports
 from swarm_api.compose.interpolate import Lookup
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
-from swarm_api.compose.paths import absolute
 from swarm_api.compose.reader import Position
 from swarm_api.compose.section import Section, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies
@@ -90,7 +88,9 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
         lambda: _health(container.healthcheck, section),
         lambda: _isolation(container, section),
         lambda: container.security_opt.extend(
-            section.parse_each("security_opt", partial(parse_security_option, folder=project.folder))
+            section.parse_each(
+                "security_opt", partial(parse_security_option, folder=project.folder, read=project.files.read)
+            )
         ),
         lambda: add_mounts(spec, project, carried, short, section),
         lambda: container.secrets.extend(secret_references(names, section)),
@@ -201,7 +201,7 @@ def environment(project: Project, section: Section) -> dict[str, str | None]:
         entry = Section({"path": item} if isinstance(item, str) else item, position, section.warnings)
         path, is_required, form = entry.take("path", ""), entry.take("required", True), entry.take("format", "")
         entry.finish()
-        if is_required is not False or os.path.exists(absolute(project.folder, path)):  # noqa: PTH110 - never raises
+        if is_required is not False or project.files.exists(project.absolute(path)):
             found.update(_read(project, section, position, path, lookup, found, is_raw=form == "raw"))
     return found | written
 
@@ -224,7 +224,7 @@ def _read(
 
     def read() -> Variables:
         try:
-            return project.env_files.read(Path(absolute(project.folder, path)), lookup, earlier, is_raw=is_raw)
+            return project.env_files.read(Path(project.absolute(path)), lookup, earlier, is_raw=is_raw)
         except ComposeError as error:
             raise section.error(str(error), position, kind=type(error)) from error
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
+from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.merge import merge
 from swarm_api.compose.paths import additional_context, build_context
 from swarm_api.compose.reader import MAX_PARTS, Document, Override, untagged, without_tags
@@ -22,11 +23,11 @@ _Key = tuple[Path, str]
 _MAX_DEPTH = 300
 
 
-def resolve_extends(document: Document, read_other: ReadOther) -> list[str]:
+def resolve_extends(document: Document, read_other: ReadOther, files: FileSource = DISK) -> list[str]:
     """Resolve each `extends` in the document's data.  One that cannot be is removed; returns a sentence for each."""
     services = untagged(document.data.get("services")) or {}
-    resolver = _Resolver(read_other)
-    own = Path(document.path).absolute()
+    resolver = _Resolver(read_other, files)
+    own = files.working_folder() / document.path
     resolver.files[own] = (document, services)
     resolved = {name: resolver.service(own, name, ()) for name in services if _extends(services[name])}
     for name, service in resolved.items():
@@ -40,7 +41,8 @@ def _extends(service: Any) -> Any:
 
 
 class _Resolver:
-    def __init__(self, read_other: ReadOther) -> None:
+    def __init__(self, read_other: ReadOther, source: FileSource) -> None:
+        self._source = source
         self.problems: list[str] = []
         self._read_other = read_other
         self.files: dict[Path, tuple[Document, dict[str, Any]]] = {}
@@ -69,7 +71,7 @@ class _Resolver:
             self.problems += [f"{where}: {problem}" for problem in error.problems]
         else:
             base = self.service(other, base_name, (*trail, (path, name))) or {}
-            merged = merge(rebased(base, other.parent, path.parent), merged, ("services", name))
+            merged = merge(rebased(base, other.parent, path.parent, self._source), merged, ("services", name))
             if included := self.files[other][0].included.get(("services", base_name)):  # for its variables
                 document.included.setdefault(("services", name), included)
         self._parts += _count(merged)
@@ -113,7 +115,7 @@ def _count(value: Any) -> int:
     return 1 + sum(map(_count, inner))
 
 
-def rebased(service: dict[str, Any], inner: Path, outer: Path) -> dict[str, Any]:
+def rebased(service: dict[str, Any], inner: Path, outer: Path, files: FileSource = DISK) -> dict[str, Any]:
     """The service's relative paths, as seen from another folder."""
     if inner == outer:
         return service
@@ -128,23 +130,23 @@ def rebased(service: dict[str, Any], inner: Path, outer: Path) -> dict[str, Any]
     if build := service.get("build"):
         parts = {"context": build} if isinstance(build, str) else build
         context = str(parts.get("context", "."))
-        moved_service["build"] = parts | {"context": build_context(inner, context)}
+        moved_service["build"] = parts | {"context": build_context(inner, context, files)}
         if isinstance(others := without_tags(parts.get("additional_contexts")), (dict, list)):
-            contexts = {name: additional_context(inner, one) for name, one in texts_by_key(others).items()}
+            contexts = {name: additional_context(inner, path, files) for name, path in texts_by_key(others).items()}
             moved_service["build"]["additional_contexts"] = contexts
     for key in ("env_file", "label_file"):
-        if files := service.get(key):
-            listed = files if isinstance(files, list) else [files]
+        if named := service.get(key):
+            listed = named if isinstance(named, list) else [named]
             moved_service[key] = [_moved_env_file(file, inner) for file in listed]
     if isinstance(options := service.get("security_opt"), list):
-        moved_service["security_opt"] = [_moved_profile(option, inner) for option in options]
+        moved_service["security_opt"] = [_moved_profile(option, inner, files) for option in options]
     return moved_service
 
 
-def _moved_profile(option: Any, inner: Path) -> Any:
+def _moved_profile(option: Any, inner: Path, files: FileSource) -> Any:
     """A seccomp profile next to the file that names it wins; compose looks only in the outer folder."""
     name, value = split_option(str(option))
-    is_there = name == "seccomp" and os.path.isfile(inner / value)  # noqa: PTH113 - never raises
+    is_there = name == "seccomp" and files.is_file(inner / value)
     return f"seccomp={inner / value}" if is_there else option
 
 

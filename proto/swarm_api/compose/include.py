@@ -13,6 +13,7 @@ from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.extends import rebased
+from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.merge import merge
 from swarm_api.compose.reader import Document, Override, Reset, untagged, without_tags
 from swarm_api.compose.section import texts
@@ -34,7 +35,9 @@ class Inclusion:
 ReadProject = Callable[[Inclusion], Document]
 
 
-def add_included(document: Document, folder: Path, read: ReadProject, depth: int) -> list[str]:
+def add_included(
+    document: Document, folder: Path, read: ReadProject, depth: int, files: FileSource = DISK
+) -> list[str]:
     """Put what the document includes in the place of its `include`; returns a sentence for each problem."""
     problems: list[str] = []
     brought: dict[tuple[str, str], Any] = {}
@@ -50,7 +53,7 @@ def add_included(document: Document, folder: Path, read: ReadProject, depth: int
         except ComposeError as error:
             problems += [f"{where}: {problem}" for problem in error.problems]
             continue
-        for kind, name, value in _parts(other.data, inclusion.folder, folder):
+        for kind, name, value in _parts(other.data, inclusion.folder, folder, files):
             section = _section(document.data, kind)
             if (kind, name) not in brought:
                 brought[kind, name] = value
@@ -80,12 +83,12 @@ def _inclusion(entry: Any, folder: Path) -> Inclusion:
     return Inclusion(paths, own_folder, tuple(str(folder / path) for path in texts(options.get("env_file"))))
 
 
-def _parts(data: dict[str, Any], inner: Path, outer: Path) -> Iterator[tuple[str, str, Any]]:
+def _parts(data: dict[str, Any], inner: Path, outer: Path, files: FileSource) -> Iterator[tuple[str, str, Any]]:
     """Each object of the included project, with its paths as seen from the including one."""
     for kind in _KINDS:
         for name, value in (data.get(kind) or {}).items():
             if kind == "services" and isinstance(value, dict):
-                yield kind, name, rebased(value, inner, outer)
+                yield kind, name, rebased(value, inner, outer, files)
             elif isinstance(value, dict) and "file" in value:
                 yield kind, name, value | {"file": str(inner / str(value["file"]))}
             else:

@@ -10,9 +10,11 @@ from typing import Any
 
 from swarm_api.compose import DEFAULT_FILES, MAX_PROBLEMS, ComposeError, NoFileError
 from swarm_api.compose.extends import resolve_extends
+from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.include import Inclusion, add_included
 from swarm_api.compose.interpolate import Lookup, Template, interpolate
 from swarm_api.compose.merge import in_mergeable_form, merge
+from swarm_api.compose.paths import absolute
 from swarm_api.compose.reader import Document, OtherFiles, Position, parse, read_file, without_tags
 from swarm_api.compose.validate import (
     Problem,
@@ -50,11 +52,16 @@ class Project:
     problems: list[Problem] = field(default_factory=list)  #: left for `convert` to report
     defined: dict[str, dict[str, Any]] = field(default_factory=dict)  #: all services, whatever their profiles
     env_files: EnvFiles = field(default_factory=EnvFiles, repr=False)
+    files: FileSource = field(default=DISK, repr=False)
 
     @property
     def services(self) -> dict[str, dict[str, Any]]:
         """The services of the active profiles, by their short names."""
         return self.data.get("services") or {}
+
+    def absolute(self, path: object) -> str:
+        """Resolve a path that the file names."""
+        return absolute(self.folder, path, self.files)
 
     def service_of_container(self, name: str) -> str | None:
         """The service with this `container_name`."""
@@ -104,23 +111,23 @@ class Project:
 
 
 def _files_and_variables(
-    paths: Sequence[str], env_files: Sequence[str], environ: Mapping[str, str]
+    paths: Sequence[str], env_files: Sequence[str], environ: Mapping[str, str], files: FileSource
 ) -> tuple[Sequence[str], Lookup]:
     """The named files, or those found from the working folder, whose `.env` goes before the one next to them."""
     named = env_files or [path for path in environ.get("COMPOSE_ENV_FILES", "").split(",") if path]
-    start = _folder_of(paths)
-    variables = layered(environ.get, start, named)
-    paths = paths or find_files(Path(), variables)
-    if not named and _folder_of(paths) != start:
-        variables = layered(variables, _folder_of(paths), ())
+    start = _folder_of(paths, files)
+    variables = layered(environ.get, start, named, files)
+    paths = paths or find_files(Path(), variables, files)
+    if not named and _folder_of(paths, files) != start:
+        variables = layered(variables, _folder_of(paths, files), (), files)
     return paths, variables
 
 
-def _folder_of(paths: Sequence[str]) -> Path:
-    return Path(paths[0]).absolute().parent if paths and paths[0] != "-" else Path.cwd()
+def _folder_of(paths: Sequence[str], files: FileSource) -> Path:
+    return (files.working_folder() / paths[0]).parent if paths else files.working_folder()
 
 
-def find_files(folder: Path, lookup: Lookup) -> list[str]:
+def find_files(folder: Path, lookup: Lookup, files: FileSource = DISK) -> list[str]:
     """The files that COMPOSE_FILE names, or the compose file of the folder or of one around it, with its override file.
 
     NoFileError when there is none.
@@ -128,14 +135,13 @@ def find_files(folder: Path, lookup: Lookup) -> list[str]:
     separator = lookup("COMPOSE_PATH_SEPARATOR") or os.pathsep
     if chosen := list(filter(None, (lookup("COMPOSE_FILE") or "").split(separator))):
         return [path if path == "-" else str(folder / path) for path in chosen]
-    for place in (folder, *folder.absolute().parents):
+    start = files.working_folder() / folder
+    for place in (folder, *start.parents):
         for name in DEFAULT_FILES:
-            if (place / name).is_file():
-                overrides = [str(place / other) for other in _OVERRIDES if (place / other).is_file()]
+            if files.is_file(place / name):
+                overrides = [str(place / other) for other in _OVERRIDES if files.is_file(place / other)]
                 return [str(place / name), *overrides[:1]]
-    raise NoFileError(
-        f"There is no compose file in {folder.absolute()} ({', '.join(DEFAULT_FILES)}); name one with -f FILE."
-    )
+    raise NoFileError(f"There is no compose file in {start} ({', '.join(DEFAULT_FILES)}); name one with -f FILE.")
 
 
 def load(
@@ -145,8 +151,9 @@ def load(
     profiles: Sequence[str] = (),
     env_files: Sequence[str] = (),
     enabled: Sequence[str] = (),
-    environ: Mapping[str, str] = os.environ,
+    environ: Mapping[str, str] | None = None,
     is_for_convert: bool = False,
+    files: FileSource = DISK,
 ) -> Project:
     """The project that these files describe, later ones overriding earlier ones; ComposeError when they are invalid.
 
@@ -154,12 +161,13 @@ def load(
     `name` overrides COMPOSE_PROJECT_NAME, which overrides the files' `name:`, which overrides the folder's name.
     `enabled`: services that count whatever their profiles are.
     `is_for_convert`: leave what is wrong with services to `convert`, which reports it along with all other problems.
+    `files`: where every file is read, and the variables unless `environ` has them.
     """
-    paths, variables = _files_and_variables(paths, env_files, environ)
-    folder = _folder_of(paths)
-    reading = _Reading()
+    paths, variables = _files_and_variables(paths, env_files, files.environ if environ is None else environ, files)
+    folder = _folder_of(paths, files)
+    reading = _Reading(OtherFiles(files))
     unset, malformed = reading.unset, reading.malformed
-    read = [read_file(path) for path in paths]
+    read = [read_file(path, files) for path in paths]
     documents = [document for text, label in read for document in parse(text, label)]
     try:
         project_name = _project_name(name or variables("COMPOSE_PROJECT_NAME"), documents, variables, folder)
@@ -178,7 +186,18 @@ def load(
     defined, warnings = data.get("services") or {}, declare_volumes(merged, data)
     _apply_profiles(data, profiles or re.findall(r"[^,\s]+", lookup("COMPOSE_PROFILES") or ""), enabled)
     source = "\n---\n".join(text for text, _ in read)
-    project = Project(project_name, folder, data, merged, source, lookup, warnings, defined=defined)
+    project = Project(
+        project_name,
+        folder,
+        data,
+        merged,
+        source,
+        lookup,
+        warnings,
+        defined=defined,
+        env_files=EnvFiles(files),
+        files=files,
+    )
     undefined = reference_problems(merged, data, is_whole=reading.is_whole)
     # An image may be missing only because its key was malformed.
     project.problems = malformed + [one for one in undefined if not (malformed and one.key == "image")]
@@ -192,19 +211,19 @@ def load(
 class _Reading:
     """What all files of a project share."""
 
+    others: OtherFiles
     unset: dict[str, None] = field(default_factory=dict)
     malformed: list[Problem] = field(default_factory=list)
-    others: OtherFiles = field(default_factory=OtherFiles)
     is_whole: bool = True  #: no `include` has failed
 
 
 def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading: _Reading, depth: int = 1) -> Document:
     """The documents as one, with their variables, and with what they extend and include."""
-    unset, malformed = reading.unset, reading.malformed
+    unset, malformed, files = reading.unset, reading.malformed, reading.others.files
 
     def read_project(wanted: Inclusion) -> Document:
         parts = [document for path in wanted.paths for document in reading.others.read(path)]
-        own = layered(lookup, wanted.folder, wanted.env_files)
+        own = layered(lookup, wanted.folder, wanted.env_files, files)
         included = _merged(parts, wanted.folder, own, reading, depth + 1)
         included.data, included.lookup = without_tags(included.data), own
         return included
@@ -217,10 +236,10 @@ def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading
         malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault)))
         document.data = in_mergeable_form(document.data)
         malformed.extend(remove_malformed(document, without_tags(document.data), earlier))
-        if failed := add_included(document, folder, read_project, depth):
+        if failed := add_included(document, folder, read_project, depth, files):
             malformed.extend(map(Problem, failed))
             reading.is_whole = False
-        malformed.extend(map(Problem, resolve_extends(document, _reader_of_others(lookup, reading))))
+        malformed.extend(map(Problem, resolve_extends(document, _reader_of_others(lookup, reading), files)))
         if earlier is not None:
             merged.data = merge(earlier, document.data)
             merged.included.update(document.included)

@@ -3,16 +3,17 @@
 import os
 from pathlib import Path
 
+from swarm_api.compose.file_source import DISK, FileSource
 
-def with_home(path: object) -> str:
+
+def with_home(path: object, files: FileSource = DISK) -> str:
     """The path with `~` or `~USER` replaced; as in a shell, that of an unknown user stays."""
-    text = str(path)
-    return text if "\0" in text else os.path.expanduser(text)  # noqa: PTH111 - pathlib raises for an unknown user
+    return files.with_home(str(path))
 
 
-def absolute(folder: Path, path: object) -> str:
+def absolute(folder: Path, path: object, files: FileSource = DISK) -> str:
     """The path without `~` and `..`; links are kept, so that names do not depend on where a folder really is."""
-    return os.path.normpath(folder / with_home(path))
+    return os.path.normpath(folder / with_home(path, files))
 
 
 def is_remote(context: str) -> bool:
@@ -20,11 +21,11 @@ def is_remote(context: str) -> bool:
     return "://" in context or context.startswith(("git@", "github.com/"))
 
 
-def build_context(folder: Path, context: str) -> str:
+def build_context(folder: Path, context: str, files: FileSource = DISK) -> str:
     """The folder or the remote address that a build reads."""
-    return context if is_remote(context) else absolute(folder, context)
+    return context if is_remote(context) else absolute(folder, context, files)
 
 
-def additional_context(folder: Path, context: str) -> str:
+def additional_context(folder: Path, context: str, files: FileSource = DISK) -> str:
     """An entry of `additional_contexts`: a folder, a remote address, `docker-image://NAME` or `service:NAME`."""
-    return context if ":" in context else build_context(folder, context)
+    return context if ":" in context else build_context(folder, context, files)

@@ -5,7 +5,6 @@ reader (go-yaml v3) has dropped most of that, so plain scalars are resolved here
 comes twice is an error, as it is there; so is an alias that contains itself.
 """
 
-import os
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -15,7 +14,7 @@ import yaml
 from yaml.composer import Composer
 
 from swarm_api.compose import ComposeError, TooLargeError
-from swarm_api.files.bounded_file import read_bounded
+from swarm_api.compose.file_source import DISK, FileSource
 
 Position = tuple[str | int, ...]
 
@@ -114,12 +113,12 @@ class Document:
         return next((self.lines[part] for part in parts if part in self.lines), 0)
 
 
-def read_file(path: str) -> tuple[str, str]:
+def read_file(path: str, files: FileSource = DISK) -> tuple[str, str]:
     """(text, the name to call the file by); `-` is standard input.  ComposeError when it cannot be read."""
     if "\0" in path:
         raise ComposeError(f"{path!r} cannot name a compose file: it has a NUL character.")
     try:
-        raw = read_bounded(path, MAX_SIZE_BYTES)
+        raw = files.read(path, MAX_SIZE_BYTES)
     except FileNotFoundError:
         raise ComposeError(f"The compose file {path} does not exist; give the path of one that does.") from None
     except OSError as error:
@@ -155,7 +154,8 @@ def parse(text: str, name: str) -> list[Document]:
 class OtherFiles:
     """Reads what `include` and `extends` name. Files that name each other unfold as aliases do, so it has bounds."""
 
-    def __init__(self) -> None:
+    def __init__(self, files: FileSource = DISK) -> None:
+        self.files = files
         self._reads = self._parts = self._characters = 0
 
     def read(self, path: str) -> list[Document]:
@@ -167,9 +167,9 @@ class OtherFiles:
             )
         if self._parts > 2 * MAX_PARTS or self._characters > MAX_CHARACTERS:
             raise TooLargeError(f"{path}: included and extended files are too large together; split the project.")
-        if "\0" not in path and not os.path.isfile(path):  # noqa: PTH113 - never raises; a pipe would never end
+        if self.files.is_complete and "\0" not in path and not self.files.is_file(path):  # a pipe would never end
             raise ComposeError(f"the file {path} does not exist, or is not a regular file.")
-        text, name = read_file(path)
+        text, name = read_file(path, self.files)
         self._characters += len(text)
         documents = parse(text, name)
         self._parts += sum(len(document.lines) for document in documents)

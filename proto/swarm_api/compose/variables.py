@@ -10,9 +10,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from swarm_api.compose import ComposeError, TooLargeError
+from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.interpolate import Lookup, Template
 from swarm_api.compose.reader import MAX_CHARACTERS
-from swarm_api.files.bounded_file import ENV_FILE_BYTES, read_bounded
+from swarm_api.files.bounded_file import ENV_FILE_BYTES
 
 Variables = Mapping[str, str | None]  # None: a NAME without a value
 
@@ -24,7 +25,8 @@ _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$$", "'
 class EnvFiles:
     """Reads the env files of services: each once, and again where a variable that it uses has another value."""
 
-    def __init__(self) -> None:
+    def __init__(self, files: FileSource = DISK) -> None:
+        self._files = files
         self._read: dict[tuple[Path, bool], tuple[dict[str, object], Variables]] = {}  # with the variables it used
         self._repeated_bytes = 0
 
@@ -34,7 +36,7 @@ class EnvFiles:
             used, found = self._read[path, is_raw]
             if all(values == (lookup(name), earlier.get(name)) for name, values in used.items()):
                 return found
-            self._repeated_bytes += path.stat().st_size
+            self._repeated_bytes += self._files.size(path)
             if self._repeated_bytes > MAX_CHARACTERS:
                 raise TooLargeError(f"The env file {path} is read with other variables too often; make it smaller.")
         used = {}
@@ -43,14 +45,16 @@ class EnvFiles:
             used[name] = (lookup(name), earlier.get(name))
             return lookup(name)
 
-        self._read[path, is_raw] = used, read_env_file(path, noted, earlier, is_raw=is_raw)
+        self._read[path, is_raw] = used, read_env_file(path, noted, earlier, is_raw=is_raw, files=self._files)
         return self._read[path, is_raw][1]
 
 
-def read_env_file(path: Path, lookup: Lookup, earlier: Variables = _NONE, *, is_raw: bool = False) -> Variables:
+def read_env_file(
+    path: Path, lookup: Lookup, earlier: Variables = _NONE, *, is_raw: bool = False, files: FileSource = DISK
+) -> Variables:
     """The variables of an env file, as `parse_env` gives them.  ComposeError when it cannot be read."""
     try:
-        text = read_bounded(path, ENV_FILE_BYTES).decode("utf-8-sig")
+        text = files.read(path, ENV_FILE_BYTES).decode("utf-8-sig")
     except FileNotFoundError:
         raise ComposeError(f"The env file {path} does not exist.") from None
     except OSError as error:
@@ -163,13 +167,13 @@ def with_fallback(outer: Lookup, variables: Variables) -> Lookup:
     return lookup
 
 
-def layered(outer: Lookup, folder: Path, env_files: Sequence[str]) -> Lookup:
+def layered(outer: Lookup, folder: Path, env_files: Sequence[str], files: FileSource = DISK) -> Lookup:
     """How a project finds a variable: by `outer`, then in the given env files, or else in the folder's `.env`.
 
     `outer` is the shell, or the project that includes this one.
     """
     found: dict[str, str | None] = {}
     for path in [Path(name) for name in env_files] or [folder / ".env"]:
-        if env_files or path.is_file():
-            found.update(read_env_file(path, outer, found))
+        if env_files or files.is_file(path):
+            found.update(read_env_file(path, outer, found, files=files))
     return with_fallback(outer, found)

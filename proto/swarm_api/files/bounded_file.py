@@ -14,6 +14,11 @@ def read_bounded(path: str | Path, limit_bytes: int) -> bytes:
     else:
         with Path(path).open("rb") as file:
             data = file.read(limit_bytes + 1)
+    return within_limit(data, limit_bytes)
+
+
+def within_limit(data: bytes, limit_bytes: int) -> bytes:
+    """Return a file's content, or raise OSError when it is too large."""
     if len(data) > limit_bytes:
         raise OSError(errno.EFBIG, f"it is larger than the allowed {limit_bytes // 1024} KiB")
     return data

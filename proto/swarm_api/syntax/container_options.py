@@ -2,6 +2,7 @@
 
 import csv
 import json
+from collections.abc import Callable
 from pathlib import Path
 
 from swarm_api.files.bounded_file import read_bounded
@@ -26,13 +27,13 @@ def parse_device(text: str) -> Device:
     return Device(host_path=host, container_path=target or host, permissions=permissions or "rwm")
 
 
-def parse_security_option(text: str, folder: Path = Path()) -> str:
+def parse_security_option(text: str, folder: Path = Path(), read: Callable[[Path, int], bytes] = read_bounded) -> str:
     """The option as the engine takes it: `seccomp=FILE` with the file's JSON. A relative path begins in `folder`."""
     name, value = split_option(text)
     if name != "seccomp" or value in ("unconfined", *ENGINE_PROFILES) or value.startswith("{"):
         return text
     try:
-        profile = json.loads(read_bounded(folder / value, _MAX_PROFILE_BYTES))
+        profile = json.loads(read(folder / value, _MAX_PROFILE_BYTES))
     except OSError as error:
         raise ValueError(f"The seccomp profile {folder / value} cannot be read: {error.strerror}.") from error
     except (ValueError, RecursionError) as error:

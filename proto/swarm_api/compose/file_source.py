@@ -1,0 +1,195 @@
+"""Where a project's files come from: the disk, or a request.
+
+No other module of this package asks the operating system for a file, a variable, the home or the working folder.  So a
+manager can load a user's file from `MemoryFiles`, and nothing in that file reaches the manager's own.
+"""
+
+import errno
+import os
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+from swarm_api.compose import ComposeError
+from swarm_api.files.bounded_file import read_bounded, within_limit
+
+#: A folder, and the names of the folders and of the other entries in it.
+Listing = tuple[str, list[str], list[str]]
+
+
+class FileSource(Protocol):
+    """The files and variables that a compose file can name.  The `is_` questions never raise."""
+
+    #: Whether a file that is not here does not exist; otherwise the user may only have forgotten to send it.
+    is_complete: bool
+    environ: Mapping[str, str]
+
+    def working_folder(self) -> Path:
+        """Return the absolute folder in which relative paths begin."""
+
+    def with_home(self, path: str) -> str:
+        """Replace a leading `~`."""
+
+    def node_path(self, path: str) -> str:
+        """Return an absolute path for use on a node.  Raises ValueError when its real place is not known."""
+
+    def read(self, path: str | Path, limit_bytes: int) -> bytes:
+        """Return a file's content.  Raises OSError when it is missing, unreadable or too large."""
+
+    def exists(self, path: str | Path) -> bool:
+        """Say whether the path names anything."""
+
+    def is_file(self, path: str | Path) -> bool:
+        """Say whether the path names a regular file."""
+
+    def size(self, path: Path) -> int:
+        """Return the size of an existing file, in bytes."""
+
+    def mode(self, path: Path) -> int:
+        """Return the permission bits of an existing file."""
+
+    def walk(self, folder: Path) -> Iterator[Listing]:
+        """List a folder and those below it, as `os.walk` does, except that a link does not count as a folder."""
+
+
+class DiskFiles(FileSource):
+    """The files and the environment of this process; `-` is its standard input."""
+
+    is_complete = True
+    environ = os.environ
+
+    def working_folder(self) -> Path:
+        return Path.cwd()
+
+    def with_home(self, path: str) -> str:
+        return path if "\0" in path else os.path.expanduser(path)  # noqa: PTH111 - pathlib raises for an unknown user
+
+    def node_path(self, path: str) -> str:
+        return path
+
+    def read(self, path: str | Path, limit_bytes: int) -> bytes:
+        return read_bounded(path, limit_bytes)
+
+    def exists(self, path: str | Path) -> bool:
+        return os.path.exists(path)  # noqa: PTH110 - never raises
+
+    def is_file(self, path: str | Path) -> bool:
+        return os.path.isfile(path)  # noqa: PTH113 - never raises
+
+    def size(self, path: Path) -> int:
+        return path.stat().st_size
+
+    def mode(self, path: Path) -> int:
+        return path.stat().st_mode & 0o777
+
+    def walk(self, folder: Path) -> Iterator[Listing]:
+        for inner, folders, names in os.walk(folder):
+            links = {name for name in folders if Path(inner, name).is_symlink()}
+            folders[:] = [name for name in folders if name not in links]
+            yield inner, folders, [*names, *links]
+
+
+DISK: FileSource = DiskFiles()
+
+#: Stands for each folder of the sender's whose name is not known.
+_UNKNOWN = "/\N{MIDDLE DOT}"
+#: The project lies this deep, so that `../../data` stays apart from `../data` and from `/data`.
+_DEPTH = 16
+_UNKNOWN_FOLDERS = re.compile(f"(?:{_UNKNOWN})+(/~)?")
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryFile:
+    """A file's content and permission bits."""
+
+    data: bytes
+    mode: int = 0o644
+
+
+class MemoryFiles(FileSource):
+    """Files by their paths as a compose file writes them; a path that ends with `/` is an empty folder.
+
+    The variables HOME and PWD say where `~` and the project are.  Without them, files can still be read from there, but
+    such a path cannot be mounted from a node.
+    """
+
+    is_complete = False
+
+    def __init__(self, files: Mapping[str, MemoryFile], environ: Mapping[str, str] | None = None) -> None:
+        self.environ = environ or {}
+        self._folder = self._place("PWD", _UNKNOWN * _DEPTH)
+        self._home = self._place("HOME", f"{_UNKNOWN}/~")
+        self._files: dict[Path, MemoryFile] = {}
+        self._folders: dict[Path, set[str]] = {self._folder: set()}
+        for name, file in files.items():
+            self._add(name, file)
+
+    def _place(self, variable: str, unknown: str) -> Path:
+        value = self.environ.get(variable, "")
+        return Path(os.path.normpath(value) if value.startswith("/") else unknown)
+
+    def _add(self, name: str, file: MemoryFile) -> None:
+        path, is_folder = self._absolute(self.with_home(name)), name.endswith("/")
+        if any(place in self._files for place in (path, *path.parents)) or (path in self._folders and not is_folder):
+            raise ComposeError(f"The path {name!r} is given twice, or as both a file and a folder; send it once.")
+        if is_folder:
+            self._folders.setdefault(path, set())
+        else:
+            self._files[path] = file
+        for inner, outer in zip((path, *path.parents), path.parents, strict=False):
+            self._folders.setdefault(outer, set()).add(inner.name)
+
+    def _absolute(self, path: str | Path) -> Path:
+        return Path(os.path.normpath(self._folder / path))
+
+    def as_written(self, message: str) -> str:
+        """Rewrite the paths in a message as the sender knows them: beginning with `.`, `..` or `~`."""
+
+        def start(match: re.Match[str]) -> str:
+            return "~" if match[1] else "/".join([".."] * (_DEPTH - match[0].count(_UNKNOWN))) or "."
+
+        return _UNKNOWN_FOLDERS.sub(start, message)
+
+    def working_folder(self) -> Path:
+        return self._folder
+
+    def with_home(self, path: str) -> str:
+        if path.partition("/")[0] == "~":
+            return f"{self._home}{path[1:]}"
+        return f"{_UNKNOWN}/{path}" if path.startswith("~") else path
+
+    def node_path(self, path: str) -> str:
+        if path.startswith(_UNKNOWN):
+            raise ValueError(
+                f"{path} would be mounted from the node, but the manager does not know your folders; "
+                "write an absolute path"
+            )
+        return path
+
+    def read(self, path: str | Path, limit_bytes: int) -> bytes:
+        if not self.is_file(path):
+            raise OSError(errno.ENODATA, "it is not among the files that were sent")
+        return within_limit(self._files[self._absolute(path)].data, limit_bytes)
+
+    def exists(self, path: str | Path) -> bool:
+        return self.is_file(path) or self._absolute(path) in self._folders
+
+    def is_file(self, path: str | Path) -> bool:
+        return self._absolute(path) in self._files
+
+    def size(self, path: Path) -> int:
+        return len(self._files[self._absolute(path)].data)
+
+    def mode(self, path: Path) -> int:
+        return self._files[self._absolute(path)].mode
+
+    def walk(self, folder: Path) -> Iterator[Listing]:
+        if (entries := self._folders.get(self._absolute(folder))) is None:
+            return
+        names = {name for name in entries if self.is_file(folder / name)}
+        folders = sorted(entries - names)
+        yield str(folder), folders, sorted(names)
+        for name in folders:
+            yield from self.walk(folder / name)
