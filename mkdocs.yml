@@ -9,64 +9,46 @@ theme:
   features: [navigation.tabs, navigation.footer, content.code.copy]
 markdown_extensions: [pymdownx.superfences, toc: {permalink: true}]
 validation: {omitted_files: warn, unrecognized_links: warn, anchors: warn}
-not_in_nav: decisions/0*
 nav:
   - Start:
       - index.md
-      - install.md
-      - tutorial.md
-      - coming-from/compose.md
-      - coming-from/swarm.md
-      - coming-from/kubernetes.md
-      - faq.md
-      - limits.md
+      - start/install.md
+      - start/tutorial.md
+      - start/machines.md
+      - start/coming-from.md
+      - start/troubleshooting.md
+      - start/limits.md
   - Use:
-      - command-line.md
-      - compose.md
-      - services/stacks.md
-      - services/images.md
-      - services/building.md
-      - services/registries.md
-      - services/volumes.md
-      - secrets.md
-      - container-options.md
-      - services/placing.md
-      - services/updates.md
-      - services/healing.md
-      - services/moving.md
-      - services/jobs.md
-      - services/networks.md
-      - services/names.md
-      - networking.md
-      - services/logs.md
-      - services/containers.md
+      - use/compose.md
+      - use/stacks.md
+      - use/images.md
+      - use/volumes.md
+      - use/secrets.md
+      - use/placement.md
+      - use/updates.md
+      - use/jobs.md
+      - use/networks.md
+      - use/containers.md
+      - use/container-options.md
   - Operate:
-      - operating/README.md
-      - operating/machines.md
-      - operating/doctor.md
-      - services/nodes.md
-      - operating/membership.md
+      - operate/nodes.md
+      - operate/managers.md
       - upgrading.md
-      - operating/disaster.md
-      - operating/events.md
-      - operating/metrics.md
-      - operating/node-networks.md
-      - operating/clocks.md
-      - engines.md
+      - operate/backup.md
+      - operate/monitoring.md
+      - operate/node-network.md
+      - operate/certificates.md
   - Secure:
-      - security.md
-      - operating/users.md
-      - operating/policies.md
-      - operating/audit.md
-      - operating/certificates.md
-      - operating/encryption.md
-      - operating/network-encryption.md
-      - operating/firewall.md
-  - Understand:
+      - secure/model.md
+      - secure/users.md
+      - secure/policies.md
+      - secure/audit.md
+  - Reference:
+      - reference/command-line.md
+      - reference/performance.md
+      - reference/glossary.md
+  - Internals:
       - architecture.md
-      - raft.md
-      - proofs.md
-      - performance.md
-      - performance-raft.md
-      - nomenclature.md
-      - decisions/index.md
+      - internals/raft.md
+      - internals/testing.md
+      - internals/design.md

@@ -1,4 +1,4 @@
-"""What people install, built by `scripts/package`: docs/install.md says how each is used.
+"""What people install, built by `scripts/package`: docs/start/install.md says how each is used.
 
 environment.py   the wheel, and a virtual environment with it for any processor
 deb.py           the Debian package; its scripts are in debian/

@@ -13,7 +13,7 @@ from testbed.layout import CHECKOUT
 from testbed.process import run
 
 _DESCRIPTION = """\
-Builds what people install (docs/install.md), and prints the files' names. It needs no Docker and no emulator.
+Builds what people install (docs/start/install.md), and prints the files' names. It needs no Docker and no emulator.
 
   wheel   for pip
   deb     one package for Debian 12, Debian 13 and Ubuntu 24.04, with all Python packages in it

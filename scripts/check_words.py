@@ -1,4 +1,4 @@
-"""Check that the project's files use the terms of docs/nomenclature.md.
+"""Check that the project's files use the terms of docs/reference/glossary.md.
 
 Prints each word that its table "Words to avoid" lists, with its place and what to write instead.
 """
@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-GLOSSARY = "docs/nomenclature.md"
+GLOSSARY = "docs/reference/glossary.md"
 HEADING = "## Words to avoid"
 CHECKED = ("*.py", "*.proto", "*.md", "*.toml", "scripts/*")
 EXEMPT = (GLOSSARY, "*_pb2*")

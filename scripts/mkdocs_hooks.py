@@ -14,12 +14,9 @@ _LINK = re.compile(r"\[([^\]]+)\]\(([^):#\s]+)[^):\s]*\)")
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Add the README, and a list of the decisions."""
+    """Add the README."""
     readme = re.sub(r"\]\((?!#)", "](../", (ROOT / "README.md").read_text()).replace("](../docs/", "](")
     files.append(File.generated(config, "index.md", content=readme))
-    decisions = sorted((DOCS / "decisions").glob("*.md"))
-    titles = (f"* [{page.read_text().splitlines()[0].lstrip('# ')}]({page.name})" for page in decisions)
-    files.append(File.generated(config, "decisions/index.md", content="\n".join(["# Decisions\n", *titles])))
     return files
 
 
@@ -30,6 +27,6 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
         target = Path(os.path.normpath((DOCS / page.file.src_uri).parent / link[2]))
         if not target.is_relative_to(DOCS):
             return f"{link[1]} (`{target.relative_to(ROOT)}`)"
-        return f"[{link[1]}]({Path(link[2], 'index.md')})" if target.is_dir() else link[0]
+        return link[0]
 
     return _LINK.sub(on_site, markdown)

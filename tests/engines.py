@@ -1,4 +1,4 @@
-"""Docker's versions for tests that run on several: see docs/engines.md."""
+"""Docker's versions for tests that run on several: see docs/start/limits.md."""
 
 from __future__ import annotations
 

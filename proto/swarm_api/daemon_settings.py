@@ -5,7 +5,7 @@
     run_dir = "/run/raftswarm"
     log_level = "info"                  # debug, info, warning, error
     log_format = "auto"                 # json, console; auto: console on a terminal
-    metrics_token_file = ""             # has the token that readers of metrics must have; see docs/operating/metrics.md
+    metrics_token_file = ""             # the token that readers of metrics must have; see docs/operate/monitoring.md
     [manager]                           # of swarm-manager alone
     listen_address = "0.0.0.0:2377"
     metrics_address = ""                # HOST:PORT where Prometheus reads the manager's metrics; empty: nowhere
@@ -13,7 +13,7 @@
     [worker]                            # of swarm-worker alone
     docker_host = "unix:///var/run/docker.sock"
     metrics_address = ""                # the same for the worker's metrics, at another port
-    transfer_rate = "0"                 # this and the following: see docs/services/images.md
+    transfer_rate = "0"                 # this and the following: see docs/use/images.md
     unused_images_age = "7d"
     unused_images_size = "10g"
     image_names_from = "nodes"

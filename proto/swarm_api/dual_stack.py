@@ -1,7 +1,7 @@
 """IPv6 addresses in a network that has both IP versions.
 
 The managers allocate IPv4 addresses only.  What has the fifth address of the IPv4 subnet also has the fifth of the IPv6
-subnet, so both are assigned, moved and freed together (docs/decisions/0035).
+subnet, so both are assigned, moved and freed together (docs/internals/design.md#ipv6-addresses).
 """
 
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network

@@ -1,4 +1,4 @@
-"""The addresses of nodes in the tunnels of encrypted networks (docs/decisions/0029).
+"""The addresses of nodes in the tunnels of encrypted networks (docs/internals/design.md#overlay-encryption).
 
 A node's tunnel address is its gateway in the network with the first four bits set: 10.128.1.4 gives 250.128.1.4.  It is
 unique because the managers give no two networks subnets whose `tunnel_subnet` overlap.

@@ -1,4 +1,4 @@
-"""Raftswarm on fresh machines, by the commands that docs/install.md prints."""
+"""Raftswarm on fresh machines, by the commands that docs/start/install.md prints."""
 
 import json
 import re
@@ -14,7 +14,7 @@ from testbed.machine import Machine
 from testbed.swarm import Swarm
 
 
-def documented(heading: str, page: str = "docs/install.md") -> str:
+def documented(heading: str, page: str = "docs/start/install.md") -> str:
     """The first block of commands below a heading."""
     found = re.search(rf"(?ms)^#+ {heading}\n.*?^```\n(.*?)^```", (CHECKOUT / page).read_text())
     assert found, heading

@@ -17,7 +17,7 @@ from testbed.layout import CHECKOUT
 from testbed.machine import Machine
 from testbed.process import run
 
-_PAGE = CHECKOUT / "docs" / "operating" / "machines.md"
+_PAGE = CHECKOUT / "docs/start/machines.md"
 #: Kills the processes of sshd through which the script was started; the listener is a child of init.
 HANG_UP = """
 pid=$$

@@ -1,7 +1,6 @@
 """`doctor` finds what is really wrong, its remedies repair it, and `init` and `join` refuse with its sentences."""
 
 import re
-from pathlib import Path
 
 import pytest
 from swarm_api.doctor_pb2 import Check
@@ -11,10 +10,11 @@ from testbed.cluster import Testbed
 from testbed.host import Host
 from testbed.process import wait_until
 from testbed.swarm import Swarm
+from tests import manual
 from tests.e2e.checkup import IMAGE, doctor, failures, refusal, serve, sh, wait_for_port, wait_for_traffic
 from tests.nemesis.managers import CLOCK
 
-PAGE = Path(__file__).parents[2] / "docs" / "operating" / "doctor.md"
+PAGE = manual.read("start/troubleshooting.md#check-machines")
 CLOSED = """
 nft add table inet mine
 nft add chain inet mine in '{ type filter hook input priority 0; policy drop; }'
@@ -46,12 +46,11 @@ def token(swarm: Swarm) -> str:
 
 
 def test_the_documented_commands_pass_every_check(hosts: list[Host], token: str) -> None:
-    page = PAGE.read_text()
-    lines = re.findall(r"^swarm-cli doctor.*", page, re.MULTILINE)
+    lines = re.findall(r"^swarm-cli doctor.*", PAGE, re.MULTILINE)
     everyone, one, joiner = (sh(hosts[2 if "--before" in line else 0], f"TOKEN={token}; {line}") for line in lines)
     subjects = [name for name in choices(Check.Subject) if name != "unspecified"]
     assert list(dict.fromkeys(re.findall(r"^  (\w+) ", one, re.MULTILINE))) == subjects
-    assert re.findall(r"^\| `(\w+)`", page, re.MULTILINE) == subjects
+    assert re.findall(r"^\| `(\w+)`", PAGE, re.MULTILINE) == subjects
     assert "2377/tcp and 4790/udp arrive from n2" in everyone and "from n2" not in one
     assert "2377/tcp, 2378/tcp and 4790/udp arrive from the manager" in joiner
 

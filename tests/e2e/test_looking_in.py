@@ -10,9 +10,9 @@ import pytest
 from testbed.cluster import Testbed
 from testbed.images.catalogue import TEST_IMAGES
 from testbed.swarm import Swarm
+from tests import manual
 from tests.e2e.terminal import on_terminal
 
-DOCS = Path(__file__).parents[2] / "docs"
 IMAGE = "busybox:local"
 SERVE = "trap : HUP; mkdir -p /srv /var/log; touch /var/log/app.log; while :; do echo tick; sleep 0.5; done"
 SHOP = f"""
@@ -56,11 +56,11 @@ def folder(swarm: Swarm, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def commands(*pages: str) -> list[str]:
-    blocks = (block for page in pages for block in (DOCS / page).read_text().split("```")[1::2])
+    blocks = (block for page in pages for block in manual.read(page).split("```")[1::2])
     return [line.partition("  #")[0].strip() for block in blocks for line in block.splitlines() if "swarm-cli " in line]
 
 
-@pytest.mark.parametrize("line", commands("services/containers.md", "services/logs.md", "operating/events.md"))
+@pytest.mark.parametrize("line", commands("use/containers.md", "operate/monitoring.md#events"))
 def test_a_documented_command_runs(swarm: Swarm, folder: Path, line: str) -> None:
     place = folder / "site" if line.startswith("swarm-cli logs") else folder
     shown, keys = next((end for one, end in ENDLESS.items() if re.fullmatch(f"swarm-cli ({one})", line)), ("", ""))

@@ -15,11 +15,12 @@ from testbed.host import Host
 from testbed.images.catalogue import PROMETHEUS_IMAGE, load
 from testbed.layout import CHECKOUT
 from testbed.swarm import Swarm
+from tests import manual
 
 EXAMPLE = CHECKOUT / "examples" / "monitoring"
 CONFIG = "/etc/prometheus/prometheus.yml"
-PAGE = CHECKOUT / "docs" / "operating" / "metrics.md"
-SETTINGS, MAKE_TOKEN, READ_METRICS = PAGE.read_text().split("```\n")[1::2]
+PAGE = manual.read("operate/monitoring.md#metrics")
+SETTINGS, MAKE_TOKEN, READ_METRICS = PAGE.split("```\n")[1::2]
 TOKEN = "0123456789abcdef"
 PREPARE = "mkdir -p /etc/raftswarm && cat > /etc/raftswarm/raftswarm.toml && echo $0 > /etc/raftswarm/metrics-token"
 #: Only after failures, or without the traffic that a test would have to wait for.

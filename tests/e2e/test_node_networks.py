@@ -1,4 +1,4 @@
-"""Clusters on the kinds of network that docs/operating/node-networks.md describes, formed by its commands."""
+"""Clusters on the kinds of network that docs/operate/node-network.md describes, formed by its commands."""
 
 import re
 from pathlib import Path
@@ -13,7 +13,7 @@ from tests.e2e.checkup import IMAGE, doctor, failures, join_line, refusal, serve
 
 pytestmark = pytest.mark.soak
 
-PAGE = Path(__file__).parents[2] / "docs" / "operating" / "node-networks.md"
+PAGE = Path(__file__).parents[2] / "docs/operate/node-network.md"
 
 
 @pytest.fixture

@@ -1,11 +1,10 @@
-"""`network trace` names the stage that is really broken, and the commands of docs/networking.md run."""
+"""`network trace` names the stage that is really broken, and the commands of docs/start/troubleshooting.md run."""
 
 import json
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from pathlib import Path
 
 import pytest
 from swarm_api.naming import vxlan_name
@@ -17,8 +16,9 @@ from testbed.host import Host
 from testbed.images.catalogue import TEST_IMAGES
 from testbed.process import wait_until
 from testbed.swarm import Swarm
+from tests import manual
 
-PAGE = Path(__file__).parents[2] / "docs" / "networking.md"
+PAGE = manual.read("start/troubleshooting.md#trace-a-connection")
 SERVE = "httpd -p 127.0.0.1:81; httpd -p 0.0.0.0:82; exec httpd -f -p 80"
 ALL_STAGES = ["name", "network", "vip", "endpoint", "tunnel", "address", "rules", "port"]
 SERVICES = {
@@ -124,7 +124,7 @@ def test_from_a_task_that_is_not_healthy_yet(swarm: Swarm) -> None:
 
 
 def test_the_documented_commands_run(swarm: Swarm) -> None:
-    blocks = re.findall(r"^```sh\n(.*?)^```", PAGE.read_text(), re.DOTALL | re.MULTILINE)
+    blocks = re.findall(r"^```sh\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
     printed = swarm.hosts[0].run(["bash", "-exo", "pipefail", "-c", "".join(blocks)]).stdout
     assert stages(printed.splitlines()[: len(ALL_STAGES)]) == ALL_STAGES
 

@@ -10,10 +10,9 @@ from testbed import artifacts, roots
 from testbed.cluster import Testbed
 from testbed.host import Host
 from testbed.images import catalogue
-from testbed.layout import CHECKOUT
 from testbed.process import wait_until
+from tests import manual
 
-DOCS = CHECKOUT / "docs"
 STEP = re.compile(r"^```sh\n(.*?)^```\n(?:```text\n(.*?)^```)?", re.DOTALL | re.MULTILINE)
 
 
@@ -48,7 +47,7 @@ def shell(testbed: Testbed, tmp_path_factory: pytest.TempPathFactory) -> Shell:
 
 @pytest.mark.timeout(900)
 def test_the_tutorial(shell: Shell) -> None:
-    steps = STEP.findall((DOCS / "tutorial.md").read_text())
+    steps = STEP.findall(manual.read("start/tutorial.md"))
     assert steps
     for lines, output in steps:
         if output:
@@ -57,9 +56,9 @@ def test_the_tutorial(shell: Shell) -> None:
             shell.run(lines)
 
 
-@pytest.mark.parametrize("page", sorted((DOCS / "coming-from").iterdir()), ids=lambda page: page.stem)
-def test_a_table_of_commands(shell: Shell, page: Path) -> None:
-    commands = re.findall(r"\| `(swarm-cli .+)` \|", page.read_text())
+@pytest.mark.parametrize("tool", ["docker-compose", "kubernetes", "docker-swarm"])
+def test_a_table_of_commands(shell: Shell, tool: str) -> None:
+    commands = re.findall(r"\| `(swarm-cli .+)` \|", manual.read(f"start/coming-from.md#{tool}"))
     assert commands
     for command in commands:
         shell.run(command)

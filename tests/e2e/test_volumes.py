@@ -1,4 +1,4 @@
-"""Volumes on real engines (docs/services/volumes.md); `scripts/soak volumes` adds the faults that take long."""
+"""Volumes on real engines (docs/use/volumes.md); `scripts/soak volumes` adds the faults that take long."""
 
 import os
 from pathlib import Path

@@ -31,7 +31,7 @@ _FLOOD_PACKETS_A_SECOND = 5000
 _CLOCK_STEP_S = 50 * 60  # certificates allow for an hour
 _SESSION_S = 180  # WireGuard uses the keys of a handshake no longer
 _MANY = 200
-_STARTS_AT_ONCE, _STOPS_AT_ONCE = 4, 8  # all hosts share one machine's processors: see docs/proofs.md
+_STARTS_AT_ONCE, _STOPS_AT_ONCE = 4, 8  # all hosts share one machine's processors: see docs/internals/testing.md
 
 # Containers
 

@@ -1,4 +1,4 @@
-"""Play faults on a real cluster for long, and judge every lookup and request by the real bounds (docs/proofs.md).
+"""Play faults on a real cluster, and judge every lookup and request by the real bounds (docs/internals/testing.md).
 
   scripts/soak network                                   every fault, again and again for 16 minutes
   scripts/soak network --seed 7 --engine 28              another order and other victims, on Docker 28

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.manual import anchor
+
 ROOT = Path(__file__).parents[2]
 PAGES = (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "examples").rglob("*.md"))
 
@@ -23,7 +25,7 @@ def links(page: Path) -> Iterator[tuple[Path, str]]:
 def headings(page: Path) -> set[str]:
     """The headings of a page as links name them."""
     titles = re.findall(r"^#+ (.*)$", page.read_text(), re.MULTILINE)
-    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
+    return {anchor(title) for title in titles}
 
 
 def test_every_link_leads_to_a_file_and_a_heading() -> None:
@@ -37,15 +39,19 @@ def test_every_link_leads_to_a_file_and_a_heading() -> None:
 
 def test_the_readme_lists_every_page() -> None:
     listed = {target for target, _ in links(ROOT / "README.md")}
-    assert [page.name for page in (ROOT / "docs").rglob("*.md") if not listed & {page, page.parent}] == []
+    assert [page.name for page in (ROOT / "docs").rglob("*.md") if page not in listed] == []
 
 
-def test_decisions_are_numbered_without_gaps() -> None:
-    numbers = sorted(int(page.name[:4]) for page in (ROOT / "docs" / "decisions").glob("*.md"))
-    assert numbers == list(range(1, len(numbers) + 1))
+def test_every_page_that_code_or_a_message_names_exists() -> None:
+    search = ["git", "grep", "-IhoE", r"\bdocs/[a-z0-9/-]+(\.[a-z]+(#[a-z0-9-]+)?)?", "--", ":!tests/data", ":!*.json"]
+    named = subprocess.run(search, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split()
+    for link in set(named):
+        path, _, heading = link.partition("#")
+        assert (ROOT / path).exists(), link
+        assert not heading or heading in headings(ROOT / path), link
 
 
 @pytest.mark.long
 def test_the_site_builds_without_warnings(tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-m", "mkdocs", "build", "--strict", "--site-dir", tmp_path], cwd=ROOT, check=True)
-    assert 'href="tutorial/"' in (tmp_path / "index.html").read_text()
+    assert 'href="start/tutorial/"' in (tmp_path / "index.html").read_text()

@@ -1,4 +1,4 @@
-"""docs/operating/metrics.md has every metric, and none that does not exist."""
+"""docs/operate/monitoring.md has every metric, and none that does not exist."""
 
 import asyncio
 import re
@@ -20,7 +20,7 @@ from swarm_worker.tasks.usage import UsageReader
 from tests.unit.manager.stores import MemoryStore
 from tests.unit.worker.test_agent import at_work
 
-PAGE = Path(__file__).parents[2] / "docs/operating/metrics.md"
+PAGE = Path(__file__).parents[2] / "docs/operate/monitoring.md"
 
 
 def names(collectors: Iterable[Collector]) -> set[str]:

@@ -20,7 +20,8 @@ Theory of operation
 
     Heartbeats say which message the node has applied.  So the leader knows since when each node is behind, and a task
     is started only when the nodes know it, and stopped only when none sends it connections any more (`wait_applied`,
-    docs/decisions/0016).  That knowledge outlasts the session.  Its times come from `_steady_s`: their order counts.
+    docs/internals/design.md#starts-and-stops).  That knowledge outlasts the session.
+    Its times come from `_steady_s`: their order counts.
 
     Two daemons can run with one identity, after a disk was cloned.  The one that started later keeps the session.  The
     other is refused from then on, with the reason; otherwise they would take the session from each other endlessly.

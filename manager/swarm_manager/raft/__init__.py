@@ -1,4 +1,4 @@
-"""Raft: PySyncObj 0.3.17 made safe.  docs/raft.md says what it promises; consensus/replica.py, how to use it.
+"""Raft: PySyncObj 0.3.17 made safe.  docs/internals/raft.md says what it promises; consensus/replica.py, how to use it.
 
 A library: imports nothing else of the manager, and of swarm_api only `epochs`.  No other package uses PySyncObj.
 """

@@ -1,7 +1,7 @@
 """Which nodes have an image, whose word counts for its name, and their offers to another node.
 
 Layers may come from anyone, because the receiver checks them against the image's id.  But a worker must not choose the
-id that a name stands for on other nodes; docs/decisions/0036-layers-from-anyone-names-from-few.md has the rules.
+id that a name stands for on other nodes; docs/internals/design.md#image-distribution has the rules.
 """
 
 import asyncio

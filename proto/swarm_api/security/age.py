@@ -7,7 +7,7 @@ Theory of operation
     that ends early lacks its last chunk.
 
     Both directions stream, so a backup may be larger than memory.  That, and a choice of scrypt's cost, is why this is
-    not `pyrage`, which the tests use to check both directions (decision 0019).
+    not `pyrage`, which the tests use to check both directions (docs/internals/design.md#backup-format).
 """
 
 import base64

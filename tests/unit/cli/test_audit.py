@@ -16,7 +16,7 @@ from tests.unit.served_cluster import ServedCluster, in_background
 
 pytestmark = pytest.mark.long
 
-PAGE = Path(__file__).parents[3] / "docs/operating/audit.md"
+PAGE = Path(__file__).parents[3] / "docs/secure/audit.md"
 
 
 @pytest.fixture(autouse=True)

@@ -18,8 +18,9 @@ from swarm_cli.local.ssh_agents import ssh_agents
 from swarm_manager.core.state.objects import copy_of
 
 from testbed.process import run
+from tests.manual import DOCS
 from tests.unit.cli.conftest import Run
-from tests.unit.cli.test_documented_commands import DOCS, commands
+from tests.unit.cli.test_documented_commands import commands
 from tests.unit.engines_with_images import EnginesWithImages
 from tests.unit.served_cluster import ServedCluster
 
@@ -138,7 +139,7 @@ def test_no_password_is_recorded(
     assert "hush" not in str(cluster.use_records) and "build image on" in str(cluster.use_records)
 
 
-@pytest.mark.parametrize("page", ["services/building.md", "services/registries.md"])
+@pytest.mark.parametrize("page", ["use/images.md#build-images", "use/images.md#registries"])
 def test_the_documented_commands_run(
     page: str, engines: EnginesWithImages, swarm: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -236,7 +236,7 @@ def test_no_build_builds_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 
 def test_the_documented_commands_run(swarm: Run) -> None:
     edit("web:1", "web:2")
-    assert [swarm(*command).code for command in commands("services/stacks.md")] == [2, 0, 0, 2, 0]
+    assert [swarm(*command).code for command in commands("use/stacks.md")] == [2, 0, 0, 2, 0]
 
 
 def test_a_plan_speaks_of_the_file(swarm: Run) -> None:

@@ -2,26 +2,26 @@
 
 import re
 import shlex
-from pathlib import Path
 
 import pytest
 
+from tests import manual
 from tests.unit.cli.conftest import Run
 from tests.unit.served_cluster import ServedCluster
 
 pytestmark = pytest.mark.long
 
-DOCS = Path(__file__).parents[3] / "docs"
-
 
 def commands(page: str) -> list[list[str]]:
     """The lines `swarm-cli ...` of a page's code blocks, without comments."""
-    blocks = re.findall(r"^```\n(.*?)^```", (DOCS / page).read_text(), re.DOTALL | re.MULTILINE)
+    blocks = re.findall(r"^```\n(.*?)^```", manual.read(page), re.DOTALL | re.MULTILINE)
     lines = [shlex.split(line, comments=True) for block in blocks for line in block.splitlines()]
     return [words[1:] for words in lines if words[:1] == ["swarm-cli"]]
 
 
-@pytest.mark.parametrize("page", ["operating/policies.md", "services/nodes.md", "command-line.md", "upgrading.md"])
+@pytest.mark.parametrize(
+    "page", ["secure/policies.md", "operate/nodes.md", "reference/command-line.md", "upgrading.md"]
+)
 def test_documented_commands_run(page: str, cluster: ServedCluster, swarm: Run) -> None:
     cluster.add_node("n4")
     swarm("service", "create", "-d", "--name", "web", "-p", "80:80", "nginx")

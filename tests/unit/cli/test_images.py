@@ -16,8 +16,8 @@ from swarm_api.transfers_pb2 import TransferSource
 from swarm_api.volumes_pb2 import FilePart, RestoreVolumeRequest, RestoreVolumeResponse, VolumeChunk
 from swarm_manager.errors import RefusedError
 
+from tests import manual
 from tests.unit.cli.conftest import Run
-from tests.unit.cli.test_documented_commands import DOCS
 from tests.unit.engines_with_images import EnginesWithImages
 from tests.unit.served_cluster import ServedCluster
 
@@ -93,13 +93,13 @@ def names(swarm: Run, *arguments: str) -> list[str]:
 
 def printed(page: str) -> list[list[str]]:
     """The commands of a page that `commands` leaves out: those after a prompt, and those in the text."""
-    found = re.findall(r"^\$ swarm-cli (.*)|`swarm-cli (.*?)`", (DOCS / page).read_text(), re.MULTILINE)
+    found = re.findall(r"^\$ swarm-cli (.*)|`swarm-cli (.*?)`", manual.read(page), re.MULTILINE)
     return [shlex.split("".join(groups).replace("IMAGE", "postgres")) for groups in found]
 
 
 def test_the_commands_of_the_page_on_images_run(cluster: ServedCluster, swarm: Run, engines: Engines) -> None:
     cluster.add_node("n2")
-    for command in printed("services/images.md"):
+    for command in printed("use/images.md#images-on-the-nodes"):
         done = swarm(*command, *(["--yes"] if "prune" in command else []))
         assert done.code == 0, (command, done.err)
     assert WEB not in engines.images
@@ -109,7 +109,7 @@ def test_the_commands_of_the_page_on_volumes_run(cluster: ServedCluster, swarm: 
     cluster.add_node("n3")
     Path("compose.yaml").write_text("services: {web: {image: nginx}}")
     removal = ["volume", "rm", "db_data"]
-    found = printed("services/volumes.md")
+    found = printed("use/volumes.md")
     found.remove(removal)
     for command in (*found, ["volume", "ls", "--size"], ["service", "rm", "db"], removal):
         assert (done := swarm(*command)).code == 0, (command, done.err)

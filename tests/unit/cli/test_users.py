@@ -150,10 +150,10 @@ def test_a_context_of_a_user_ends_with_the_user(cluster: ServedCluster, swarm: R
 def test_the_documented_commands_do_what_they_say(
     cluster: ServedCluster, swarm: Run, port: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """Every command in docs/operating/users.md, in order."""
+    """Every command in docs/secure/users.md, in order."""
     monkeypatch.chdir(tmp_path)
     swarm("user", "create", "admin", "--role", "admin")  # `init` does this
-    blocks = (Path(__file__).parents[3] / "docs/operating/users.md").read_text().split("```")[1::2]
+    blocks = (Path(__file__).parents[3] / "docs/secure/users.md").read_text().split("```")[1::2]
     lines = [shlex.split(line)[1:] for block in blocks for line in block.strip().splitlines()]
     assert len(lines) > 20
     for words in lines:
@@ -203,7 +203,7 @@ def test_auditors_and_backup_jobs_need_no_other_permission(
 def test_the_role_of_the_page_is_enough_to_restart_a_service(
     cluster: ServedCluster, swarm: Run, port: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    page = (Path(__file__).parents[3] / "docs" / "operating" / "users.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/secure/users.md").read_text()
     (command,) = (line for line in page.splitlines() if line.startswith("swarm-cli role create restarter"))
     assert swarm(*shlex.split(command)[1:]).code == 0
     swarm("user", "create", "carol", "--role", "restarter")

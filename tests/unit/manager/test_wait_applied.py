@@ -1,4 +1,4 @@
-"""For whom a task's start and stop wait, also while daemons restart and the leader is busy (docs/decisions/0016)."""
+"""For whom a task's start and stop wait, also while daemons restart and the leader is busy."""
 
 import asyncio
 import contextlib

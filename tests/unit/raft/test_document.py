@@ -1,4 +1,4 @@
-"""docs/raft.md names tests and controls: they are there."""
+"""docs/internals/raft.md names tests and controls: they are there."""
 
 import re
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.sim.sabotage import SABOTAGES
 
 ROOT = Path(__file__).parents[3]
-DOCUMENT = (ROOT / "docs/raft.md").read_text()
+DOCUMENT = (ROOT / "docs/internals/raft.md").read_text()
 RAFT = ROOT / "manager/swarm_manager/raft"
 
 

@@ -1,4 +1,4 @@
-"""What PySyncObj does not promise and we do (docs/raft.md): with the mitigation the check holds, without it it fails.
+"""What PySyncObj does not promise and we do (docs/internals/raft.md): each check holds only with its mitigation.
 
 The private parts of PySyncObj that we replace have theirs in test_private_parts; what only shows under faults has a
 negative control in tests/sim/sabotage.py.

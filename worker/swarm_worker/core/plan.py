@@ -17,7 +17,7 @@ Theory of operation
     No container is stopped before the node's networking has applied the assignments that no longer want it
     (`record.network_generation`), so that a task is out of DNS and load balancing before it gets its stop signal.  A
     task that other nodes can reach also waits until they have done the same, and at least DRAIN_S
-    (docs/decisions/0016).
+    (docs/internals/design.md#starts-and-stops).
 
     Hooks are not steps: one that hangs must not keep its container from being stopped.
 

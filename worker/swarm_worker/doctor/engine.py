@@ -8,7 +8,7 @@ from swarm_worker.doctor.findings import Findings, Machine, failure, install, li
 from swarm_worker.tasks.runtime import EngineError
 
 _TIMEOUT_S = 10
-_TESTED = range(20, 29)  # major versions, as in docs/engines.md
+_TESTED = range(20, 29)  # major versions, as in docs/start/limits.md
 _LIMITS = {"MemoryLimit": "memory", "CpuCfsQuota": "cpu", "PidsLimit": "pids"}
 #: The systemd unit of each process.
 _ORCHESTRATORS = {"k3s-server": "k3s", "k3s-agent": "k3s-agent", "kubelet": "kubelet", "nomad": "nomad"}

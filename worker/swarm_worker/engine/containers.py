@@ -178,7 +178,7 @@ class DockerRuntime:
                 raise RefusedError(
                     f"Docker gave the container the MAC address {joined['MacAddress']} in the network {name}, and not "
                     f"{expected} as asked: other nodes could not reach it; use a version of Docker that was tested "
-                    "(docs/engines.md)."
+                    "(docs/start/limits.md)."
                 )
 
     def _docker_names(self, order: CreateOrder) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Tasks wait here until the other nodes know that they start, or that they stop (docs/decisions/0016)."""
+"""Tasks wait here until the other nodes know that they start or stop (docs/internals/design.md#starts-and-stops)."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

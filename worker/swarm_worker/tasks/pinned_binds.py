@@ -4,7 +4,7 @@ Theory of operation
     The engine takes a path for a bind and follows its links: when the container starts, and again for each `cp`.  Who
     may write to a folder on that path can put a link there at any time, and so get any folder of the node.  So the node
     opens the path itself, one name at a time, and mounts what it has opened at a path of its own, which the engine gets
-    (docs/decisions/0038-the-node-pins-what-restricted-tasks-mount.md).
+    (docs/internals/design.md#pinned-bind-mounts).
 
     Each task has a tmpfs, with a mount point for each of its binds.  An engine that does not see these mounts finds no
     source and says so; it would take a bare mount point for an empty folder.

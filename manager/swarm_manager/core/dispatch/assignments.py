@@ -5,7 +5,8 @@ the addresses of all tasks and gateways of each of its networks, and the names a
 there; that part is the same for all nodes, so `Assignments` computes it once per network (see assignment_set.py).
 
 A task is sent without its observed state, so that what a worker reports is not sent back to it.  Of a task that has
-ended the node is only sent that it keeps the container, until the task is forgotten (docs/decisions/0009).
+ended the node is only sent that it keeps the container, until the task is forgotten
+(docs/internals/design.md#stopped-containers).
 """
 
 import re

@@ -3,7 +3,7 @@
 Theory of operation
     A proposer compares the objects in its change set with the state and writes the events into the entry.  The state
     machine only appends them, so every manager keeps the same history, whatever its release, and no event is recorded
-    for a change that was not committed (docs/decisions/0034-events-travel-with-the-changes-they-describe.md).
+    for a change that was not committed (docs/internals/design.md#events).
 
     An event says what people would ask about.  Steps on the way, such as a task that prepares its container, make none:
     they are in the task's own status.

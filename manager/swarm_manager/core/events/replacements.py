@@ -18,7 +18,7 @@ from swarm_manager.core.state.snapshot import View
 
 
 class Cause(StrEnum):
-    """What became of the earlier task; the values are labels of a metric (docs/operating/metrics.md)."""
+    """What became of the earlier task; the values are labels of a metric (docs/operate/monitoring.md)."""
 
     FAILED = "failed"
     UNHEALTHY = "unhealthy"

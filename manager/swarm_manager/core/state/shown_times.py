@@ -1,6 +1,6 @@
 """Times as people are shown them: those of the cluster clock in objects become those of the wall clock.
 
-The two differ only after a wall clock was set (docs/decisions/0026-the-cluster-has-its-own-clock.md).
+The two differ only after a wall clock was set (docs/internals/design.md#cluster-clock).
 """
 
 from collections.abc import Iterator, Mapping

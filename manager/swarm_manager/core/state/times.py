@@ -2,7 +2,7 @@
 
 There are two clocks.  The *cluster clock* only goes forward and is part of the state; whatever waits, waits on it, and
 the times in objects are its times.  The leader's *wall clock* may be set; schedules and certificates follow it
-(docs/decisions/0026-the-cluster-has-its-own-clock.md).
+(docs/internals/design.md#cluster-clock).
 """
 
 from collections.abc import Callable
