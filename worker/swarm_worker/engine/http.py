@@ -6,7 +6,7 @@ import asyncio
 import json
 import os
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from typing import Any
 from urllib.parse import urlencode
 
@@ -42,6 +42,12 @@ class EngineHttp:
         async with self.request("POST", path, params=parameters, json=body, timeout_s=SHORT_TIMEOUT_S) as response:
             text = await response.text()
             return json.loads(text) if text else None
+
+    async def delete(self, path: str, **parameters: str) -> None:
+        """Delete an object; one that is gone already is fine."""
+        with suppress(NotFoundError):
+            async with self.request("DELETE", path, params=parameters, timeout_s=SHORT_TIMEOUT_S) as response:
+                await response.read()
 
     @asynccontextmanager
     async def request(

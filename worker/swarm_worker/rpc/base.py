@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Protocol
 
 from swarm_api.node_paths import NodePaths
@@ -11,7 +10,7 @@ from swarm_api.runtime.background_tasks import BackgroundTasks
 
 from swarm_worker.core.events import Container, Event, Phase, Step
 from swarm_worker.core.record import TaskRecord
-from swarm_worker.engine.api import SHORT_TIMEOUT_S
+from swarm_worker.engine.calls import containers
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.images.service import ImageService
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
@@ -52,22 +51,19 @@ class ContainerRpcs:
         self._tasks = tasks
         self._background = BackgroundTasks()
 
-    async def _delete(self, path: str) -> None:
-        """Delete an image or a volume; one that is gone already is fine.
+    async def _wait_for_removals(self) -> None:
+        """Wait until the containers that are being removed are gone, before an image or a volume is deleted.
 
         A task is reported as ended before its container is removed, and until then the container holds both.
         """
         deadline = time.monotonic() + _REMOVAL_TIMEOUT_S
         while any(one.current_step is Step.REMOVE for one in self._tasks.records) and time.monotonic() < deadline:  # noqa: ASYNC110 - the core has no event for it
             await asyncio.sleep(_POLL_INTERVAL_S)
-        with suppress(NotFoundError):
-            async with self._engine.request("DELETE", path, timeout_s=SHORT_TIMEOUT_S) as response:
-                await response.read()
 
     async def _pid(self, task_id: str) -> int:
         """The first process of the task's container, which runs."""
         container = self._running(task_id)
-        return int((await self._engine.get(f"/containers/{container.id}/json"))["State"]["Pid"])
+        return (await containers.inspect(self._engine, container.id)).pid
 
     def _running(self, task_id: str) -> Container:
         """The task's container, which runs."""

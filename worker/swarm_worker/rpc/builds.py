@@ -1,14 +1,11 @@
 """Builds with this node's BuildKit.  The context goes straight to the engine: the worker unpacks nothing."""
 
 import asyncio
-import base64
 import contextlib
-import json
 import shutil
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from functools import cached_property
 from pathlib import Path
-from typing import Any
 
 from swarm_api.buildkit_pb2 import Status
 from swarm_api.builds_pb2 import AgentRequest, BuildImageRequest, BuildImageResponse, BuildStart
@@ -17,8 +14,8 @@ from swarm_api.files.machine_files import on_machine
 from swarm_api.images.image_names import pinned_name
 from swarm_api.namespaces import namespace_of
 
-from swarm_worker.engine.api import LONG_TIMEOUT_S
 from swarm_worker.engine.build_session import build_session
+from swarm_worker.engine.calls import builds, system
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import EngineError, RefusedError
@@ -26,11 +23,9 @@ from swarm_worker.tasks.runtime import EngineError, RefusedError
 MAX_BUILDS = 4
 MAX_BUILDS_OF_NAMESPACE = 2  # so that its users cannot take them all
 _POLL_INTERVAL_S = 0.2
-_LONGEST_LINE_BYTES = 4 * 2**20  # of the engine's progress
 _LONGEST_OUTPUT = 64 * 1024  # characters in one answer
 _PRUNE_ATTEMPTS = 30
 _PRUNE_INTERVAL_S = 1.0
-_UPLOAD = "http url http://build-context-"  # how the build cache describes the archive of a context
 
 
 class BuildRpcs(ContainerRpcs):
@@ -68,7 +63,7 @@ class BuildRpcs(ContainerRpcs):
     async def _build(
         self, start: BuildStart, requests: AsyncIterator[BuildImageRequest]
     ) -> AsyncGenerator[BuildImageResponse, None]:
-        disk = on_machine((await self._engine.get("/info"))["DockerRootDir"])
+        disk = on_machine(await system.root_dir(self._engine))
         build = _Build(self._engine, start, requests)
         work = asyncio.create_task(build.run(self._paths.run_dir, disk))
         try:
@@ -97,30 +92,22 @@ class BuildRpcs(ContainerRpcs):
         for _ in range(_PRUNE_ATTEMPTS):
             await asyncio.sleep(_PRUNE_INTERVAL_S)
             try:
-                query = {"type": "build-cache"}  # before Docker 23 it measures the volumes, too
-                async with self._engine.request("GET", "/system/df", params=query, timeout_s=LONG_TIMEOUT_S) as usage:
-                    records = (await usage.json()).get("BuildCache") or ()
-                uploads = [one for one in records if one["Description"].startswith(_UPLOAD)]
-                for one in uploads:
+                uploads = await builds.cached_uploads(self._engine)
+                for upload in uploads:
                     if self._builds:  # for a moment, BuildKit does not hold an upload that it needs
                         return  # the end of that build comes here again
-                    await self._prune({"filters": json.dumps({"id": {one["ID"]: True}})})
+                    await builds.remove_from_cache(self._engine, upload.id)
             except EngineError:
                 continue
-            if not any(one["InUse"] for one in uploads):
+            if not any(upload.is_in_use for upload in uploads):
                 self._has_partial_context = False
                 return
-
-    async def _prune(self, query: dict[str, str]) -> None:
-        async with self._engine.request("POST", "/build/prune", params=query, timeout_s=LONG_TIMEOUT_S) as done:
-            await done.read()
 
     async def _trim_cache(self, disk: Path) -> None:
         """Keep the cache within its limit; on a full disk, empty it as soon as BuildKit has let go of the build."""
         for _ in range(_PRUNE_ATTEMPTS):
-            kept = str(0 if _is_full(disk) else BUILD_CACHE_BYTES)
             with contextlib.suppress(EngineError):  # the next build tries again
-                await self._prune({"all": "1", "keep-storage": kept, "reserved-space": kept})  # renamed in Docker 28
+                await builds.trim_cache(self._engine, 0 if _is_full(disk) else BUILD_CACHE_BYTES)
             if not _is_full(disk):
                 return
             await asyncio.sleep(_PRUNE_INTERVAL_S)
@@ -170,23 +157,13 @@ class _Build:
         return image_id
 
     async def _solve(self, session_id: str) -> str:
-        image_id, query = "", [("session", session_id), *_query(self._start)]
         context = b"".join([part async for part in self._context()]) if self._start.remote_context else self._context()
-        request = self._engine.request("POST", "/build", params=query, data=context, read_bufsize=_LONGEST_LINE_BYTES)
-        async with request as response:
-            async for line in response.content:
-                message: dict[str, Any] = json.loads(line)
-                if "error" in message:
-                    raise RefusedError(str(message["error"])[-1000:])
-                if message.get("id") == "moby.image.id":
-                    image_id = message["aux"]["ID"]
-                elif message.get("id") == "moby.buildkit.trace":
-                    text = "".join(self._output(Status.FromString(base64.b64decode(message.get("aux") or ""))))
-                    for at in range(0, len(text), _LONGEST_OUTPUT):
-                        await self.answers.put(BuildImageResponse(output=text[at : at + _LONGEST_OUTPUT]))
-        if not image_id:
-            raise RefusedError("Docker ended the build without an image")
-        return image_id
+        return await builds.build(self._engine, self._start, session_id, context, self._show)
+
+    async def _show(self, status: Status) -> None:
+        text = "".join(self._output(status))
+        for at in range(0, len(text), _LONGEST_OUTPUT):
+            await self.answers.put(BuildImageResponse(output=text[at : at + _LONGEST_OUTPUT]))
 
     async def _context(self) -> AsyncIterator[bytes]:
         async with self._reading:
@@ -212,23 +189,3 @@ class _Build:
                 self._shown.add((step.digest, step.cached))
                 yield f"=> {'CACHED ' if step.cached else ''}{step.name}\n"
         yield from (log.msg.decode(errors="replace") for log in status.logs)
-
-
-def _query(start: BuildStart) -> Iterator[tuple[str, str]]:
-    options = start.options
-    values = {
-        "version": "2",  # BuildKit, which every supported engine has
-        "dockerfile": start.dockerfile,
-        "remote": start.remote_context,
-        "buildargs": json.dumps(dict(options.args)),
-        "labels": json.dumps(dict(options.labels)),
-        "cachefrom": json.dumps(list(options.cache_from)),
-        "target": options.target,
-        "networkmode": options.network,
-        "platform": options.platform,
-        "shmsize": options.shm_size_bytes,
-        "nocache": options.no_cache,
-        "pull": options.pull,
-    }
-    yield from ((name, str(value)) for name, value in values.items() if value)
-    yield from (("extrahosts", entry) for entry in options.extra_hosts)

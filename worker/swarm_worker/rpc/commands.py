@@ -5,9 +5,7 @@ import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
 from pathlib import Path
-from typing import Any
 
-import aiohttp
 from swarm_api.containers_pb2 import (
     AttachRequest,
     ExecRequest,
@@ -21,13 +19,13 @@ from swarm_api.containers_pb2 import (
     ProcessOutput,
     SignalTaskRequest,
     SignalTaskResponse,
-    TerminalSize,
 )
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker import procfs
 from swarm_worker.core.events import UserConnected
 from swarm_worker.core.record import TaskRecord
+from swarm_worker.engine.calls import containers, execs
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.rpc.hang_up import hang_up, mark
 from swarm_worker.rpc.streams import Input, outputs
@@ -49,27 +47,27 @@ class CommandRpcs(ContainerRpcs):
     async def Exec(self, requests: AsyncIterator[ExecRequest]) -> AsyncGenerator[ProcessOutput, None]:
         """Run a command; it is hung up when the caller leaves before its end."""
         start = (await anext(requests)).start
-        path = await self._create(start)
+        exec_id = await self._create(start)
         if start.detach:
-            yield ProcessOutput(end=await self._start_detached(path, start))
+            yield ProcessOutput(end=await self._start_detached(exec_id, start))
             return
         terminal = start.HasField("terminal")
-        marking = asyncio.create_task(self._mark(path))
+        marking = asyncio.create_task(self._mark(exec_id))
         has_ended = False
         refusal = b""
         try:
             async with (
-                self._engine.upgraded(f"{path}/start", {"Detach": False, "Tty": terminal}) as (reader, writer),
-                Input(_inputs(requests), writer, partial(self._resize, path), start) as given,
+                execs.start_attached(self._engine, exec_id, terminal=terminal) as (reader, writer),
+                Input(_inputs(requests), writer, partial(execs.resize, self._engine, exec_id), start) as given,
             ):
                 yield ProcessOutput(started=True)
                 async for output in outputs(reader, terminal=terminal):
                     data = output.stdout or output.stderr
-                    if refusal or (data.startswith(_REFUSALS) and await self._is_of_engine(path, data)):
+                    if refusal or (data.startswith(_REFUSALS) and await self._is_of_engine(exec_id, data)):
                         refusal += data
                     else:
                         yield output
-            end = ProcessEnd(detached=True) if given.detached else await self._end(path, start, refusal)
+            end = ProcessEnd(detached=True) if given.detached else await self._end(exec_id, start, refusal)
             has_ended = True
         finally:
             if not has_ended:
@@ -85,80 +83,60 @@ class CommandRpcs(ContainerRpcs):
             yield ProcessOutput(end=await self._begin_detached(start.task_id))
             return
         container = self._container(start.task_id) if start.begin else self._running(start.task_id)
-        record, path = self._record(start.task_id), f"/containers/{container.id}"
-        found = await self._engine.get(f"{path}/json")
-        if found["State"]["Paused"]:
+        record = self._record(start.task_id)
+        found = await containers.inspect(self._engine, container.id)
+        if found.is_paused:
             raise RefusedError(_PAUSED)
-        has_terminal = bool(found["Config"]["Tty"])
         # Where the input stays open for the next caller, the engine would take its end for the end of the output.
-        passes_end = bool(found["Config"]["StdinOnce"])
-        wanted = {"stream": "1", "stdout": "1", "stderr": "1", "stdin": str(int(start.stdin))}
-        exit_of = {"condition": "next-exit" if start.begin else "not-running"}
+        passes_end = found.closes_stdin
+        resize = partial(containers.resize, self._engine, container.id)
         may_go_on = not start.begin
         try:
-            async with self._engine.request("POST", f"{path}/wait", params=exit_of) as exited:
+            async with containers.watch_exit(self._engine, container.id, is_started=not start.begin) as exited:
                 async with (
-                    self._engine.upgraded(f"{path}/attach", **wanted) as (reader, writer),
-                    Input(
-                        _inputs(requests), writer, partial(self._resize, path), start, passes_end=passes_end
-                    ) as given,
+                    containers.attach(self._engine, container.id, stdin=start.stdin) as (reader, writer),
+                    Input(_inputs(requests), writer, resize, start, passes_end=passes_end) as given,
                 ):
                     yield ProcessOutput(started=True)
                     if start.begin:
                         self._tasks.post(UserConnected(start.task_id))
-                    async for output in outputs(reader, terminal=has_terminal):
+                    async for output in outputs(reader, terminal=found.has_terminal):
                         yield output
                 may_go_on = True
-                end = ProcessEnd(detached=True) if given.detached else await self._exit(record, path, exited)
+                end = ProcessEnd(detached=True) if given.detached else await self._exit(record, container.id, exited)
         finally:
             if not may_go_on:
-                self._background.start(self._stop(path))
+                self._background.start(self._stop(container.id))
         yield ProcessOutput(end=end)
 
     async def SignalTask(self, request: SignalTaskRequest) -> SignalTaskResponse:
         """Send a signal to the task's first process."""
         container = self._running(request.task_id)
-        await self._engine.post(f"/containers/{container.id}/kill", signal=request.signal or "KILL")
+        await containers.send_signal(self._engine, container.id, request.signal or "KILL")
         return SignalTaskResponse()
 
     async def PauseTask(self, request: PauseTaskRequest) -> PauseTaskResponse:
         """Freeze the task's processes, or let them continue."""
-        path = f"/containers/{self._running(request.task_id).id}"
-        if (await self._engine.get(f"{path}/json"))["State"]["Paused"] != request.paused:
-            await self._engine.post(f"{path}/{'pause' if request.paused else 'unpause'}")
+        await containers.set_paused(self._engine, self._running(request.task_id).id, paused=request.paused)
         return PauseTaskResponse()
 
     async def ListProcesses(self, request: ListProcessesRequest) -> ListProcessesResponse:
         """What `ps` prints for the container."""
         container = self._container(request.task_id)
-        found = await self._engine.get(f"/containers/{container.id}/top", ps_args=request.ps_options or "-efww")
-        lines = [ListProcessesResponse.Process(values=values) for values in found["Processes"] or ()]
-        return ListProcessesResponse(titles=found["Titles"], processes=lines)
+        return await containers.processes(self._engine, container.id, request.ps_options or "-efww")
 
     async def _create(self, start: ExecStart) -> str:
-        """Prepare the command; its path in the engine's API."""
-        body: dict[str, Any] = {
-            "Cmd": list(start.command),
-            "Env": list(start.env),
-            "User": start.user,
-            "WorkingDir": start.working_dir,
-            "Privileged": start.privileged,
-            "AttachStdin": start.stdin,
-            "AttachStdout": not start.detach,
-            "AttachStderr": not start.detach,
-            "Tty": start.HasField("terminal"),
-        }
+        """Prepare the command, and return its id."""
         try:
-            created = await self._engine.post(f"/containers/{self._running(start.task_id).id}/exec", body)
+            return await execs.create(self._engine, self._running(start.task_id).id, start)
         except RefusedError as error:
             if "is paused" in str(error):
                 raise RefusedError(_PAUSED) from error
             raise
-        return f"/exec/{created['Id']}"
 
-    async def _start_detached(self, path: str, start: ExecStart) -> ProcessEnd:
+    async def _start_detached(self, exec_id: str, start: ExecStart) -> ProcessEnd:
         try:
-            await self._engine.post(f"{path}/start", {"Detach": True})
+            await execs.start_detached(self._engine, exec_id)
         except RefusedError as error:
             return _refused(str(error).encode(), start.command[0])
         return ProcessEnd(detached=True)
@@ -174,65 +152,61 @@ class CommandRpcs(ContainerRpcs):
             return ProcessEnd(exit_code=code or _NOT_EXECUTABLE, error=record.err)
         return ProcessEnd(detached=True, task_id=task_id)
 
-    async def _resize(self, path: str, size: TerminalSize) -> None:
-        await self._engine.post(f"{path}/resize", h=str(size.rows), w=str(size.columns))
-
-    async def _is_of_engine(self, path: str, data: bytes) -> bool:
+    async def _is_of_engine(self, exec_id: str, data: bytes) -> bool:
         """Whether output that looks like a refusal is one: a command may print the same words."""
-        found = await self._engine.get(f"{path}/json")
-        return not found["Running"] and (found["Pid"] <= 0 or data.startswith(_ATTACH_FAILED))
+        found = await execs.inspect(self._engine, exec_id)
+        return not found.is_running and (found.pid <= 0 or data.startswith(_ATTACH_FAILED))
 
-    async def _end(self, path: str, start: ExecStart, refusal: bytes) -> ProcessEnd:
+    async def _end(self, exec_id: str, start: ExecStart, refusal: bytes) -> ProcessEnd:
         """How the command ended, after its output did."""
-        found = await self._engine.get(f"{path}/json")
-        if found["Running"]:
+        found = await execs.inspect(self._engine, exec_id)
+        if found.is_running:
             raise UnavailableError("Docker closed the connection to the command.")
-        code = int(found["ExitCode"] or 0)
+        code = found.exit_code
         if refusal:
             return _refused(refusal, start.command[0])
-        if code == _KILLED and not await self._still_runs(found["ContainerID"]):
+        if code == _KILLED and not await self._still_runs(found.container_id):
             return ProcessEnd(exit_code=code, error="The task ended, and the command with it.")
         return _exited(code)
 
     async def _still_runs(self, container_id: str) -> bool:
         try:
-            return bool((await self._engine.get(f"/containers/{container_id}/json"))["State"]["Running"])
+            return (await containers.inspect(self._engine, container_id)).is_running
         except NotFoundError:
             return False
 
-    async def _exit(self, record: TaskRecord, path: str, exited: aiohttp.ClientResponse) -> ProcessEnd:
+    async def _exit(self, record: TaskRecord, container_id: str, exited: containers.Exit) -> ProcessEnd:
         """How the first process ended; some engines report no exit of one that they could not start."""
-        answer = asyncio.ensure_future(exited.json())
+        answer = asyncio.ensure_future(exited())
         try:
             while not answer.done():
                 await asyncio.wait({answer}, timeout=_POLL_INTERVAL_S)
                 if record.ended and not answer.done():
                     return ProcessEnd(exit_code=_NOT_EXECUTABLE, error=record.err or record.message)
-            end = _exited(answer.result()["StatusCode"])
+            end = _exited(answer.result())
             if end.exit_code in (_NOT_EXECUTABLE, _NOT_FOUND, _START_FAILED):
                 try:
-                    end.error = (await self._engine.get(f"{path}/json"))["State"]["Error"]
+                    end.error = (await containers.inspect(self._engine, container_id)).error
                 except NotFoundError:  # the container of a one-off task is removed as soon as it has ended
                     end.error = record.err
             return end
         finally:
             answer.cancel()
 
-    async def _stop(self, path: str) -> None:
+    async def _stop(self, container_id: str) -> None:
         """Stop a container whose user has left, in its grace period."""
         with contextlib.suppress(EngineError):
-            async with self._engine.request("POST", f"{path}/stop"):
-                pass
+            await containers.stop(self._engine, container_id)
 
-    async def _mark(self, path: str) -> Path | None:
+    async def _mark(self, exec_id: str) -> Path | None:
         """Mark the command's process as soon as there is one; None if it has ended, or does not start."""
         with contextlib.suppress(EngineError, OSError):
             async with asyncio.timeout(_START_TIMEOUT_S):
                 while True:
                     await asyncio.sleep(_START_POLL_INTERVAL_S)
-                    found = await self._engine.get(f"{path}/json")
-                    if pid := found.get("Pid"):
-                        is_there = found["Running"] and pid > 1 and procfs.is_in_container(pid, found["ContainerID"])
+                    found = await execs.inspect(self._engine, exec_id)
+                    if pid := found.pid:
+                        is_there = found.is_running and pid > 1 and procfs.is_in_container(pid, found.container_id)
                         return mark(self._paths.commands_dir, pid) if is_there else None
         return None
 

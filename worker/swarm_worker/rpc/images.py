@@ -1,13 +1,12 @@
 """Images in this node's engine."""
 
-from urllib.parse import quote
-
 from swarm_api.images.image_names import engine_name
 from swarm_api.images_pb2 import (
     RemoveImageRequest,
     RemoveImageResponse,
 )
 
+from swarm_worker.engine.calls import images
 from swarm_worker.rpc.base import ContainerRpcs
 
 
@@ -16,6 +15,7 @@ class ImageRpcs(ContainerRpcs):
 
     async def RemoveImage(self, request: RemoveImageRequest) -> RemoveImageResponse:
         """Remove the name, and the image if it has no other."""
-        await self._delete(f"/images/{quote(engine_name(request.image.name), safe='')}?force={request.force:d}")
+        await self._wait_for_removals()
+        await images.remove(self._engine, engine_name(request.image.name), force=request.force)
         await self._images.describe()
         return RemoveImageResponse()

@@ -7,11 +7,10 @@ its heartbeats.
 import asyncio
 import re
 from collections.abc import AsyncIterator
-from typing import Any
 
-from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import LogChunk, LogRead, ReadLogsRequest, ReadLogsResponse
 
+from swarm_worker.engine.calls import containers
 from swarm_worker.engine.frames import frame
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
@@ -35,60 +34,33 @@ class LogRpcs(ContainerRpcs):
         try:
             state = await self._started(container_id, wait=read.follow)
             try:
-                async for frames in self._frames(container_id, read, is_terminal=state["Config"]["Tty"]):
+                async for frames in self._frames(container_id, read, is_terminal=state.has_terminal):
                     yield ReadLogsResponse(chunk=LogChunk(log=read.log, frames=frames))
             except RefusedError as error:
                 if _UNREADABLE in str(error):
-                    raise _unreadable(state) from error
+                    raise _unreadable(state.log_driver) from error
                 raise
-            if read.follow and (await self._inspect(container_id))["State"]["Running"]:
+            if read.follow and (await containers.inspect(self._engine, container_id)).is_running:
                 raise UnavailableError("Docker ended the log while the container runs; it may be restarting.")
         except NotFoundError as error:
             raise NotFoundError("Its container was removed, and its log with it.") from error
 
-    async def _inspect(self, container_id: str) -> Any:
-        return await self._engine.get(f"/containers/{container_id}/json")
-
-    async def _started(self, container_id: str, *, wait: bool) -> Any:
+    async def _started(self, container_id: str, *, wait: bool) -> containers.Details:
         """The container; with `wait`, once it was started: until then Docker follows no log."""
         while True:
-            found = await self._inspect(container_id)
-            if found["State"]["Status"] != "created" or not wait:
+            found = await containers.inspect(self._engine, container_id)
+            if found.was_started or not wait:
                 return found
             await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def _frames(self, container_id: str, read: LogRead, *, is_terminal: bool) -> AsyncIterator[bytes]:
-        path = f"/containers/{container_id}/logs"
-        async with self._engine.request("GET", path, params=_parameters(read)) as response:
-            chunks = _gathered(response.content.iter_any())
+        async with containers.log(self._engine, container_id, read) as log:
+            chunks = _gathered(log)
             async for frames in framed(chunks) if is_terminal else chunks:
                 yield frames
 
 
-def _parameters(read: LogRead) -> dict[str, str]:
-    """Docker's names for what is to be read."""
-    parameters = {
-        "stdout": str(int(not read.without_stdout)),
-        "stderr": str(int(not read.without_stderr)),
-        "follow": str(int(read.follow)),
-        "details": str(int(read.details)),
-        "timestamps": "1",
-    }
-    if read.HasField("since"):
-        parameters["since"] = _seconds(read.since)
-    if read.HasField("until"):
-        parameters["until"] = _seconds(read.until)
-    if read.HasField("tail"):
-        parameters["tail"] = str(read.tail)
-    return parameters
-
-
-def _seconds(moment: Timestamp) -> str:
-    return f"{moment.seconds}.{moment.nanos:09}"
-
-
-def _unreadable(container: Any) -> RefusedError:
-    driver = container["HostConfig"]["LogConfig"]["Type"]
+def _unreadable(driver: str) -> RefusedError:
     return RefusedError(
         f"Its log driver, {driver}, keeps no lines that can be read here; read them where it sends them, or give the "
         "service another one, such as 'swarm-cli service update --log-driver local SERVICE'."

@@ -3,7 +3,7 @@
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
-from swarm_api.images.image_names import DIGEST, DOCKER_HUB, parse_image, pinned_name
+from swarm_api.images.image_names import DIGEST, parse_image, pinned_name
 from swarm_api.registries_pb2 import (
     CheckLoginRequest,
     CheckLoginResponse,
@@ -14,6 +14,7 @@ from swarm_api.registries_pb2 import (
 )
 
 from swarm_worker.engine import registry
+from swarm_worker.engine.calls import images
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import EngineError, RefusedError
 
@@ -28,7 +29,7 @@ class RegistryRpcs(ContainerRpcs):
         login = request.login
         with registry.reachable(login) as host:
             try:
-                await self._engine.post("/auth", registry.auth_of(login, "" if host == DOCKER_HUB else host))
+                await images.check_login(self._engine, login, host)
             except EngineError as error:
                 why = registry.words_of(error, login, host)
                 raise RefusedError(f"The login of {login.username} to {login.host} failed: {why}") from error

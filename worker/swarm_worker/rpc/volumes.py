@@ -2,7 +2,6 @@
 
 import asyncio
 import errno
-import json
 import os
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
@@ -10,7 +9,7 @@ from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import aclosing, closing, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 from urllib.parse import quote
 from weakref import WeakValueDictionary
 
@@ -24,6 +23,7 @@ from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferV
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest, RestoreVolumeResponse, VolumeChunk
 
+from swarm_worker.engine.calls import containers, system, volumes
 from swarm_worker.errors import CallError
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
@@ -38,7 +38,6 @@ T = TypeVar("T")
 _PROGRESS_INTERVAL_S = 1.0
 _EXIT_TIMEOUT_S = 20.0
 _POLL_INTERVAL_S = 0.05
-_AT_REST = ("created", "exited", "dead")  # states of a container
 
 
 class _Volume(NamedTuple):
@@ -56,8 +55,8 @@ class VolumeRpcs(ContainerRpcs):
         try:
             async with self._writing_now(request.volume):
                 with suppress(NotFoundError):
-                    if not (request.keep_folder and _is_folder(await self._engine.get(_url(request.volume)))):
-                        await self._delete(_url(request.volume))
+                    if not (request.keep_folder and (await volumes.inspect(self._engine, request.volume)).is_folder):
+                        await self._delete_volume(request.volume)
         except RefusedError as error:
             if "in use" not in str(error):
                 raise
@@ -117,9 +116,7 @@ class VolumeRpcs(ContainerRpcs):
         with suppress(NotFoundError):
             _refuse_other(await self._volume(request.volume), request)
         with _explained(request.volume, "written"):
-            require_room(
-                on_machine(f"{(await self._engine.get('/info'))['DockerRootDir']}/volumes"), request.size_bytes
-            )
+            require_room(on_machine(f"{await system.root_dir(self._engine)}/volumes"), request.size_bytes)
         return request
 
     async def FingerprintVolume(self, request: VolumeCopy) -> VolumeCopy:
@@ -163,8 +160,8 @@ class VolumeRpcs(ContainerRpcs):
         return request
 
     async def _discard(self, copy: VolumeCopy, folder: Path) -> None:
-        containers = await self._containers_with(copy.volume)
-        if others := [one["Id"] for one in containers if TASK_ID_LABEL not in one["Labels"]]:
+        holders = await volumes.holders(self._engine, copy.volume)
+        if others := [holder.id for holder in holders if TASK_ID_LABEL not in holder.labels]:
             raise RefusedError(f"It is in use by the container {short_id(others[0])}; remove that.")
         # A deletion that broke off has changed the files, too.
         mark = folder.with_name(f"discarded.{quote(copy.fingerprint, safe='')}")
@@ -172,12 +169,13 @@ class VolumeRpcs(ContainerRpcs):
             raise RefusedError(
                 f"It has changed since it was copied; save it, and run 'docker volume rm {copy.volume}'."
             )
-        for container in containers:
-            await self._delete(f"/containers/{container['Id']}?v=1")  # the engine refuses if it runs
+        for holder in holders:
+            await self._wait_for_removals()
+            await containers.remove(self._engine, holder.id)  # the engine refuses if it runs
         with suppress(OSError):  # on a full disk it is deleted all the same
             await _on_thread(write_private, mark, b"")
         try:
-            await self._delete(_url(copy.volume))
+            await self._delete_volume(copy.volume)
         except RefusedError as error:
             if "in use" in str(error):
                 mark.unlink(missing_ok=True)
@@ -237,26 +235,27 @@ class VolumeRpcs(ContainerRpcs):
 
     async def _volume(self, name: str) -> _Volume:
         try:
-            found = await self._engine.get(_url(name))
+            found = await volumes.inspect(self._engine, name)
         except NotFoundError:
             raise NotFoundError(f"Docker has no volume {name}; it makes one for the first task that starts.") from None
-        if not _is_folder(found):
+        if not found.is_folder:
             raise RefusedError(f"Volume {name} has a driver or options, so its files are not in a folder of Docker.")
-        folder = on_machine(found["Mountpoint"])
+        folder = on_machine(found.mountpoint)
         with _explained(name, "read"):
             if folder.exists() and folder.samefile(self._paths.state_dir):
                 raise RefusedError(f"Volume {name} has the node's own keys and state; see 'swarm-cli cluster backup'.")
-        return _Volume(folder, (found.get("Labels") or {}).get(VOLUME_COPY_LABEL, ""))
+        return _Volume(folder, found.labels.get(VOLUME_COPY_LABEL, ""))
 
     async def _created_volume(self, name: str, labels: Mapping[str, str]) -> _Volume:
         """The volume; it gets the labels only if it is new."""
         with suppress(NotFoundError):
             return await self._volume(name)
-        await self._engine.post("/volumes/create", {"Name": name, "Labels": labels})
+        await volumes.create(self._engine, name, labels)
         return await self._volume(name)
 
-    async def _containers_with(self, name: str) -> Any:
-        return await self._engine.get("/containers/json", all="1", filters=json.dumps({"volume": [name]}))
+    async def _delete_volume(self, name: str) -> None:
+        await self._wait_for_removals()
+        await volumes.remove(self._engine, name)
 
     async def _refuse_running(self, name: str) -> None:
         """Return when no container runs with the volume; no task starts with it before the caller's next `await`.
@@ -265,8 +264,8 @@ class VolumeRpcs(ContainerRpcs):
         """
         deadline = time.monotonic() + _EXIT_TIMEOUT_S
         while True:
-            live, found = self._live_containers(), await self._containers_with(name)
-            running = [one["Id"] for one in found if one["State"] not in _AT_REST or one["Id"] in live]
+            live, found = self._live_containers(), await volumes.holders(self._engine, name)
+            running = [holder.id for holder in found if not holder.is_at_rest or holder.id in live]
             if not running and self._live_containers() <= live:
                 return
             if running and time.monotonic() > deadline:
@@ -275,14 +274,6 @@ class VolumeRpcs(ContainerRpcs):
 
     def _live_containers(self) -> set[str]:
         return {one.container.id for one in self._tasks.records if one.container and not one.ended}
-
-
-def _url(name: str) -> str:
-    return f"/volumes/{quote(name, safe='')}"
-
-
-def _is_folder(volume: Mapping[str, Any]) -> bool:
-    return volume["Driver"] == "local" and not volume.get("Options")
 
 
 def _refuse_other(found: _Volume, wanted: VolumeCopy) -> None:

@@ -1,0 +1,53 @@
+"""The engine's volumes."""
+
+import json
+from collections.abc import Mapping
+from typing import NamedTuple
+from urllib.parse import quote
+
+from swarm_worker.engine.http import EngineHttp
+
+_AT_REST = ("created", "exited", "dead")  # states of a container
+
+
+class Details(NamedTuple):
+    """What the engine knows of a volume."""
+
+    mountpoint: str
+    labels: Mapping[str, str]
+    is_folder: bool  #: it has no driver or options, so its files are in a folder of the engine
+
+
+class Holder(NamedTuple):
+    """A container that has a volume."""
+
+    id: str
+    labels: Mapping[str, str]
+    is_at_rest: bool
+
+
+async def inspect(engine: EngineHttp, name: str) -> Details:
+    """Describe the volume."""
+    found = await engine.get(_url(name))
+    is_folder = found["Driver"] == "local" and not found.get("Options")
+    return Details(found["Mountpoint"], found.get("Labels") or {}, is_folder)
+
+
+async def create(engine: EngineHttp, name: str, labels: Mapping[str, str]) -> None:
+    """Create a volume that is a folder of the engine."""
+    await engine.post("/volumes/create", {"Name": name, "Labels": labels})
+
+
+async def remove(engine: EngineHttp, name: str) -> None:
+    """Delete the volume; the engine refuses while a container has it."""
+    await engine.delete(_url(name))
+
+
+async def holders(engine: EngineHttp, name: str) -> list[Holder]:
+    """List the containers that have the volume, whether they run or not."""
+    found = await engine.get("/containers/json", all="1", filters=json.dumps({"volume": [name]}))
+    return [Holder(entry["Id"], entry.get("Labels") or {}, entry["State"] in _AT_REST) for entry in found]
+
+
+def _url(name: str) -> str:
+    return f"/volumes/{quote(name, safe='')}"
