@@ -20,7 +20,6 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 from collections.abc import Sequence
 from importlib import import_module
 from typing import IO, TYPE_CHECKING, Any
@@ -183,9 +182,6 @@ def _main() -> None:
         os.environ.pop(name, None)
     os.environ.update(environment)
     os.chdir(folder)
-    if session := sys.modules.get("swarm_cli.session"):
-        # Otherwise swarm-cli takes the server's age for a slow start, and waits longer than it does for a user.
-        vars(session)["_STARTED_S"] = time.monotonic()
     sys.exit(program.main())
 
 

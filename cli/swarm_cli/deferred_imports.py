@@ -14,8 +14,11 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
-#: gRPC imports them, and blocking calls use none.
-UNUSED_BY_GRPC = ("asyncio", "grpc.aio", "pkgutil")
+#: Imported for every command that asks a manager, and used by few. The last is protobuf's fallback in pure Python.
+RARELY_USED = (
+    "asyncio", "calendar", "grpc.aio", "hashlib", "pkgutil", "secrets", "shutil", "socket", "ssl", "tempfile",
+    "tomllib", "traceback", "google.protobuf.internal.python_message",
+)  # fmt: skip
 _withdrawing = threading.Lock()
 
 

@@ -6,7 +6,7 @@ from importlib import import_module
 
 import click
 
-from swarm_cli.deferred_imports import UNUSED_BY_GRPC, deferred
+from swarm_cli.deferred_imports import RARELY_USED, deferred
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,8 @@ class LazyGroup(click.Group):
         if entry is None:
             return None
         module, _, attribute = entry.target.partition(":")
-        with deferred(*UNUSED_BY_GRPC):
+        with deferred(*RARELY_USED):
+            import_module("swarm_api.client.client")  # most commands import it later, when nothing is deferred
             command = getattr(import_module(module), attribute)
         assert isinstance(command, click.Command)
         return command

@@ -21,19 +21,13 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 import click
 
-from swarm_cli.deferred_imports import deferred
 from swarm_cli.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, exit_code, is_expected
 from swarm_cli.flags.output_format import OUTPUT_FORMAT
 from swarm_cli.lazy import Entry, LazyGroup
-from swarm_cli.session import Session
+from swarm_cli.session import Session, note_start
 
 _COMMANDS = "swarm_cli.commands"
 _OBJECTS_OF_IMPORTS = 100_000  # none of them is garbage, so a short command need not look for any
-#: Imported for every command that asks a manager, and used by few. The last is protobuf's fallback in pure Python.
-_RARELY_USED = (
-    "calendar", "hashlib", "secrets", "shutil", "socket", "ssl", "tempfile", "tomllib", "traceback",
-    "google.protobuf.internal.python_message",
-)  # fmt: skip
 #: What other tools call our commands.
 _SYNONYMS = {
     "list": "ls", "delete": "rm", "remove": "rm", "show": "inspect", "describe": "inspect", "get": "inspect",
@@ -211,11 +205,11 @@ def cli(
 
 def main() -> NoReturn:
     """Run swarm-cli and exit."""
+    note_start()
     gc.set_threshold(_OBJECTS_OF_IMPORTS)
     reuse_large_buffers()
     sys.stdout, sys.stderr = _buffered(sys.stdout), _buffered(sys.stderr)
-    with deferred(*_RARELY_USED):
-        code = run(sys.argv[1:])
+    code = run(sys.argv[1:])
     # A closed pipe (`| head`) is not an error.
     try:
         sys.stdout.flush()

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 import click
 from swarm_api.ids import short_id
 
-from swarm_cli.deferred_imports import UNUSED_BY_GRPC, deferred
 from swarm_cli.render.output import echo
 
 if TYPE_CHECKING:
@@ -43,8 +42,7 @@ class Session:
     def client(self) -> "Client":
         """The client for the cluster of the options, the environment or this node."""
         if self._client is None:
-            with deferred(*UNUSED_BY_GRPC):
-                from swarm_api.client.channel import CALL_BUDGET_S
+            from swarm_api.client.channel import CALL_BUDGET_S
 
             # On a busy machine, starting Python takes a second.
             left_s = max(_ANSWER_WITHIN_S - (time.monotonic() - _STARTED_S), _MIN_BUDGET_S)
@@ -104,6 +102,12 @@ class Session:
         """Close the client's connection."""
         if self._client is not None:
             self._client.close()
+
+
+def note_start() -> None:
+    """Count the command's time from now."""
+    global _STARTED_S  # a process runs one command
+    _STARTED_S = time.monotonic()
 
 
 def current() -> Session:

@@ -112,9 +112,8 @@ def _run_offline(command: str, settings: Settings) -> None:
 
 def _run(settings: Settings) -> None:
     """Serve until a signal stops it."""
-    from swarm_api.runtime import logs  # before structlog
+    from swarm_api.runtime import logs
 
-    # isort: split
     from swarm_manager.store.gc_tuning import excluded_from_gc
 
     with excluded_from_gc():

@@ -45,7 +45,9 @@ def test_a_child_runs_until_it_is_killed() -> None:
 def test_the_age_of_the_server_is_not_a_slow_start() -> None:
     """After a slow start, swarm-cli waits longer for its first answer. Tests must not get more time than users."""
     modules = ("timeit", "swarm_cli.session")
-    words = ["-n", "1", "-r", "1", "from swarm_cli import session; print(session._STARTED_S)"]
+    setup = "import os, sys; from swarm_cli import main, session; sys.argv[1:] = []"
+    report = "os._exit = lambda _: print(session._STARTED_S)"
+    words = ["-n", "1", "-r", "1", setup, report, "main.main()"]
     fork_server.run(modules, words, timeout_s=60)
     before_s = time.monotonic()
     assert float(fork_server.run(modules, words, timeout_s=60).stdout.splitlines()[0]) >= before_s

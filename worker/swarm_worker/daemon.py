@@ -10,11 +10,9 @@ import signal
 import sys
 import threading
 
-from swarm_api.runtime import logs  # before structlog
-
-# isort: split
 import structlog
 from swarm_api.node_file import NodeFile
+from swarm_api.runtime import logs
 
 from swarm_worker import config
 from swarm_worker.config import Config

@@ -1,20 +1,9 @@
-"""Logs of a daemon: one line an event on stderr, as JSON or, on a terminal, for people.
-
-Import this module before structlog: structlog then comes without rich. It would load rich, where it is installed, to
-colour tracebacks, which costs every start of a daemon 50 ms and its memory 5 MB.
-"""
+"""Logs of a daemon: one line an event on stderr, as JSON or, on a terminal, for people."""
 
 import logging
 import sys
 
-if "structlog" not in sys.modules and "rich" not in sys.modules:
-    sys.modules["rich"] = None  # type: ignore[assignment]  # importing it fails as if it were not installed
-    try:
-        import structlog
-    finally:
-        del sys.modules["rich"]
-else:
-    import structlog
+import structlog
 
 
 def configure(level: str, style: str) -> None:

@@ -2,5 +2,3 @@
 
 The only package that imports `docker`. May import core, and tasks and net, whose interfaces it implements.
 """
-
-import swarm_worker.engine.bare_requests  # noqa: F401 - before docker, which every module here imports

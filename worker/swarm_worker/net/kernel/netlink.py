@@ -5,9 +5,6 @@ import errno
 import socket
 from collections.abc import Iterator
 
-import swarm_worker.net.kernel.bare_pyroute2  # noqa: F401 - before pyroute2
-
-# isort: split
 from pyroute2.iproute import IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
 
