@@ -18,12 +18,25 @@
 """
 
 from swarm_api.client.errors import NOTHING_DONE
+from swarm_api.types_pb2 import ErrorDetail, Remedy
 
 LEADERSHIP_LOST = "This manager does not lead any more."
 
 
 class ManagerError(Exception):
-    """The base of all errors of the manager; `str()` is the sentence."""
+    """The base of all errors of the manager; `str()` is the sentence.
+
+    Advice that names a command or a flag goes into `remedy`, so that faces other than the command line can give their
+    own. The sentence is then the cause and `remedy.cli`, joined by a semicolon unless the cause ends with a colon.
+    """
+
+    def __init__(self, cause: str = "", remedy: Remedy | None = None) -> None:
+        self.detail: ErrorDetail | None = None
+        if remedy is None:
+            super().__init__(cause)
+        else:
+            super().__init__(f"{cause}{'' if cause.endswith(':') else ';'} {remedy.cli}")
+            self.detail = ErrorDetail(cause=sentence(cause.removesuffix(":")), remedy=remedy)
 
 
 class BadRequestError(ManagerError):

@@ -1030,3 +1030,71 @@ class RegistrySources(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RegistrySources: _TypeAlias = RegistrySources  # noqa: Y015
+
+@_typing.final
+class ErrorDetail(_message.Message):
+    """Why a call failed and what to do about it, for programs that do not show the status message, which is written for
+    the command line. It is serialized in the trailing metadata `swarm-error-bin`. Without it, show the status message.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CAUSE_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    cause: _builtins.str
+    """What is wrong, as a sentence that names no command."""
+    @_builtins.property
+    def remedy(self) -> Global___Remedy:
+        """What to do about it."""
+
+    def __init__(
+        self,
+        *,
+        cause: _builtins.str = ...,
+        remedy: Global___Remedy | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["remedy", b"remedy"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "remedy", b"remedy"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ErrorDetail: _TypeAlias = ErrorDetail  # noqa: Y015
+
+@_typing.final
+class Remedy(_message.Message):
+    """What a person can do about an error."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ACTION_FIELD_NUMBER: _builtins.int
+    CLI_FIELD_NUMBER: _builtins.int
+    RPC_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    FIELD_FIELD_NUMBER: _builtins.int
+    action: _builtins.str
+    """A sentence that names no command or flag: "Demote the node, then remove it." """
+    cli: _builtins.str
+    """The same for the command line, as the status message ends: "demote it first with 'swarm-cli node demote n1'"."""
+    rpc: _builtins.str
+    """The RPC that does it, such as "UpdateNode"; empty if there is none."""
+    target: _builtins.str
+    """The name of the object to call it for; empty if there is none."""
+    field: _builtins.str
+    """A boolean field of that RPC's request to set, such as "force"; empty if there is none."""
+    def __init__(
+        self,
+        *,
+        action: _builtins.str = ...,
+        cli: _builtins.str = ...,
+        rpc: _builtins.str = ...,
+        target: _builtins.str = ...,
+        field: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "cli", b"cli", "field", b"field", "rpc", b"rpc", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Remedy: _TypeAlias = Remedy  # noqa: Y015

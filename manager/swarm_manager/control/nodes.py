@@ -17,7 +17,7 @@ from swarm_api.defaults import CERTIFICATE_VALIDITY_S
 from swarm_api.kinds import NODE
 from swarm_api.node_claims import claims_of, hostname_of, own_hostname
 from swarm_api.objects_pb2 import Cluster, Node
-from swarm_api.types_pb2 import NodeRole, NodeState
+from swarm_api.types_pb2 import NodeRole, NodeState, Remedy
 
 from swarm_manager.control.permitted import find, select
 from swarm_manager.control.writes import check_spec, refuse_stale, write
@@ -105,7 +105,13 @@ class NodeRpcs(ServicerBase):
         name = shown_name(node)
         if node.spec.role == NodeRole.NODE_ROLE_MANAGER:
             raise RefusedError(
-                f"Node {name} is a manager; demote it first with 'swarm-cli node demote {name}', then remove it."
+                f"Node {name} is a manager",
+                Remedy(
+                    action="Demote the node, then remove it.",
+                    cli=f"demote it first with 'swarm-cli node demote {name}', then remove it",
+                    rpc="UpdateNode",
+                    target=name,
+                ),
             )
         if node.id in self._store.raft.members:
             raise RefusedError(

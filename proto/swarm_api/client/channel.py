@@ -23,6 +23,7 @@ import grpc
 from google.protobuf.message import Message
 
 from swarm_api.client.access import Endpoint
+from swarm_api.client.error_detail import detail_in
 from swarm_api.client.errors import (
     REQUEST_ERRORS,
     CertificateRefusedError,
@@ -87,7 +88,10 @@ def refusal(error: grpc.RpcError) -> RequestError:
     code = error.code()
     if code is grpc.StatusCode.UNIMPLEMENTED:
         text = f"The manager does not support this request; it runs another version of raftswarm ({text})."
-    return REQUEST_ERRORS.get(code.name, RequestError)(text)
+    refused = REQUEST_ERRORS.get(code.name, RequestError)(text)
+    trailing: Any = error.trailing_metadata() or ()
+    refused.detail = detail_in(trailing)
+    return refused
 
 
 def broken_stream(error: grpc.RpcError) -> ClientError:

@@ -21,7 +21,10 @@ ClientError                  any of the errors below; the text is one sentence: 
   TasksFailedError           tasks of a service or a job failed, and are not started again
 """
 
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar
+
+if TYPE_CHECKING:
+    from swarm_api.types_pb2 import ErrorDetail, Remedy
 
 #: Trailing metadata of an UNAVAILABLE response: the manager neither applied nor forwarded the request.
 NOTHING_DONE = ("swarm-outcome", "nothing-done")
@@ -31,7 +34,22 @@ LEADER_ADDRESS = "leader-address"
 
 
 class ClientError(Exception):
-    """A request failed; the text is one sentence that names the cause and the remedy."""
+    """A request failed; the text is one sentence that names the cause and the remedy.
+
+    The text is written for the command line. Other programs show `cause`, and the action of `remedy` if there is one.
+    """
+
+    detail: "ErrorDetail | None" = None  #: as the manager sent it
+
+    @property
+    def cause(self) -> str:
+        """What is wrong; the whole text if the error has no separate remedy."""
+        return str(self) if self.detail is None else self.detail.cause
+
+    @property
+    def remedy(self) -> "Remedy | None":
+        """What to do about it, if the manager said that separately."""
+        return None if self.detail is None else self.detail.remedy
 
 
 class AccessError(ClientError):

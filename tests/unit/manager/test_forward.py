@@ -9,12 +9,13 @@ import grpc
 import pytest
 from swarm_api.client.errors import NOTHING_DONE
 from swarm_api.control_pb2 import BackupMessage, BackupRequest, CreateServiceRequest, CreateServiceResponse
-from swarm_manager.errors import JournalFullError, NotLeaderError, OutcomeUnknownError, UnavailableError
+from swarm_api.types_pb2 import Remedy
+from swarm_manager.errors import JournalFullError, NotLeaderError, OutcomeUnknownError, RefusedError, UnavailableError
 from swarm_manager.rpc.auth import Caller
 from swarm_manager.rpc.caller_proof import CallerProofs
 from swarm_manager.rpc.forward import Forwarder
 from swarm_manager.rpc.permissions import read_rules
-from swarm_manager.rpc.status import StatusError
+from swarm_manager.rpc.status import StatusError, status_of
 
 from tests.unit.manager.plain_channels import Channels
 from tests.unit.manager.stores import cluster, furnished
@@ -144,6 +145,16 @@ async def test_the_leaders_refusal_comes_back_as_it_is(
     with pytest.raises(StatusError, match="web exists already") as refused:
         await forwarder.run(ALICE, RULE, REQUEST, local, None)
     assert refused.value.code == grpc.StatusCode.ALREADY_EXISTS
+
+
+async def test_the_leaders_remedy_comes_back(forwarder: Forwarder, leadership: Leadership, other: Other) -> None:
+    status = status_of(RefusedError("it is in use", Remedy(action="Stop its users.", cli="use --force")))
+    assert status is not None and status.detail is not None
+    other.answer = (status.code, str(status), status.trailing)
+    leadership.set(address=other.address)
+    with pytest.raises(StatusError) as refused:
+        await forwarder.run(ALICE, RULE, REQUEST, local, None)
+    assert (refused.value.detail, refused.value.trailing) == (status.detail, status.trailing)
 
 
 async def test_a_call_waits_for_an_election(forwarder: Forwarder, leadership: Leadership, other: Other) -> None:
