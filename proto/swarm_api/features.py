@@ -14,7 +14,9 @@ from google.protobuf.message import Message
 from swarm_api.releases import RELEASE, Release
 
 #: Requests, fields and enum values, and what people call them.
-NEW_FEATURES: dict[str, str] = {}
+NEW_FEATURES: dict[str, str] = {
+    "UpdateConfig.allow_overlap": "Overlapping tasks on one volume",
+}
 
 
 def new_feature(request: Message) -> str:

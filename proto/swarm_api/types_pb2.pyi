@@ -468,12 +468,15 @@ class UpdateConfig(_message.Message):
     MAX_FAILURE_RATIO_FIELD_NUMBER: _builtins.int
     ORDER_FIELD_NUMBER: _builtins.int
     CANARY_FIELD_NUMBER: _builtins.int
+    ALLOW_OVERLAP_FIELD_NUMBER: _builtins.int
     parallelism: _builtins.int
     """tasks at once; 0: all"""
     failure_action: Global___UpdateConfig.FailureAction.ValueType
     max_failure_ratio: _builtins.float
     """0..1"""
     order: Global___UpdateConfig.Order.ValueType
+    allow_overlap: _builtins.bool
+    """start first even if the old and the new task write one local volume or folder"""
     @_builtins.property
     def delay(self) -> _duration_pb2.Duration:
         """between batches"""
@@ -496,10 +499,11 @@ class UpdateConfig(_message.Message):
         max_failure_ratio: _builtins.float = ...,
         order: Global___UpdateConfig.Order.ValueType = ...,
         canary: Global___Share | None = ...,
+        allow_overlap: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "delay", b"delay", "monitor", b"monitor"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "delay", b"delay", "failure_action", b"failure_action", "max_failure_ratio", b"max_failure_ratio", "monitor", b"monitor", "order", b"order", "parallelism", b"parallelism"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_overlap", b"allow_overlap", "canary", b"canary", "delay", b"delay", "failure_action", b"failure_action", "max_failure_ratio", b"max_failure_ratio", "monitor", b"monitor", "order", b"order", "parallelism", b"parallelism"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -141,4 +141,9 @@ def _update_options(what: str) -> list[Callable[[Any], Any]]:
             help="Failure ratio to tolerate. Default: 0.",
         ),
         option(f"--{what}-order", type=enum_choice(UpdateConfig.Order), help=f"{what.capitalize()} order."),
+        option(
+            f"--{what}-allow-overlap/--no-{what}-allow-overlap",
+            default=None,
+            help="Start first even if both tasks write one local volume or folder.",
+        ),
     ]

@@ -168,7 +168,7 @@ def _apply_update(config: UpdateConfig, prefix: str, flags: Flags, spec: Service
     """`config` is the spec's `prefix`: update or rollback."""
     given = {
         name: flags[f"{prefix}_{name}"]
-        for name in ("parallelism", "delay", "monitor", "failure_action", "max_failure_ratio", "order", "canary")
+        for name in config.DESCRIPTOR.fields_by_name
         if flags.get(f"{prefix}_{name}") is not None
     }
     if not given:

@@ -23,6 +23,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeState
 
 from swarm_manager.core.allocate.allocator import allocate_network, allocate_task
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
+from swarm_manager.core.orchestrate.data_waits import DataWaits
 from swarm_manager.core.orchestrate.dirty import FREED
 from swarm_manager.core.orchestrate.reap import reap_networks
 from swarm_manager.core.orchestrate.rebalance import rebalance, wants_moves
@@ -192,12 +193,13 @@ def _ready_to_place(txn: PlanningTransaction, waiting: Iterable[Task]) -> Iterat
     """Those whose services may start and that have all their addresses; sets the status of the others."""
     reasons: dict[str, str] = {}
     full: set[str] = set()
+    data_waits = DataWaits(txn)
     for task in waiting:
         service_id = task.service_id
         if service_id not in reasons:
             service = txn.services.get(service_id)
             reasons[service_id] = "" if service is None else waits_for(txn, service)
-        if reason := reasons[service_id]:
+        if reason := reasons[service_id] or data_waits.reason(task):
             txn.set_waiting(task, TaskStatus.WAITING_FOR_SERVICES, reason)
         elif (allocated := allocate_task(txn, task, full)) is not None:
             bound, reason = with_partner(txn, allocated)

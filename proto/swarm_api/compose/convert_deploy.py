@@ -7,9 +7,17 @@ from swarm_api.compose.section import Section, scalar_text, texts, texts_by_key
 from swarm_api.spec.affinities import affinity_from_text
 from swarm_api.spec.crontab import parse_crontab
 from swarm_api.spec.modes import MODES
+from swarm_api.spec.written_data import describe_data, prevents_start_first
 from swarm_api.specs_pb2 import CronSchedule, DeviceRequest, Placement, ServiceSpec, SpreadPreference, TaskSpec
 from swarm_api.syntax.placement import parse_platform
-from swarm_api.syntax.quantities import parse_duration, parse_nano_cpus, parse_share, parse_size, parse_whole
+from swarm_api.syntax.quantities import (
+    parse_bool,
+    parse_duration,
+    parse_nano_cpus,
+    parse_share,
+    parse_size,
+    parse_whole,
+)
 from swarm_api.syntax.schedules import fill_schedule
 from swarm_api.text.enums import parse_choice
 from swarm_api.types_pb2 import EndpointSpec, Resources, RestartPolicy, UpdateConfig
@@ -232,6 +240,17 @@ def parse_restart(text: str) -> RestartPolicy:
     raise ValueError(f"{text!r} is not a restart policy; use no, always, on-failure[:N] or unless-stopped")
 
 
+def warn_of_stop_first(spec: ServiceSpec, section: Section) -> None:
+    """Warn if the service asks for start-first and its mounts rule that out."""
+    for key, config in (("update_config", spec.update), ("rollback_config", spec.rollback)):
+        if data := prevents_start_first(config, spec.task, spec.task):
+            section.warnings.add(
+                (*section.position, "deploy", key, "order"),
+                f"becomes stop-first, because two tasks would write {describe_data(data)}; if that is safe, add "
+                "'x-allow-overlap: true' next to it.",
+            )
+
+
 def _update(config: UpdateConfig, section: Section) -> None:
     parallelism = section.parse("parallelism", lambda value: parse_whole(scalar_text(value), "number of tasks"))
     config.parallelism = 1 if parallelism is None else parallelism  # 0 is: all at once
@@ -246,6 +265,7 @@ def _update(config: UpdateConfig, section: Section) -> None:
     if not 0 <= ratio <= 1:
         raise section.error("max_failure_ratio is between 0 and 1", (*section.position, "max_failure_ratio"))
     config.max_failure_ratio = ratio
+    config.allow_overlap = bool(section.parse("x-allow-overlap", lambda value: parse_bool(scalar_text(value) or "no")))
     canary = section.parse("x-canary", lambda value: parse_share(str(value)))
     if canary is not None:
         config.canary.CopyFrom(canary)

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from swarm_api.addresses import LOOPBACK
 from swarm_api.compose import ComposeError, TooLargeError
 from swarm_api.compose.carried_files import CarriedFiles
-from swarm_api.compose.convert_deploy import apply_deploy
+from swarm_api.compose.convert_deploy import apply_deploy, warn_of_stop_first
 from swarm_api.compose.convert_files import config_references, secret_references
 from swarm_api.compose.convert_mounts import add_mounts
 from swarm_api.compose.convert_networks import attachments, reachable_ports
@@ -93,6 +93,7 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
             )
         ),
         lambda: add_mounts(spec, project, carried, short, section),
+        lambda: warn_of_stop_first(spec, section),
         lambda: container.secrets.extend(secret_references(names, section)),
         lambda: container.configs.extend(config_references(names, section)),
         lambda: spec.task.networks.extend(attachments(project, names, short, section)),

@@ -178,6 +178,8 @@ def _update(field: str, config: UpdateConfig) -> Iterator[str]:
         yield f"{field}.parallelism is {config.parallelism}; at most {MAX_REPLICAS} are allowed, and 0 means all."
     if config.order not in UpdateConfig.Order.values():
         yield f"{field}.order must be stop-first or start-first."
+    if config.allow_overlap and config.order != UpdateConfig.ORDER_START_FIRST:
+        yield f"{field}.allow_overlap has no effect unless the order is start-first."
     if config.failure_action not in UpdateConfig.FailureAction.values():
         yield f"{field}.failure_action must be pause, continue or rollback."
     if config.HasField("canary"):

@@ -60,6 +60,7 @@ NAMES = {
         f"{what}.{field}": (f"--{what}-{flag}", f"deploy.{what}_config.{key}")
         for what in ("update", "rollback")
         for field, flag, key in (
+            ("allow_overlap", "allow-overlap", "x-allow-overlap"),
             ("canary", "canary", "x-canary"),
             ("delay", "delay", "delay"),
             ("failure_action", "failure-action", "failure_action"),

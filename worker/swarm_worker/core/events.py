@@ -42,6 +42,8 @@ class Container:
     paused: bool = False
     stop_signal: str = "SIGTERM"
     stop_grace_s: float = 10.0
+    task_name: str = ""  # the same for all tasks of a slot: `web.3`
+    writes: frozenset[str] = frozenset()  # the names of its writable volumes, and the paths of its writable binds
 
 
 class Step(Enum):

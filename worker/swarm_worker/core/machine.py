@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.spec.written_data import written_data
 from swarm_api.states import TERMINAL
 from swarm_api.types_pb2 import TaskState
 
@@ -24,7 +25,8 @@ class Machine:
 
     def __init__(self) -> None:
         self.records: dict[str, TaskRecord] = {}
-        self._context = NodeContext()
+        self._context = NodeContext(records=self.records)
+        self._awaiting_data: set[str] = set()  # tasks that an event about any other task may let start
         self._listing = False
         self._changed_while_listing: set[str] = set()  # tasks with a step under way at any moment of it
         self._unclaimed: dict[str, Container] = {}  # containers of ours whose task has not been assigned yet
@@ -88,6 +90,7 @@ class Machine:
             record.network_generation = event.generation
         grace_s = record.grace_s if record.stop in (Stop.IN_HOOKS, Stop.SIGNALED) else None
         record.task, record.assigned = task, True
+        record.writes = record.writes or written_data(task.spec)
         if grace_s is not None and task.HasField("stop_grace_period") and record.grace_s != grace_s:
             record.start_timer(record.grace_s)  # a user does not want to wait for the one that runs
         if task.status.state in TERMINAL and record.state not in TERMINAL:
@@ -234,14 +237,14 @@ class Machine:
         return self._plan([event.task_id])
 
     def _on_health(self, event: events.HealthChanged) -> list[Effect]:
-        record = self._record_of(event.task_id, event.container_id)
+        record = self._record_of(event.task_id, event.container_id, health=event.health, health_output=event.output)
         if record is None or record.container is None:
             return []
         record.container = replace(record.container, health=event.health, health_output=event.output)
         return self._plan([event.task_id])
 
     def _on_pause(self, event: events.PauseChanged) -> list[Effect]:
-        record = self._record_of(event.task_id, event.container_id)
+        record = self._record_of(event.task_id, event.container_id, paused=event.paused)
         if record is None or record.container is None:
             return []
         record.container = replace(record.container, paused=event.paused)
@@ -285,23 +288,28 @@ class Machine:
         record.addresses = Addresses.KNOWN
         return self._plan([event.task_id])
 
-    def _record_of(self, task_id: str, container_id: str) -> TaskRecord | None:
-        """The record of the task whose container this is."""
+    def _record_of(self, task_id: str, container_id: str, **news: Any) -> TaskRecord | None:
+        """Find the record of this container. One without a record takes the `news`, which say that it still runs."""
         record = self.records.get(task_id)
         if record and record.container and record.container.id == container_id:
             return record
         unclaimed = self._unclaimed.get(task_id)
         if unclaimed and unclaimed.id == container_id:
             del self._unclaimed[task_id]  # it changed since it was listed; the next list tells how
+            if news:
+                self._unclaimed[task_id] = replace(unclaimed, **news)
         return None
 
     # -------------------------------------------------------------------------------------------- plan
 
     def _plan(self, task_ids: Iterable[str]) -> list[Effect]:
         effects: list[Effect] = []
-        for task_id in task_ids:
+        for task_id in dict.fromkeys((*task_ids, *sorted(self._awaiting_data))):
             record = self.records[task_id]
             plan(record, self._context)
+            self._awaiting_data.discard(task_id)
+            if record.awaits_its_data:
+                self._awaiting_data.add(task_id)
             if self._listing and record.current_step:
                 self._changed_while_listing.add(task_id)
             effects += record.pending_effects

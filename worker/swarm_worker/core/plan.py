@@ -34,6 +34,7 @@ from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core.effects import AwaitNodes, Prepare, Remove, RunHooks, Signal, Start
 from swarm_worker.core.events import Container, Health, Phase, Step
+from swarm_worker.core.one_writer import wait_for_predecessor
 from swarm_worker.core.record import Addresses, PostStart, Stop, TaskRecord
 
 KILL_RETRY_S = 10.0
@@ -51,6 +52,7 @@ class NodeContext:
     ready_networks: frozenset[str] = frozenset()
     network_problems: Mapping[str, str] = field(default_factory=dict)  # network id -> why it is not ready
     files: frozenset[str] = frozenset()
+    records: Mapping[str, TaskRecord] = field(default_factory=dict)  # of all tasks, by id
 
 
 def plan(record: TaskRecord, context: NodeContext) -> None:
@@ -116,11 +118,19 @@ def _missing_network(record: TaskRecord, context: NodeContext) -> str:
     return ""
 
 
+def _busy_data(record: TaskRecord, context: NodeContext) -> str:
+    if not record.awaits_its_data:
+        return ""
+    if not context.confirmed:  # until then, containers of unknown tasks have no record
+        return "waiting for a manager"
+    return wait_for_predecessor(record, context.records.values())
+
+
 def _start(record: TaskRecord, container: Container, context: NodeContext) -> None:
     if record.half_made:
         _remove(record, container)
         return
-    waiting = _missing_network(record, context)
+    waiting = _missing_network(record, context) or _busy_data(record, context)
     record.advance(TaskState.TASK_STATE_READY, waiting or "prepared")
     if waiting or record.addresses is Addresses.AWAITED or (record.task.spec.one_off and not record.has_user):
         return

@@ -63,6 +63,7 @@ class TaskRecord:
     has_user: bool = False  # of a one-off task: its user is connected
     started: bool = False  # a start was requested: there will be no second container
     process_ended: bool = False  # whatever the engine says so far
+    writes: frozenset[str] = frozenset()  # the `written_data` of its spec, which an ended task is sent without
     timer: int = 0  # number of the latest one
     pending_effects: list[Effect] = field(default_factory=list)
 
@@ -80,6 +81,12 @@ class TaskRecord:
     def running(self) -> bool:
         """Whether its process may be running."""
         return self.container is not None and self.container.phase is Phase.RUNNING
+
+    @property
+    def awaits_its_data(self) -> bool:
+        """Whether it is due to start and writes data, so that its start depends on the node's other containers."""
+        is_prepared = self.container is not None and self.container.phase is Phase.CREATED
+        return bool(self.writes) and is_prepared and self.task.desired_state == TaskState.TASK_STATE_RUNNING
 
     @property
     def grace_s(self) -> float:

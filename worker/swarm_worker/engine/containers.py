@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from swarm_api import naming
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.host_paths import folder_of, forbidden_source
+from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import Hook
 from swarm_api.types_pb2 import Mount, RegistrySource
 
@@ -72,7 +73,8 @@ class DockerRuntime:
             container_id = self._create(name, body)
         if spec.connects_later(self._api.version):
             self._connect(order, container_id)
-        return Container(container_id, order.task.id, Phase.CREATED)
+        name, writes = naming.stable_task_name(order.task), written_data(order.task.spec)
+        return Container(container_id, order.task.id, Phase.CREATED, task_name=name, writes=writes)
 
     def has_image(self, image: str) -> bool:
         """See `Runtime.has_image`."""

@@ -25,6 +25,7 @@ def container(inspected: Json) -> Container:
     """A container as `GET /containers/ID/json` describes it."""
     state, config = inspected["State"], inspected["Config"]
     grace = config.get("StopTimeout")
+    writable = [mount for mount in inspected.get("Mounts") or () if mount.get("RW")]
     return Container(
         id=inspected["Id"],
         task_id=(config.get("Labels") or {}).get(naming.TASK_ID_LABEL, ""),
@@ -38,6 +39,8 @@ def container(inspected: Json) -> Container:
         health_output=health_output(state),
         stop_signal=config.get("StopSignal") or "SIGTERM",
         stop_grace_s=float(grace if grace is not None else STOP_GRACE_PERIOD_S),
+        task_name=(config.get("Labels") or {}).get(naming.TASK_NAME_LABEL, ""),
+        writes=frozenset(filter(None, (mount.get("Name") or mount.get("Source") for mount in writable))),
     )
 
 

@@ -9,6 +9,7 @@ it ran or within `monitor` of running.  Failures from before a user resumed the 
 
 With start first, a new task may not fit on any node next to the old one (host ports, reservations).  If it would fit
 without the old one, that slot changes to stop first and the update status says so: otherwise it would wait forever.
+A slot also stops first if both tasks would write one local volume or folder, unless the service allows the overlap.
 
 For a canary (see `canary`) only the slots of its share are replaced.  After the monitoring period they wait to be
 promoted.  They are still monitored: a replacement that fails then is a failure of the update, however late.
@@ -20,6 +21,7 @@ from enum import Enum
 from swarm_api.defaults import UPDATE_MONITOR_S
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task, UpdateStatus
+from swarm_api.spec.written_data import describe_data, prevents_start_first
 from swarm_api.types_pb2 import (
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,
@@ -179,8 +181,19 @@ class Update:
         not_before_ns = earliest_start_ns(slot, self._reconciler.service.spec.task.restart, is_outdated)
         if not_before_ns is None or self._reconciler.must_wait(not_before_ns):
             return False
-        replace(self._reconciler, slot, task, self._config.order, is_update=is_update)
+        replace(self._reconciler, slot, task, self._order(slot, is_update=is_update), is_update=is_update)
         return True
+
+    def _order(self, slot: Slot, *, is_update: bool) -> UpdateConfig.Order.ValueType:
+        """Choose the order for one slot, and say in the update's status if it is not the configured one."""
+        reconciler = self._reconciler
+        side = reconciler.service if is_update else reconciler.stable or reconciler.service
+        data = prevents_start_first(self._config, slot.wanted()[0].spec, side.spec.task)
+        if data is None:
+            return self._config.order
+        note = f"; tasks stop first, because they write {describe_data(data)}"
+        self._set_status(self._status.state, self._status.message.removesuffix(note) + note, continues=True)
+        return UpdateConfig.ORDER_STOP_FIRST
 
     def _stop_blocking_tasks(self) -> None:
         """Stop old tasks that occupy the only place for their replacement.

@@ -1,0 +1,38 @@
+"""Holds back new tasks whose data are not free yet.
+
+A removed service runs on until its dependents have stopped.  Until then its node cannot tell it from a service that
+shares its volume on purpose (the worker's `core/one_writer.py`), so its successor waits here.
+"""
+
+from functools import cached_property
+
+from swarm_api.objects_pb2 import Task
+from swarm_api.spec.written_data import common_data, describe_data, written_data
+
+from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.snapshot import View
+
+
+class DataWaits:
+    """Answers for the tasks of one plan, and reads the state only if one of them has mounts."""
+
+    def __init__(self, view: View) -> None:
+        self._view = view
+
+    def reason(self, task: Task) -> str:
+        """Say what the task waits for, as a sentence; empty if it may be placed."""
+        if not task.spec.container.mounts:
+            return ""
+        if data := common_data(written_data(task.spec), self._written_by_removed_services):
+            return f"Waits for a removed service to stop writing {describe_data(data)}."
+        return ""
+
+    @cached_property
+    def _written_by_removed_services(self) -> set[str]:
+        view = self._view
+        removed = (service for service in view.services.values() if service.pending_delete)
+        tasks = (task for service in removed for task in view.tasks_of_service(service.id).values())
+        running = (
+            task for task in tasks if is_live(task) and is_assigned(task) and not view.node_is_gone(task.node_id)
+        )
+        return {data for task in running for data in written_data(task.spec)}

@@ -1,0 +1,54 @@
+"""The data on its node that a task writes: local volumes by their names, and folders by their absolute paths."""
+
+import posixpath
+import re
+from collections.abc import Collection, Iterator
+
+from swarm_api.naming import LOCAL_VOLUME_DRIVERS
+from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.types_pb2 import Mount, UpdateConfig
+
+_SHARED_TYPES = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs"})
+_OF_ONE_TASK = re.compile(r"\{\{\s*\.Task\.(ID|Name)\s*\}\}")
+_OF_THE_MACHINE = re.compile(r"/|/(dev|proc|sys|run|var/run|etc)(/.*)?|.*\.sock")
+
+
+def written_data(spec: TaskSpec) -> frozenset[str]:
+    """Return the local volumes and data folders that the task may write. Templates in them stay as they are."""
+    return frozenset(data for mount in spec.container.mounts for data in _written_through(mount))
+
+
+def _written_through(mount: Mount) -> Iterator[str]:
+    if mount.read_only or not mount.source or _OF_ONE_TASK.search(mount.source):
+        return
+    options = mount.volume_driver_opts
+    if mount.type == Mount.TYPE_BIND and not _OF_THE_MACHINE.fullmatch(mount.source):
+        yield posixpath.normpath(mount.source)
+    elif (
+        mount.type == Mount.TYPE_VOLUME
+        and mount.volume_driver in LOCAL_VOLUME_DRIVERS
+        and options.get("type", "") not in _SHARED_TYPES
+    ):
+        yield mount.source
+        if options.get("device", "").startswith("/"):  # the volume is another name for this folder or disk
+            yield posixpath.normpath(options["device"])
+
+
+def common_data(ours: Collection[str], theirs: Collection[str]) -> str | None:
+    """Return one of `ours` that is in `theirs`, or is a folder inside or around one of them."""
+    for data in sorted(ours):
+        if any(data == other or data.startswith(f"{other}/") or other.startswith(f"{data}/") for other in theirs):
+            return data
+    return None
+
+
+def prevents_start_first(config: UpdateConfig, old: TaskSpec, new: TaskSpec) -> str | None:
+    """Return the volume or folder because of which the old task stops first, although `config` says start-first."""
+    if config.order != UpdateConfig.ORDER_START_FIRST or config.allow_overlap:
+        return None
+    return common_data(written_data(new), written_data(old))
+
+
+def describe_data(data: str) -> str:
+    """Name it for people: `the volume shop_db`, or `the folder /srv/db`."""
+    return f"the folder {data}" if data.startswith("/") else f"the volume {data}"
