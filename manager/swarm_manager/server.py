@@ -82,6 +82,7 @@ from swarm_manager.rpc.peer_channels import PeerChannels
 from swarm_manager.rpc.permissions import Rule, read_rules
 from swarm_manager.rpc.servicers import handlers
 from swarm_manager.rpc.skew import checking_features, checking_versions
+from swarm_manager.rpc.standard_services import standard_servicers
 from swarm_manager.store import gc_tuning
 from swarm_manager.store.bootstrap_entry import BootstrapFile
 from swarm_manager.store.replicated import ReplicatedStore
@@ -234,6 +235,7 @@ class Manager:
             "Builds": BuildRpcs(self._store, self._tunnels, self._record_calls),
             "Registries": RegistryRpcs(self._store, self._tunnels, self._record_calls),
             "Audit": AuditRpcs(self._store),
+            **standard_servicers(self._store),
         }
         served = checking_features(handlers(servicers), rules, self._store)
         served = guarded(confidential_reads.recording(served, rules, self._store), rules, self._store)

@@ -113,7 +113,7 @@ async def _check(rule: Rule, store: Store, who: Caller, request: Any = None) -> 
 def admits(rule: Rule, allowed: Grants) -> bool:
     """Whether these permissions let a person call the RPC at all."""
     if not rule.permission:
-        return allowed.is_admin
+        return allowed.is_admin or rule.is_standard
     return rule.permission == "none" or allowed.may_some(*rule.permission.split())
 
 

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from google.protobuf.descriptor import FileDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
+from grpc_health.v1 import health_pb2
+from grpc_reflection.v1alpha import reflection_pb2
 from swarm_api import (
     audit_pb2,
     auth_pb2,
@@ -22,6 +24,9 @@ from swarm_api import (
     volumes_pb2,
 )
 
+#: gRPC's own files cannot have our options.  Their RPCs show nothing of the state, and admit these roles.
+_STANDARD = {health_pb2.DESCRIPTOR: "user,manager", reflection_pb2.DESCRIPTOR: "user,manager"}
+
 SERVED = (
     control_pb2.DESCRIPTOR,
     dispatcher_pb2.DESCRIPTOR,
@@ -35,6 +40,7 @@ SERVED = (
     doctor_pb2.DESCRIPTOR,
     images_pb2.DESCRIPTOR,
     transfers_pb2.DESCRIPTOR,
+    *_STANDARD,
 )
 
 
@@ -51,6 +57,7 @@ class Rule:
     permission: str = ""  # what a person needs: a verb and a kind, or "none"; empty: all permissions
     confidential: bool = False  # the audit log has every call
     unmetered: bool = False  # only the opening of a stream counts against the caller's budget
+    is_standard: bool = False  # health or reflection: a user needs no permission, and the manager no quorum
 
     @property
     def has_request_id(self) -> bool:
@@ -75,7 +82,7 @@ def read_rules(files: Iterable[FileDescriptor] = SERVED) -> Mapping[str, Rule]:
     for service in (service for file in files for service in file.services_by_name.values()):
         for method in service.methods:
             options = method.GetOptions()
-            roles = options.Extensions[auth_pb2.roles].split(",")
+            roles = _STANDARD.get(service.file, options.Extensions[auth_pb2.roles]).split(",")
             path = f"/{service.full_name}/{method.name}"
             rules[path] = Rule(
                 path=path,
@@ -87,5 +94,6 @@ def read_rules(files: Iterable[FileDescriptor] = SERVED) -> Mapping[str, Rule]:
                 permission=options.Extensions[auth_pb2.permission],
                 confidential=options.Extensions[auth_pb2.confidential],
                 unmetered=options.Extensions[auth_pb2.unmetered],
+                is_standard=service.file in _STANDARD,
             )
     return rules

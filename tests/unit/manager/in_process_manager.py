@@ -46,6 +46,7 @@ from swarm_manager.rpc.peer_channels import PeerChannels
 from swarm_manager.rpc.permissions import Rule, read_rules
 from swarm_manager.rpc.servicers import Handlers, handlers
 from swarm_manager.rpc.skew import checking_features
+from swarm_manager.rpc.standard_services import standard_servicers
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import change_set, split_changes
 from swarm_manager.store.interface import Store
@@ -117,6 +118,7 @@ def handlers_of(
         "Registries": RegistryRpcs(store, nodes or tunnels, record),
         "Volumes": VolumeDataRpcs(store, nodes or tunnels, record),
         "Audit": AuditRpcs(store),
+        **standard_servicers(store),
     }
     served = checking_features(handlers(servicers), RULES, store)
     return guarded(confidential_reads.recording(served, RULES, store), RULES, store)

@@ -32,7 +32,7 @@ def table() -> str:
     """A line for each RPC, with a column for each role."""
     columns = [*PEOPLE, *NODES]
     rules = read_rules()
-    width = max(map(len, rules)) + 2
+    width = max(len(path) for path, rule in rules.items() if not rule.is_standard) + 2
     lines = [" " * width + "  ".join(columns)]
     for path, rule in sorted(rules.items()):
         marks = [("x" if may_call(rule, who) else "-").center(len(who)) for who in columns]
