@@ -1,5 +1,8 @@
 """`swarm-cli token`: certificates of users, for CI and for contexts."""
 
+import sys
+from pathlib import Path
+
 import click
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.client.user_token import make_user_token
@@ -8,12 +11,14 @@ from swarm_api.control_pb2 import ListUsersResponse
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
 from swarm_cli.flags.object_names import USER
 from swarm_cli.flags.param_type import DURATION
+from swarm_cli.local.grpc_folder import write_grpc_folder
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago, minute
 from swarm_cli.session import current
 
 _ID_LENGTH = 12
+_MAX_TOKEN_BYTES = 1024 * 1024
 
 
 @click.group()
@@ -44,6 +49,22 @@ def create(user: str, valid_for: Duration, name: str) -> None:
     issued = current().client.user_certificate(csr_pem, user, f"token {name}".strip(), valid_for)
     managers = [peer.address for peer in issued.managers]
     echo(make_user_token(managers, issued.ca_pem, issued.certificate_pem, key_pem))
+
+
+@token.command("unpack")
+@click.argument("folder", type=click.Path(file_okay=False, path_type=Path))
+def unpack(folder: Path) -> None:
+    """Write a token as the files that a gRPC client needs.
+
+    Reads the token from standard input. FOLDER gets the certificates and the key as PEM, the managers' addresses,
+    their TLS name, and the .proto files:
+
+    \b
+        swarm-cli token create --user ci | swarm-cli token unpack ./swarm
+    """
+    if sys.stdin.isatty():
+        raise click.UsageError("pipe a token into this command, as from 'swarm-cli token create'")
+    echo(write_grpc_folder(sys.stdin.buffer.read(_MAX_TOKEN_BYTES).decode(errors="replace"), folder))
 
 
 @token.command("ls")

@@ -26,7 +26,7 @@ def make_user_token(managers: Sequence[str], ca_pem: bytes, certificate_pem: byt
     return PREFIX + base64.urlsafe_b64encode(zlib.compress(document.encode(), 9)).decode().rstrip("=")
 
 
-def read_user_token(text: str) -> tuple[list[str], bytes, bytes, bytes]:
+def read_user_token(text: str, where: str = "in SWARM_TOKEN") -> tuple[list[str], bytes, bytes, bytes]:
     """(addresses, CA, certificate, key) of a token; AccessError when it is damaged."""
     body = text.strip().removeprefix(PREFIX)
     try:
@@ -40,6 +40,5 @@ def read_user_token(text: str) -> tuple[list[str], bytes, bytes, bytes]:
         return [str(address) for address in document["managers"]], ca, certificate, key
     except (ValueError, zlib.error, KeyError, TypeError, AttributeError):
         raise AccessError(
-            "The token in SWARM_TOKEN is damaged or cut off; copy it again, or make a new one with "
-            "'swarm-cli token create'."
+            f"The token {where} is damaged or cut off; copy it again, or make a new one with 'swarm-cli token create'."
         ) from None
