@@ -2379,11 +2379,118 @@ class ListStacksResponse(_message.Message):
 Global___ListStacksResponse: _TypeAlias = ListStacksResponse  # noqa: Y015
 
 @_typing.final
+class ComposeInput(_message.Message):
+    """What a compose file finds around it on a user's computer. The manager reads nothing else, and stores only the specs
+    that result.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class VariablesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    VARIABLES_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    PROFILES_FIELD_NUMBER: _builtins.int
+    OVERRIDES_FIELD_NUMBER: _builtins.int
+    ENV_FILES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def variables(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """as the shell's environment: they win over a file `.env`"""
+
+    @_builtins.property
+    def files(self) -> _containers.RepeatedCompositeFieldContainer[Global___ComposeFile]:
+        """what the file names: env files, secrets, configs, mounts, includes"""
+
+    @_builtins.property
+    def profiles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the active profiles; "*" means all"""
+
+    @_builtins.property
+    def overrides(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """paths among `files`: more compose files, merged over `source` in this order"""
+
+    @_builtins.property
+    def env_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """paths among `files`: read for variables in the place of `.env`"""
+
+    def __init__(
+        self,
+        *,
+        variables: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        files: _abc.Iterable[Global___ComposeFile] | None = ...,
+        profiles: _abc.Iterable[_builtins.str] | None = ...,
+        overrides: _abc.Iterable[_builtins.str] | None = ...,
+        env_files: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "overrides", b"overrides", "profiles", b"profiles", "variables", b"variables"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ComposeInput: _TypeAlias = ComposeInput  # noqa: Y015
+
+@_typing.final
+class ComposeFile(_message.Message):
+    """A file of a compose project."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    TEXT_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    EXECUTABLE_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """as the compose file would write it, such as "conf/nginx.conf"; "data/" is an empty folder"""
+    text: _builtins.str
+    """the content, if it is UTF-8"""
+    data: _builtins.bytes
+    """any content"""
+    executable: _builtins.bool
+    """mounted with mode 0755 instead of 0644"""
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        text: _builtins.str = ...,
+        data: _builtins.bytes = ...,
+        executable: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "data", b"data", "text", b"text"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "data", b"data", "executable", b"executable", "path", b"path", "text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["text", "data"]  # noqa: Y015
+    _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
+
+Global___ComposeFile: _TypeAlias = ComposeFile  # noqa: Y015
+
+@_typing.final
 class DeployStackRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
+    COMPOSE_FIELD_NUMBER: _builtins.int
     FOLDER_FIELD_NUMBER: _builtins.int
     NETWORKS_FIELD_NUMBER: _builtins.int
     SECRETS_FIELD_NUMBER: _builtins.int
@@ -2398,7 +2505,9 @@ class DeployStackRequest(_message.Message):
     EXTERNAL_VOLUMES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
-    """the compose file, for people"""
+    """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
+    kept for people to read.
+    """
     folder: _builtins.str
     """that of the compose file: two folders of one name mean the same stack"""
     prune: _builtins.bool
@@ -2406,6 +2515,10 @@ class DeployStackRequest(_message.Message):
     dry_run: _builtins.bool
     """return the changes without making them"""
     request_id: _builtins.str
+    @_builtins.property
+    def compose(self) -> Global___ComposeInput:
+        """what the manager needs to load `source`; not together with specs"""
+
     @_builtins.property
     def networks(self) -> _containers.RepeatedCompositeFieldContainer[_specs_pb2.NetworkSpec]:
         """Names in specs are full names (STACK_name); the label com.docker.stack.namespace is set by the manager."""
@@ -2437,6 +2550,7 @@ class DeployStackRequest(_message.Message):
         *,
         name: _builtins.str = ...,
         source: _builtins.str = ...,
+        compose: Global___ComposeInput | None = ...,
         folder: _builtins.str = ...,
         networks: _abc.Iterable[_specs_pb2.NetworkSpec] | None = ...,
         secrets: _abc.Iterable[_specs_pb2.SecretSpec] | None = ...,
@@ -2450,9 +2564,9 @@ class DeployStackRequest(_message.Message):
         keep_services: _abc.Iterable[_builtins.str] | None = ...,
         external_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -16,6 +16,7 @@ from swarm_api.releases import RELEASE, Release
 #: Requests, fields and enum values, and what people call them.
 NEW_FEATURES: dict[str, str] = {
     "UpdateConfig.allow_overlap": "Overlapping tasks on one volume",
+    "DeployStackRequest.compose": "A compose file as text",
 }
 
 

@@ -6,6 +6,7 @@ is accepted or refused as a whole.
 """
 
 from collections.abc import Iterable, Iterator
+from functools import cached_property
 from typing import Any, cast
 
 from swarm_api.control_pb2 import (
@@ -32,6 +33,7 @@ from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 
 from swarm_manager.control import permitted, stack_history
+from swarm_manager.control.compose_text import ComposeLoader
 from swarm_manager.control.data_objects import new_data_object, require_comparison
 from swarm_manager.control.networks import new_network
 from swarm_manager.control.permitted import find, sees, select, visible
@@ -60,6 +62,10 @@ from swarm_manager.store.lookup import first_few
 class StackRpcs(PreparingServicer):
     """ListStacks, DeployStack, GetStackHistory, RollbackStack, RemoveStack."""
 
+    @cached_property
+    def _compose(self) -> ComposeLoader:
+        return ComposeLoader(self._store)
+
     async def ListStacks(self, request: ListRequest) -> ListStacksResponse:
         """All stacks, and how many services each has."""
         view = await self._view(stale=request.stale)
@@ -71,7 +77,9 @@ class StackRpcs(PreparingServicer):
     async def DeployStack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Create what is missing and update what changed; with `dry_run`, only return the changes."""
         check_spec(request)
-        prepared = await self._prepare(request)
+        loaded, warnings = await self._compose.load(request)
+        prepared = await self._prepare(loaded)
+        prepared.warnings[:0] = warnings
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
             response = Deployment(snapshot, changes, prepared.request).run()

@@ -216,7 +216,7 @@ class _RecordedCall:
         if status is None:
             _log.error("request failed", rpc=self._method, exc_info=error)
             status = StatusError(grpc.StatusCode.INTERNAL, _INTERNAL)
-        self._record(status.code, str(status))
+        self._record(status.code, getattr(error, "audited", str(status)))
         return status
 
     def _record(self, code: grpc.StatusCode, refusal: str = "") -> None:

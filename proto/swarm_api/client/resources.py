@@ -404,6 +404,25 @@ class Stacks(_Resource):
         stamped.request_id = stamped.request_id or new_id()
         return self._connection.call(lambda stub: stub.DeployStack, stamped)
 
+    def deploy_compose(
+        self,
+        name: str,
+        text: str,
+        *,
+        variables: Mapping[str, str] | None = None,
+        files: Mapping[str, str | bytes] | None = None,
+        profiles: Iterable[str] = (),
+        prune: bool = False,
+        dry_run: bool = False,
+    ) -> api.DeployStackResponse:
+        """Have the manager load and deploy a compose file.  `files` has the files that it names, by their paths."""
+        compose = api.ComposeInput(variables=variables, profiles=profiles)
+        for path, content in (files or {}).items():
+            compose.files.add(path=path, data=content.encode() if isinstance(content, str) else content)
+        return self.deploy(
+            api.DeployStackRequest(name=name, source=text, compose=compose, prune=prune, dry_run=dry_run)
+        )
+
     def history(self, name: str) -> api.GetStackHistoryResponse:
         """The revisions that are kept of a stack, newest first."""
         return self._connection.call(lambda stub: stub.GetStackHistory, api.GetRequest(id=name))

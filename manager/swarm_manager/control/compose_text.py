@@ -1,0 +1,165 @@
+"""Compose files that arrive as text.
+
+Theory of operation
+    Loading a file is pure computation, up to seconds of it.  On a thread it would compete with Raft's thread for the
+    interpreter's lock, and could not be stopped.  So each file gets a process (`compose_process.py`), whose time and
+    memory the kernel limits, and which is killed when its caller goes away.
+
+    What comes back is the request that swarm-cli would have sent.  The variables and files go no further.
+"""
+
+import asyncio
+import base64
+import contextlib
+import errno
+import json
+import sys
+from collections import Counter
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import quote
+
+import grpc
+from swarm_api.control_pb2 import DeployStackRequest
+from swarm_api.features import feature_refusal
+from swarm_api.kinds import STACK
+from swarm_api.releases import Release, cluster_version
+
+from swarm_manager.control import permitted
+from swarm_manager.errors import BadRequestError, RefusedError
+from swarm_manager.rpc.auth import caller_name
+from swarm_manager.rpc.status import StatusError
+from swarm_manager.store.interface import Store
+
+_MAX_STATUS_BYTES = 3000  # gRPC's clients drop a status whose metadata exceed 8 KiB
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """What compose files may cost a manager."""
+
+    size_bytes: int = 4 * 2**20  # of a request, before and after it is loaded
+    files: int = 500
+    cpu_s: int = 10
+    memory_bytes: int = 256 * 2**20
+    wait_s: float = 25.0  # for a turn and the work; a follower waits 30 s for the leader
+    running: int = 2
+    admitted: int = 32  # running or waiting
+    admitted_of_user: int = 16
+
+
+class ComposeFileError(BadRequestError):
+    """A compose file is wrong.  Each problem is a line of the text."""
+
+    #: The problems may quote the values of variables, so the audit log gets this instead.
+    audited = "The compose file cannot be deployed."
+
+    def __init__(self, problems: Sequence[str]) -> None:
+        lines = ["The compose file cannot be deployed:"]
+        for number, problem in enumerate(problems):
+            if len(quote("\n".join([*lines, problem]), safe=" ")) > _MAX_STATUS_BYTES:
+                lines += [f"{problem[:100]}...", f"Errors that are not shown in full: {len(problems) - number}."]
+                break
+            lines.append(problem)
+        super().__init__("\n".join(lines))
+
+
+class ComposeLoader:
+    """Loads the compose files of one manager's callers."""
+
+    def __init__(self, store: Store, limits: Limits | None = None) -> None:
+        self._store = store
+        self._limits = limits or Limits()
+        self._running = asyncio.Semaphore(self._limits.running)
+        self._admitted: Counter[str] = Counter()  # by user
+
+    async def load(self, request: DeployStackRequest) -> tuple[DeployStackRequest, list[str]]:
+        """Return the request with the specs of its text, and the warnings.  One that has specs is returned as it is."""
+        if not _is_text(request):
+            return request, []
+        view = await self._store.read()
+        permitted.require(view, ["update", "create"], STACK.noun, request.name)
+        self._check(request)
+        async with self._turn():
+            answer = await self._run(request)
+        if "problems" in answer:
+            raise ComposeFileError(answer["problems"])
+        loaded = DeployStackRequest.FromString(base64.b64decode(answer["request"]))
+        if not loaded.services:
+            if _may_be_converted(request):
+                return request, []
+            raise BadRequestError("The compose file has no service to deploy; add one, or name one of its profiles.")
+        if (version := cluster_version(view.cluster)) < Release(0, 3):
+            raise RefusedError(feature_refusal("A compose file as text", version))
+        return loaded, answer["warnings"]
+
+    def _check(self, request: DeployStackRequest) -> None:
+        limits = self._limits
+        if _has_specs(request) or not request.source:
+            raise BadRequestError("With 'compose', put the file's text into 'source', and send no specs.")
+        if request.ByteSize() > limits.size_bytes or len(request.compose.files) > limits.files:
+            raise BadRequestError(
+                f"A compose file may come with at most {limits.files} files and {limits.size_bytes // 1024} KiB in "
+                "all; send only the files that it names."
+            )
+
+    @contextlib.asynccontextmanager
+    async def _turn(self) -> AsyncIterator[None]:
+        limits, user = self._limits, caller_name()
+        if self._admitted.total() >= limits.admitted or self._admitted[user] >= limits.admitted_of_user:
+            raise _busy()
+        self._admitted[user] += 1
+        try:
+            async with asyncio.timeout(limits.wait_s), self._running:
+                yield
+        except TimeoutError:
+            raise _busy() from None
+        finally:
+            self._admitted -= Counter([user])
+
+    async def _run(self, request: DeployStackRequest) -> Any:
+        limits = self._limits
+        process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-I" if sys.flags.isolated else "-P", "-m", f"{__package__}.compose_process"),
+            *map(str, (limits.cpu_s, limits.memory_bytes, limits.size_bytes)),
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+        )
+        try:
+            output, _ = await process.communicate(request.SerializeToString())
+        except asyncio.CancelledError:
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+            await process.communicate()
+            raise
+        status = await process.wait()
+        if status < 0 or status == errno.ENOMEM:
+            raise BadRequestError(
+                f"The compose file could not be loaded within {limits.cpu_s} s of CPU time and "
+                f"{limits.memory_bytes // 2**20} MiB of memory; make it smaller, or nest it less deeply."
+            )
+        if status:
+            raise ChildProcessError(f"loading a compose file ended with status {status}")
+        return json.loads(output)
+
+
+def _has_specs(request: DeployStackRequest) -> bool:
+    return any((request.services, request.networks, request.secrets, request.configs))
+
+
+def _may_be_converted(request: DeployStackRequest) -> bool:
+    """Whether swarm-cli may have sent it: for a project without active services, it too has only the text."""
+    return bool(request.folder) and not request.HasField("compose")
+
+
+def _is_text(request: DeployStackRequest) -> bool:
+    if _may_be_converted(request) and request.keep_services:  # all services are of inactive profiles
+        return False
+    return request.HasField("compose") or (bool(request.source) and not _has_specs(request))
+
+
+def _busy() -> StatusError:
+    return StatusError(
+        grpc.StatusCode.RESOURCE_EXHAUSTED, "The manager is too busy to load the compose file; try again in a moment."
+    )

@@ -1,0 +1,70 @@
+"""A DeployStackRequest that has a compose file as text, turned into one that has its specs."""
+
+from swarm_api.compose import DEFAULT_FILES, ComposeError
+from swarm_api.compose.convert import Conversion, convert
+from swarm_api.compose.file_source import MemoryFile, MemoryFiles
+from swarm_api.compose.load import Project, load, sanitized
+from swarm_api.control_pb2 import DeployStackRequest
+from swarm_api.naming import name_in_stack
+from swarm_api.spec.validation import problems
+
+_SOURCE = DEFAULT_FILES[0]  # what messages and other files call the request's `source`
+_MAX_PATH_LENGTH = 255
+
+
+def from_text(request: DeployStackRequest) -> tuple[DeployStackRequest, list[str]]:
+    """Return the request with specs in the place of `compose`, and the warnings.  Nothing else is read.
+
+    Raises ComposeError with every problem that was found.
+    """
+    given, files = request.compose, _files_of(request)
+    try:
+        project = load(
+            [_SOURCE, *given.overrides],
+            name=sanitized(request.name),
+            profiles=given.profiles,
+            env_files=given.env_files,
+            is_for_convert=True,
+            files=files,
+        )
+        conversion = convert(project, request.name, prune=request.prune)
+        warnings = [*conversion.warnings, *_check_builds(project, conversion)]
+    except ComposeError as error:
+        raise ComposeError(*map(files.as_written, error.problems)) from error
+    loaded = DeployStackRequest()
+    loaded.CopyFrom(request)
+    loaded.ClearField("compose")
+    loaded.MergeFrom(conversion.request)
+    if found := problems(loaded):
+        raise ComposeError(*found)
+    return loaded, list(map(files.as_written, warnings))
+
+
+def _files_of(request: DeployStackRequest) -> MemoryFiles:
+    files = {_SOURCE: MemoryFile(request.source.encode())}
+    for file in request.compose.files:
+        if not 0 < len(file.path) <= _MAX_PATH_LENGTH or "\0" in file.path:
+            raise ComposeError(f"{file.path!r} cannot name a file: use 1 to {_MAX_PATH_LENGTH} characters, but no NUL.")
+        if file.path in files:
+            raise ComposeError(f"The file {file.path} is given twice ('source' counts as {_SOURCE}); send it once.")
+        files[file.path] = MemoryFile(file.data or file.text.encode(), 0o755 if file.executable else 0o644)
+    return MemoryFiles(files, dict(request.compose.variables))
+
+
+def _check_builds(project: Project, conversion: Conversion) -> list[str]:
+    """Refuse the services that cannot do without their build.  Return a warning for each that can."""
+    short_names = {name_in_stack(conversion.request.name, short): short for short in project.services}
+    refusals, warnings = [], []
+    for build in conversion.builds:
+        short = short_names[build.service]
+        place = f"{project.document.where(('services', short, 'build'))}: services.{short}.build"
+        if build.is_named and not build.is_forced:
+            warnings.append(f"{place} is not run for a file sent as text: the image {build.image} must exist.")
+        else:
+            refusals.append(
+                f"{place}: nothing is built for a file sent as text; build the image first, and write 'image' in "
+                "the place of 'build'."
+            )
+    if refusals:
+        raise ComposeError(*refusals)
+    return warnings
