@@ -55,7 +55,7 @@ def test_the_three_commands_of_the_readme(testbed: Testbed, tmp_path: Path, rele
         done = own.run(["runuser", "--login", "admin", "-c", f"cd rnn && {line}"], stdin="", timeout_s=600)
         print(f"$ {line}\n{done.stderr}{done.stdout[-2000:]}({time.monotonic() - began:.0f} s)")
 
-    install, cluster_up, up = documented("Use it: three commands", "README.md").splitlines()
+    install, cluster_up, up = documented("Install and run", "README.md").splitlines()
     type_in(install)
     type_in(cluster_up)
     load_example_base(nodes, tmp_path)

@@ -1,4 +1,4 @@
-"""Reads backups in the format that builds before 0.1 wrote until December 2026.
+"""Reads backups in the format of release 0.1.
 
 A head of 64 bytes (magic, version, scrypt's cost, salt, MAC), then chunks of 64 KiB, AES-256-GCM, each bound to the
 head.  Nothing writes this format now.

@@ -10,7 +10,7 @@ from swarm_api.security.backup_file import BackupFileError, read_backup, write_b
 
 PASSPHRASE = b"correct horse"
 HEAD = BackupHead(schema_version=1, raftswarm_version="0.1.0", cluster_id="c1", index=7)
-#: Written by a build of before 0.1, in the format that builds had until December 2026.
+#: In the format of release 0.1.
 BEFORE_AGE = Path(__file__).parents[2] / "data" / "backup_before_age"
 
 

@@ -42,7 +42,7 @@ def test_it_comes_back_and_is_root_s_alone(tmp_path: Path) -> None:
     ],
 )
 def test_files_of_other_builds_are_read(tmp_path: Path, changed: dict[str, Any]) -> None:
-    written = {  # as swarm-manager init of 2026-11-23 wrote it
+    written = {  # as swarm-manager init of 0.1 wrote it
         "node_id": "n1",
         "cluster_id": "c1",
         "role": "swarm-manager",

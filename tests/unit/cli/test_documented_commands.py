@@ -1,4 +1,4 @@
-"""The commands of pages about nodes and policies run as they are written."""
+"""The commands of the manual run as they are written."""
 
 import re
 import shlex
@@ -13,14 +13,24 @@ pytestmark = pytest.mark.long
 
 
 def commands(page: str) -> list[list[str]]:
-    """The lines `swarm-cli ...` of a page's code blocks, without comments."""
-    blocks = re.findall(r"^```\n(.*?)^```", manual.read(page), re.DOTALL | re.MULTILINE)
+    """The lines `swarm-cli ...` of a page's code blocks that name no language, without comments."""
+    blocks = [block for block in manual.read(page).split("```")[1::2] if block.startswith("\n")]
     lines = [shlex.split(line, comments=True) for block in blocks for line in block.splitlines()]
     return [words[1:] for words in lines if words[:1] == ["swarm-cli"]]
 
 
 @pytest.mark.parametrize(
-    "page", ["secure/policies.md", "operate/nodes.md", "reference/command-line.md", "upgrading.md"]
+    "page",
+    [
+        "secure/policies.md",
+        "operate/nodes.md",
+        "reference/command-line.md",
+        "upgrading.md",
+        "use/placement.md",
+        "use/updates.md",
+        "use/networks.md",
+        "operate/managers.md",
+    ],
 )
 def test_documented_commands_run(page: str, cluster: ServedCluster, swarm: Run) -> None:
     cluster.add_node("n4")
