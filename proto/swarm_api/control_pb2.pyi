@@ -991,6 +991,7 @@ class UpdateServiceRequest(_message.Message):
     CANARY_FIELD_NUMBER: _builtins.int
     TASK_IDS_FIELD_NUMBER: _builtins.int
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
+    ALLOW_MOUNT_CHANGES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     rollback: _builtins.bool
     """ignore `spec` and return to the previous one"""
@@ -998,6 +999,8 @@ class UpdateServiceRequest(_message.Message):
     """with rollback: a kept spec_version; 0: the previous"""
     request_id: _builtins.str
     command: Global___UpdateServiceRequest.Command.ValueType
+    allow_mount_changes: _builtins.bool
+    """as in DeployStackRequest"""
     @_builtins.property
     def version(self) -> _types_pb2.Version:
         """meta.version of the service that the change is based on"""
@@ -1029,12 +1032,15 @@ class UpdateServiceRequest(_message.Message):
         canary: _types_pb2.Share | None = ...,
         task_ids: _abc.Iterable[_builtins.str] | None = ...,
         stop_grace_period: _duration_pb2.Duration | None = ...,
+        allow_mount_changes: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "version", b"version"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "canary", b"canary", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "command", b"command", "id", b"id", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "canary", b"canary", "command", b"command", "id", b"id", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
+    _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_mount_changes) -> _WhichOneofReturnType__allow_mount_changes | None: ...
 
 Global___UpdateServiceRequest: _TypeAlias = UpdateServiceRequest  # noqa: Y015
 
@@ -2503,6 +2509,8 @@ class DeployStackRequest(_message.Message):
     RECREATE_FIELD_NUMBER: _builtins.int
     KEEP_SERVICES_FIELD_NUMBER: _builtins.int
     EXTERNAL_VOLUMES_FIELD_NUMBER: _builtins.int
+    ALLOW_MOUNT_CHANGES_FIELD_NUMBER: _builtins.int
+    NESTED_MOUNTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -2515,6 +2523,11 @@ class DeployStackRequest(_message.Message):
     dry_run: _builtins.bool
     """return the changes without making them"""
     request_id: _builtins.str
+    allow_mount_changes: _builtins.bool
+    """Whether to go on when a service would lose sight of data, or a volume would ignore changed settings. If it is unset,
+    as by clients before 0.3, a deploy of specs goes on, and one of a compose text does not.
+    Such changes are in the `warnings`; a dry run is never refused for them.
+    """
     @_builtins.property
     def compose(self) -> Global___ComposeInput:
         """what the manager needs to load `source`; not together with specs"""
@@ -2545,6 +2558,10 @@ class DeployStackRequest(_message.Message):
     def external_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """volumes that the services mount, and that must exist"""
 
+    @_builtins.property
+    def nested_mounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___NestedMount]:
+        """mounts that the manager adds, unless the volumes have grown apart"""
+
     def __init__(
         self,
         *,
@@ -2563,12 +2580,16 @@ class DeployStackRequest(_message.Message):
         recreate: _abc.Iterable[_builtins.str] | None = ...,
         keep_services: _abc.Iterable[_builtins.str] | None = ...,
         external_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        allow_mount_changes: _builtins.bool | None = ...,
+        nested_mounts: _abc.Iterable[Global___NestedMount] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
+    _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_mount_changes) -> _WhichOneofReturnType__allow_mount_changes | None: ...
 
 Global___DeployStackRequest: _TypeAlias = DeployStackRequest  # noqa: Y015
 
@@ -2580,12 +2601,15 @@ class RollbackStackRequest(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    ALLOW_MOUNT_CHANGES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """id, unique prefix of an id, or name"""
     revision: _builtins.int
     """0: the one before the latest"""
     dry_run: _builtins.bool
     request_id: _builtins.str
+    allow_mount_changes: _builtins.bool
+    """as in DeployStackRequest"""
     def __init__(
         self,
         *,
@@ -2593,12 +2617,15 @@ class RollbackStackRequest(_message.Message):
         revision: _builtins.int = ...,
         dry_run: _builtins.bool = ...,
         request_id: _builtins.str = ...,
+        allow_mount_changes: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "id", b"id", "request_id", b"request_id", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "dry_run", b"dry_run", "id", b"id", "request_id", b"request_id", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
+    _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_mount_changes) -> _WhichOneofReturnType__allow_mount_changes | None: ...
 
 Global___RollbackStackRequest: _TypeAlias = RollbackStackRequest  # noqa: Y015
 
@@ -2985,3 +3012,35 @@ class BackupMessage(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupMessage: _TypeAlias = BackupMessage  # noqa: Y015
+
+@_typing.final
+class NestedMount(_message.Message):
+    """A project's folder for data, such as ./data/uploads, as seen by a service that mounts a folder around it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    MOUNT_FIELD_NUMBER: _builtins.int
+    OUTER_VOLUME_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """the full name of that service"""
+    outer_volume: _builtins.str
+    """stands for the folder around it; empty: that one's files are sent as configs"""
+    @_builtins.property
+    def mount(self) -> _types_pb2.Mount:
+        """the volume that stands for the inner folder, at its place in the container"""
+
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        mount: _types_pb2.Mount | None = ...,
+        outer_volume: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["mount", b"mount"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["mount", b"mount", "outer_volume", b"outer_volume", "service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NestedMount: _TypeAlias = NestedMount  # noqa: Y015

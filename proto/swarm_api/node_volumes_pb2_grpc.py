@@ -35,6 +35,11 @@ class NodeVolumesStub:
         Args:
             channel: A grpc.Channel.
         """
+        self.InspectMountSources = channel.unary_unary(
+                '/swarm.v1.NodeVolumes/InspectMountSources',
+                request_serializer=swarm__api_dot_node__volumes__pb2.InspectMountSourcesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_node__volumes__pb2.MountSources.FromString,
+                _registered_method=True)
         self.MeasureVolume = channel.unary_unary(
                 '/swarm.v1.NodeVolumes/MeasureVolume',
                 request_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
@@ -69,6 +74,13 @@ class NodeVolumesStub:
 
 class NodeVolumesServicer:
     """Missing associated documentation comment in .proto file."""
+
+    def InspectMountSources(self, request, context):
+        """Which of these paths and volumes the node has.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
 
     def MeasureVolume(self, request, context):
         """NOT_FOUND: the node lacks the volume. FAILED_PRECONDITION: it is not a plain folder of the engine.
@@ -116,6 +128,11 @@ class NodeVolumesServicer:
 
 def add_NodeVolumesServicer_to_server(servicer, server):
     rpc_method_handlers = {
+            'InspectMountSources': grpc.unary_unary_rpc_method_handler(
+                    servicer.InspectMountSources,
+                    request_deserializer=swarm__api_dot_node__volumes__pb2.InspectMountSourcesRequest.FromString,
+                    response_serializer=swarm__api_dot_node__volumes__pb2.MountSources.SerializeToString,
+            ),
             'MeasureVolume': grpc.unary_unary_rpc_method_handler(
                     servicer.MeasureVolume,
                     request_deserializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
@@ -156,6 +173,33 @@ def add_NodeVolumesServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class NodeVolumes:
     """Missing associated documentation comment in .proto file."""
+
+    @staticmethod
+    def InspectMountSources(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeVolumes/InspectMountSources',
+            swarm__api_dot_node__volumes__pb2.InspectMountSourcesRequest.SerializeToString,
+            swarm__api_dot_node__volumes__pb2.MountSources.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
 
     @staticmethod
     def MeasureVolume(request,

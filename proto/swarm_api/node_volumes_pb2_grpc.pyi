@@ -32,6 +32,8 @@ class NodeVolumesStub:
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> NodeVolumesAsyncStub: ...
+    InspectMountSources: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.InspectMountSourcesRequest, _node_volumes_pb2.MountSources]
+    """Which of these paths and volumes the node has."""
     MeasureVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]
     """NOT_FOUND: the node lacks the volume. FAILED_PRECONDITION: it is not a plain folder of the engine."""
     AdmitVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]
@@ -50,6 +52,8 @@ class NodeVolumesStub:
 @_typing.type_check_only
 class NodeVolumesAsyncStub(NodeVolumesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
+    InspectMountSources: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.InspectMountSourcesRequest, _node_volumes_pb2.MountSources]  # type: ignore[assignment]
+    """Which of these paths and volumes the node has."""
     MeasureVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]  # type: ignore[assignment]
     """NOT_FOUND: the node lacks the volume. FAILED_PRECONDITION: it is not a plain folder of the engine."""
     AdmitVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]  # type: ignore[assignment]
@@ -66,6 +70,14 @@ class NodeVolumesAsyncStub(NodeVolumesStub):
     """
 
 class NodeVolumesServicer(metaclass=_abc_1.ABCMeta):
+    @_abc_1.abstractmethod
+    def InspectMountSources(
+        self,
+        request: _node_volumes_pb2.InspectMountSourcesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_node_volumes_pb2.MountSources, _abc.Awaitable[_node_volumes_pb2.MountSources]]:
+        """Which of these paths and volumes the node has."""
+
     @_abc_1.abstractmethod
     def MeasureVolume(
         self,

@@ -760,6 +760,7 @@ class Task(_message.Message):
     ON_ONLY_NODE_FIELD_NUMBER: _builtins.int
     SHARES_NETWORK_OF_FIELD_NUMBER: _builtins.int
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
+    FOLDERS_TO_MAKE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     slot: _builtins.int
@@ -810,6 +811,10 @@ class Task(_message.Message):
     def stop_grace_period(self) -> _duration_pb2.Duration:
         """Of a task whose service was stopped, restarted or removed with a grace period: it replaces that of the spec."""
 
+    @_builtins.property
+    def folders_to_make(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The paths of its binds that its node makes if they are missing; set when it is placed."""
+
     def __init__(
         self,
         *,
@@ -835,10 +840,11 @@ class Task(_message.Message):
         on_only_node: _builtins.bool = ...,
         shares_network_of: _builtins.str = ...,
         stop_grace_period: _duration_pb2.Duration | None = ...,
+        folders_to_make: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "on_only_node", b"on_only_node", "replaces", b"replaces", "restricted", b"restricted", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "on_only_node", b"on_only_node", "replaces", b"replaces", "restricted", b"restricted", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1709,12 +1715,56 @@ class Volume(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class LastMounts(_message.Message):
+        """The mounts of this volume that a service had, and its mounts inside them."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        MOUNTS_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def mounts(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Mount]:
+            """without options"""
+
+        def __init__(
+            self,
+            *,
+            mounts: _abc.Iterable[_types_pb2.Mount] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["mounts", b"mounts"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class LeftByEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___Volume.LastMounts: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___Volume.LastMounts | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     MOVE_FIELD_NUMBER: _builtins.int
     LEFTOVERS_FIELD_NUMBER: _builtins.int
+    LEFT_BY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
@@ -1728,6 +1778,10 @@ class Volume(_message.Message):
 
     @_builtins.property
     def leftovers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Volume.Leftover]: ...
+    @_builtins.property
+    def left_by(self) -> _containers.MessageMap[_builtins.str, Global___Volume.LastMounts]:
+        """by the name of a removed service, until it is deployed again"""
+
     def __init__(
         self,
         *,
@@ -1737,10 +1791,11 @@ class Volume(_message.Message):
         data: _abc.Iterable[Global___Volume.NodeData] | None = ...,
         move: Global___VolumeMove | None = ...,
         leftovers: _abc.Iterable[Global___Volume.Leftover] | None = ...,
+        left_by: _abc.Mapping[_builtins.str, Global___Volume.LastMounts] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "move", b"move", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "id", b"id", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

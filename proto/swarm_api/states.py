@@ -109,3 +109,8 @@ def is_moving(volume: Volume) -> bool:
 def has_options(volume: Volume) -> bool:
     """Whether the volume was created with a driver or options, and so is not a plain folder of an engine."""
     return volume.spec.driver not in LOCAL_VOLUME_DRIVERS or bool(volume.spec.driver_opts)
+
+
+def is_folder(volume: Volume) -> bool:
+    """Say whether this is the record of a folder that services bind.  Its name is the path; nothing deletes it."""
+    return volume.spec.annotations.name.startswith("/")

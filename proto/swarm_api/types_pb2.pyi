@@ -792,7 +792,7 @@ class Mount(_message.Message):
     tmpfs_size_bytes: _builtins.int
     tmpfs_mode: _builtins.int
     bind_create_on_only_node: _builtins.bool
-    """as bind_create_source, if the cluster has no other node that may have the folder"""
+    """as bind_create_source, but only on the node that a stack's deploy chose, or the cluster's only one"""
     @_builtins.property
     def volume_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property

@@ -91,7 +91,7 @@ def test_hooks_links_empty_commands_and_binds_of_files(swarm: Swarm, tmp_path: P
 @pytest.mark.parametrize(
     ("name", "keys", "reason"),
     [
-        ("bind", "volumes: ['FOLDER/absent:/x']", "absent does not exist on node n"),
+        ("bind", "volumes: [{type: bind, source: FOLDER/absent, target: /x}]", "absent does not exist on node n"),
         ("hook", "post_start: [{command: sh -c 'exit 3'}]", "post_start: hook 1 failed: it exited with code 3"),
     ],
 )

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import LogChunk, LogRead, NodeUsage, ReadLogsRequest, ReadLogsResponse
+from swarm_api.node_volumes_pb2 import MountSources
 from swarm_manager.errors import ManagerError
 
 from tests.unit.engines_with_images import EnginesWithImages
@@ -59,6 +60,7 @@ class LoggingNodes:
     engines: EnginesWithImages = field(default_factory=EnginesWithImages)
     reads: list[LogRead] = field(default_factory=list)
     usage: dict[str, NodeUsage] = field(default_factory=dict)  # by node
+    mount_sources: dict[str, MountSources | None] = field(default_factory=dict)  # by node; None: it does not answer
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def write(self, task_id: str, *frames: Frame) -> None:
@@ -83,6 +85,10 @@ class LoggingNodes:
         del over
         if hasattr(self.engines, method):
             yield (await getattr(self.engines, method)(requests)).SerializeToString()
+            return
+        if method == "InspectMountSources":
+            if (sources := self.mount_sources.get(node_id, MountSources())) is not None:
+                yield sources.SerializeToString()
             return
         if method == "WatchUsage":
             while True:

@@ -31,6 +31,7 @@ def deploy(
     build: bool | None = None,
     local: bool = False,
     replace: Collection[str] = (),
+    allow_mount_changes: bool = False,
 ) -> None:
     """Deploy a project as `stack`, print the changes, and wait until the services run.
 
@@ -42,9 +43,10 @@ def deploy(
         warn(warning)
     request = conversion.request
     request.folder = bytes(project.folder.resolve()).decode(errors="replace")
+    request.allow_mount_changes = allow_mount_changes
     request.recreate.extend(name_in_stack(stack, short) for short in replace)
     request.keep_services.extend(
-        name_in_stack(stack, short) for short in project.defined if prune and short not in project.services
+        name_in_stack(stack, short) for short in project.defined if short not in project.services
     )
     _make_absent_dependencies_optional(session, request)
     provide_images(session, conversion, Builder(local, quiet=wait.quiet), build=build)

@@ -43,6 +43,7 @@ from swarm_cli.flags.common import (
     wait_limits,
     wait_options,
 )
+from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import ProjectChoice, project_log_options, project_options
 from swarm_cli.render.output import echo, warn
@@ -87,7 +88,9 @@ some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 @click.option("--detach", "-d", is_flag=True, help="Exit immediately instead of waiting for tasks to run.")
 @click.option("--wait", "must_wait", is_flag=True, help="Wait until the tasks run and are healthy, even with --detach.")
 @partial(wait_limits, timeout_flags=["--timeout", "--wait-timeout"])
+@mount_changes_option
 def up(
+    allow_mount_changes: bool,
     services: tuple[str, ...],
     project: ProjectChoice,
     scales: tuple[str, ...],
@@ -119,7 +122,16 @@ def up(
     if pull == "always":  # nodes pull only for new tasks
         replace.update(pulled(loaded))
     deploy(
-        current(), loaded, loaded.name, wait, prune=prune, dry_run=dry_run, build=build, local=local, replace=replace
+        current(),
+        loaded,
+        loaded.name,
+        wait,
+        prune=prune,
+        dry_run=dry_run,
+        build=build,
+        local=local,
+        replace=replace,
+        allow_mount_changes=allow_mount_changes,
     )
 
 

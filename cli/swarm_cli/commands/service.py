@@ -31,6 +31,7 @@ from swarm_cli.flags.common import (
     wide_option,
 )
 from swarm_cli.flags.container import create_list_options, update_list_options
+from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import PAIR, Number
 from swarm_cli.flags.service_spec import apply_flags
@@ -248,10 +249,12 @@ def scale(targets: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float)
 )
 @flags.shared_options
 @wait_options
+@mount_changes_option
 def update(
     name: str,
     force: bool,
     rollback: bool,
+    allow_mount_changes: bool,
     if_version: int | None,
     canary: Share | None,
     detach: bool,
@@ -267,7 +270,7 @@ def update(
     if rollback:
         if canary is not None:
             raise click.UsageError("--canary cannot be combined with --rollback, which applies to all tasks")
-        updated = session.client.services.rollback(name)
+        updated = session.client.services.rollback(name, allow_mount_changes=allow_mount_changes)
     else:
         before = session.client.services.get(name)
         given["network_rm"] = [_as_stored(target, before.spec) for target in given["network_rm"]]
@@ -280,7 +283,9 @@ def update(
             if force:
                 spec.task.force_update += 1
 
-        updated = session.client.services.edit(name, change, if_version=if_version or 0, canary=canary)
+        updated = session.client.services.edit(
+            name, change, if_version=if_version or 0, canary=canary, allow_mount_changes=allow_mount_changes
+        )
         if updated.spec_version == before.spec_version:
             echo("Nothing changed: the service is already as asked. --force replaces its tasks all the same.", err=True)
     echo(updated.spec.annotations.name)

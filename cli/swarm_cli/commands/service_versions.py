@@ -6,6 +6,7 @@ from swarm_api.objects_pb2 import Service, SpecRevision
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, reading_options, wait_options, wide_option
+from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import Number
 from swarm_cli.render.output import echo
@@ -70,12 +71,15 @@ def _version(service: Service, number: int) -> SpecRevision:
     help="Version to roll back to; see 'service history'. Default: the previous one.",
 )
 @wait_options
-def rollback(name: str, to: int | None, detach: bool, quiet: bool, timeout_s: float) -> None:
+@mount_changes_option
+def rollback(name: str, to: int | None, allow_mount_changes: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Roll back a service to an earlier version.
 
     Defaults to the previous version.
     """
     session = current()
-    rolled_back = session.client.services.rollback(name, to_spec_version=to or 0)
+    rolled_back = session.client.services.rollback(
+        name, to_spec_version=to or 0, allow_mount_changes=allow_mount_changes
+    )
     echo(rolled_back.spec.annotations.name)
     wait_for(session, [rolled_back.id], Wait(detach, quiet, timeout_s))

@@ -29,6 +29,7 @@ from swarm_cli.flags.common import (
     wait_options,
     wide_option,
 )
+from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.object_names import STACK
 from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import ProjectChoice, file_options
@@ -58,11 +59,13 @@ def stack() -> None:
 @file_options
 @format_option
 @wait_options
+@mount_changes_option
 def deploy(
     name: str,
     files: tuple[str, ...],
     prune: bool,
     dry_run: bool,
+    allow_mount_changes: bool,
     profiles: tuple[str, ...],
     env_files: tuple[str, ...],
     detach: bool,
@@ -77,7 +80,15 @@ def deploy(
     """
     # A stack's name may have capitals, a project's (COMPOSE_PROJECT_NAME) may not.
     project = ProjectChoice(files, sanitized(name), profiles, env_files).load(is_for_convert=True)
-    deploy_project(current(), project, name, Wait(detach, quiet, timeout_s), prune=prune, dry_run=dry_run)
+    deploy_project(
+        current(),
+        project,
+        name,
+        Wait(detach, quiet, timeout_s),
+        prune=prune,
+        dry_run=dry_run,
+        allow_mount_changes=allow_mount_changes,
+    )
 
 
 @stack.command("plan")
@@ -124,14 +135,23 @@ def history(name: str | None) -> None:
 @click.option("--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them.")
 @format_option
 @wait_options
-def rollback(name: str | None, to: int | None, dry_run: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
+@mount_changes_option
+def rollback(
+    name: str | None,
+    to: int | None,
+    allow_mount_changes: bool,
+    dry_run: bool,
+    detach: bool,
+    quiet: bool,
+    timeout_s: float,
+) -> None:
     """Roll back a stack to an earlier revision.
 
     Services, secrets and configs are restored, and services added later are removed. Volume data is not changed. The
     default STACK is the compose project's name.
     """
     name = ProjectChoice().stack() if name is None else name
-    response = current().client.stacks.rollback(name, to or 0, dry_run=dry_run)
+    response = current().client.stacks.rollback(name, to or 0, dry_run=dry_run, allow_mount_changes=allow_mount_changes)
     conclude(current(), response, Wait(detach, quiet, timeout_s), dry_run=dry_run)
 
 

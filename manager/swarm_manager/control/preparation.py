@@ -13,6 +13,7 @@ from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, Upda
 from swarm_api.specs_pb2 import ServiceSpec
 
 from swarm_manager.control.resource import ResourceServicer
+from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.interface import Store
@@ -26,6 +27,7 @@ class Prepared(Generic[R]):
 
     request: R
     warnings: list[str] = field(default_factory=list)  # for the reply
+    mount_survey: Survey | None = None  # what the nodes have of the folders and volumes of a deploy
 
     @property
     def specs(self) -> Sequence[ServiceSpec]:

@@ -22,6 +22,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.field_diff import changed_fields
 from swarm_api.specs_pb2 import ServiceSpec
 
+from swarm_manager.control.mounts import review_update
 from swarm_manager.control.permitted import find, require, select
 from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.resource import leaving
@@ -104,6 +105,7 @@ class ServiceRpcs(PreparingServicer):
             else:
                 spec = resolve_spec(snapshot, prepared.request.spec, service)
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))
+            warnings = [*prepared.warnings, *review_update(snapshot, request, service, changed)]
             if changed.spec.depends_on != service.spec.depends_on:  # an old cycle does not keep it from being scaled
                 refuse_cycle(snapshot, [changed])
             if changed.spec.task.networks != service.spec.task.networks:
@@ -112,7 +114,7 @@ class ServiceRpcs(PreparingServicer):
                 changed = with_grace(changed, request.stop_grace_period)
             if changed != service:
                 changes.update(changed)
-            return UpdateServiceResponse(service=changed, warnings=prepared.warnings)
+            return UpdateServiceResponse(service=changed, warnings=warnings)
 
         return await write(self._store, request, UpdateServiceResponse, decide)
 

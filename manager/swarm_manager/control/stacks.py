@@ -35,6 +35,7 @@ from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.compose_text import ComposeLoader
 from swarm_manager.control.data_objects import new_data_object, require_comparison
+from swarm_manager.control.mounts import MountReview
 from swarm_manager.control.networks import new_network
 from swarm_manager.control.permitted import find, sees, select, visible
 from swarm_manager.control.preparation import PreparingServicer
@@ -48,6 +49,7 @@ from swarm_manager.control.versions import plan_update
 from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.control.writes import Decide, check_spec, write
 from swarm_manager.core.allocate.subnets import wants_subnet_of
+from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
@@ -82,7 +84,7 @@ class StackRpcs(PreparingServicer):
         prepared.warnings[:0] = warnings
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
-            response = Deployment(snapshot, changes, prepared.request).run()
+            response = Deployment(snapshot, changes, prepared.request, survey=prepared.mount_survey).run()
             response.warnings.extend(prepared.warnings)
             return response
 
@@ -102,7 +104,10 @@ class StackRpcs(PreparingServicer):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
             revision = stack_history.find_revision(snapshot, find(snapshot, STACK, request.id), request.revision)
-            return Deployment(snapshot, changes, stack_history.restoring(snapshot, revision), revision.number).run()
+            restoring = stack_history.restoring(snapshot, revision)
+            if request.HasField("allow_mount_changes"):
+                restoring.allow_mount_changes, restoring.dry_run = request.allow_mount_changes, request.dry_run
+            return Deployment(snapshot, changes, restoring, revision.number).run()
 
         return await self._deploy(request, decide)
 
@@ -130,14 +135,20 @@ class Deployment:
     """One deploy request, decided on one snapshot."""
 
     def __init__(
-        self, snapshot: Snapshot, changes: ChangeSetBuilder, request: DeployStackRequest, restores: int = 0
+        self,
+        snapshot: Snapshot,
+        changes: ChangeSetBuilder,
+        request: DeployStackRequest,
+        restores: int = 0,
+        survey: Survey | None = None,
     ) -> None:
         """`restores`: the number of the revision that the request is of, in a rollback."""
         self._restores = restores
         self._before = snapshot
         self._txn = Transaction(snapshot)  # the snapshot with the changes so far
         self._changes = changes
-        self._request = request
+        self._mounts = MountReview(snapshot, request, survey)
+        self._request = self._mounts.request
         self._summary: list[StackChange] = []
         self._followers: dict[str, Service] = {}  # not in the request, but use a secret or config whose data changes
 
@@ -167,7 +178,11 @@ class Deployment:
             self._changes.follow(follower)
             if sees(self._txn)(follower):
                 self._note(follower, StackChange.ACTION_UPDATED)
-        return DeployStackResponse(stack_id=stack_id, changes=self._summary, previous_folder=self._previous_folder())
+        response = DeployStackResponse(
+            stack_id=stack_id, changes=self._summary, previous_folder=self._previous_folder()
+        )
+        self._mounts.conclude(self._txn, self._changes, response)
+        return response
 
     def _previous_folder(self) -> str:
         known = self._before.named(STACK, self._request.name)

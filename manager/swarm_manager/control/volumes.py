@@ -23,7 +23,7 @@ from swarm_api.objects_pb2 import Node, Volume, VolumeMove
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import ServiceSpec, VolumeSpec
-from swarm_api.states import has_options, is_moving
+from swarm_api.states import has_options, is_folder, is_moving
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.control.permitted import described, find, require, sees
@@ -52,7 +52,8 @@ class VolumeRpcs(ResourceServicer):
         """All volumes that pass the filter."""
         listed = await self._list(VOLUME, request, ListVolumesResponse)
         is_named = _named_by_services(self._store.snapshot)
-        listed.unused_ids.extend(one.id for one in listed.volumes if not is_named(name_of(one)) and not is_moving(one))
+        at_rest = (volume for volume in listed.volumes if not is_moving(volume) and not is_folder(volume))
+        listed.unused_ids.extend(volume.id for volume in at_rest if not is_named(name_of(volume)))
         return listed
 
     async def GetVolume(self, request: GetRequest) -> GetVolumeResponse:
@@ -146,6 +147,7 @@ def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) ->
     move, moving = VolumeMove(id=new_id(), phase=VolumeMove.PHASE_CHECKING, target_node_id=target), []
     for volume in named.values():
         require(view, ["update"], VOLUME.noun, name_of(volume))
+        _refuse_folder(volume)
         _refuse_moving(view, volume)
         if has_options(volume):
             raise RefusedError(f"Volume {name_of(volume)} has a driver or options; only plain volumes can be moved.")
@@ -167,6 +169,14 @@ def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) ->
         reason = why if sees(view)(service) else "could not follow"
         raise RefusedError(f"Nothing is moved to {view.name_of_node(target)}: {described(view, service)} {reason}.")
     return MoveVolumesResponse(move_id=move.id)
+
+
+def _refuse_folder(volume: Volume) -> None:
+    if is_folder(volume):
+        raise RefusedError(
+            f"{name_of(volume)} is a folder of a node, whose files the cluster leaves alone; copy them yourself, and "
+            "deploy with a constraint if its services are to use another node."
+        )
 
 
 def _refuse_taken_place(view: View, volume: Volume, node_id: str) -> None:
@@ -191,6 +201,7 @@ def _places(view: View, volume: Volume) -> list[str]:
 
 def node_with_data(view: View, volume: Volume, node: str, flag: str) -> str:
     """The id of the node that `node` names, or of the only one with data; RefusedError unless it has them and is up."""
+    _refuse_folder(volume)
     name, places = name_of(volume), _places(view, volume)
     if not places:
         raise RefusedError(f"No node has data of the volume {name}.")

@@ -8,6 +8,7 @@ from google.protobuf.message import DecodeError
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_volumes_pb2 import VolumeCopy
 from swarm_api.objects_pb2 import Volume
+from swarm_api.states import is_folder
 from swarm_api.volumes_pb2 import (
     BackupVolumeRequest,
     ListVolumeSizesRequest,
@@ -40,6 +41,8 @@ class VolumeDataRpcs:
         view = await self._store.catch_up()
         names: dict[str, set[str]] = {}
         for volume in [find(view, VOLUME, text) for text in request.volumes] or visible(view, VOLUME):
+            if is_folder(volume):
+                continue
             for data in volume.data:
                 names.setdefault(data.node_id, set()).add(name_of(volume))
         parts: FanOut[VolumeSize] = FanOut(self._store, self._nodes)

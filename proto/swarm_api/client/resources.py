@@ -151,12 +151,19 @@ class Services(Collection[Service, ServiceSpec]):
         return self._connection.call(lambda stub: stub.GetService, api.GetRequest(id=name))
 
     def update(
-        self, service: Service, spec: ServiceSpec, *, canary: Share | None = None, grace_s: int | None = None
+        self,
+        service: Service,
+        spec: ServiceSpec,
+        *,
+        canary: Share | None = None,
+        grace_s: int | None = None,
+        allow_mount_changes: bool | None = None,
     ) -> Service:
         """Replace the spec of `service`; ConflictError when it changed since it was read.
 
         `canary`: update only these tasks until `promote`; None: as `spec.update.canary` says.
         `grace_s` replaces the time that the present containers have to stop.
+        `allow_mount_changes`: with False, a change that would hide data from the service is refused.
         """
         version = service.meta.version
         request = api.UpdateServiceRequest(
@@ -164,6 +171,7 @@ class Services(Collection[Service, ServiceSpec]):
             version=version,
             spec=spec,
             canary=canary,
+            allow_mount_changes=allow_mount_changes,
             stop_grace_period=_duration(grace_s),
             request_id=new_id(),
         )
@@ -177,6 +185,7 @@ class Services(Collection[Service, ServiceSpec]):
         if_version: int = 0,
         canary: Share | None = None,
         grace_s: int | None = None,
+        allow_mount_changes: bool | None = None,
     ) -> Service:
         """Read, change and write a service; retried after a conflict, so `change` may run several times.
 
@@ -189,7 +198,7 @@ class Services(Collection[Service, ServiceSpec]):
             return service
 
         def write(service: Service, spec: ServiceSpec) -> Service:
-            return self.update(service, spec, canary=canary, grace_s=grace_s)
+            return self.update(service, spec, canary=canary, grace_s=grace_s, allow_mount_changes=allow_mount_changes)
 
         return edit(read, change, write, attempts=1 if if_version else _EDIT_ATTEMPTS)
 
@@ -260,7 +269,7 @@ class Services(Collection[Service, ServiceSpec]):
 
         return self.edit(name, change)
 
-    def rollback(self, name: str, *, to_spec_version: int = 0) -> Service:
+    def rollback(self, name: str, *, to_spec_version: int = 0, allow_mount_changes: bool | None = None) -> Service:
         """Return to the previous spec, or to an earlier version."""
         service = self.get(name)
         request = api.UpdateServiceRequest(
@@ -268,6 +277,7 @@ class Services(Collection[Service, ServiceSpec]):
             version=service.meta.version,
             rollback=True,
             rollback_to=to_spec_version,
+            allow_mount_changes=allow_mount_changes,
             request_id=new_id(),
         )
         return self._connection.call(lambda stub: stub.UpdateService, request).service
@@ -427,9 +437,13 @@ class Stacks(_Resource):
         """The revisions that are kept of a stack, newest first."""
         return self._connection.call(lambda stub: stub.GetStackHistory, api.GetRequest(id=name))
 
-    def rollback(self, name: str, revision: int = 0, *, dry_run: bool = False) -> api.DeployStackResponse:
+    def rollback(
+        self, name: str, revision: int = 0, *, dry_run: bool = False, allow_mount_changes: bool | None = None
+    ) -> api.DeployStackResponse:
         """Deploy a revision again, by default the one before the latest; otherwise as `deploy`."""
-        request = api.RollbackStackRequest(id=name, revision=revision, dry_run=dry_run, request_id=new_id())
+        request = api.RollbackStackRequest(
+            id=name, revision=revision, dry_run=dry_run, allow_mount_changes=allow_mount_changes, request_id=new_id()
+        )
         return self._connection.call(lambda stub: stub.RollbackStack, request)
 
     def remove(self, name: str, *, grace_s: int | None = None, keep: Iterable[str] = ()) -> Sequence[api.StackChange]:

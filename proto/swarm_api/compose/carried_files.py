@@ -18,13 +18,14 @@ from pathlib import Path
 
 from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.names import Names
+from swarm_api.compose.nested_folders import DataFolders, is_empty
+from swarm_api.control_pb2 import NestedMount
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.host_paths import is_below
 from swarm_api.specs_pb2 import ConfigSpec
 from swarm_api.types_pb2 import ConfigReference, FileTarget
 
 MAX_FILES = 50  # in a folder: each is a mount
-_PLACEHOLDERS = (".gitkeep", ".gitignore", ".keep", ".empty")  # by which git has an empty folder
 _READABLE = 24  # characters of a name
 MAX_SIZE_BYTES = 256 * 1024  # of all files together: the stack is one entry of the managers' log
 
@@ -36,6 +37,8 @@ class CarriedFiles:
     names: Names
     configs: dict[Path, ConfigSpec] = field(default_factory=dict)
     files: FileSource = DISK
+    data_folders: DataFolders | None = None  # found with the first relative path
+    nested: list[NestedMount] = field(default_factory=list)
 
     def carry(self, source: Path, target: str, project: Path, mounted: Iterable[str]) -> list[ConfigReference] | None:
         """The references by which a container sees a file or a folder at `target`; None when it cannot be carried.
@@ -81,9 +84,7 @@ class CarriedFiles:
 
 def is_for_data(source: Path, files: FileSource = DISK) -> bool:
     """Whether a container is to fill this folder: it is missing, or empty."""
-    for _, folders, names in files.walk(source):
-        return all(name in _PLACEHOLDERS for name in (*folders, *names))
-    return not files.exists(source)
+    return is_empty(source, files)
 
 
 def _small_folder(folder: Path, is_shown: Callable[[Path], bool], files: FileSource) -> list[Path] | None:

@@ -90,6 +90,7 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
         known = getattr(names, kind)
         add(kind, project.used(kind), lambda short, section: spec_of(project, known[short], section))  # noqa: B023 - called at once
     request.configs.extend(carried.configs.values())
+    request.nested_mounts.extend(carried.nested)
     external = {names.volumes[short] for short, one in project.section("volumes").items() if _is_external(one)}
     mounted = {mount.source for spec in request.services for mount in spec.task.container.mounts}
     request.external_volumes.extend(sorted(external & mounted))

@@ -1,14 +1,18 @@
 """Volumes and tmpfs of a service as mounts."""
 
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from swarm_api.compose.carried_files import CarriedFiles, is_for_data
+from swarm_api.compose import ComposeError, TooLargeError
+from swarm_api.compose.carried_files import CarriedFiles
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
+from swarm_api.compose.nested_folders import DataFolders
 from swarm_api.compose.section import Section, Warnings, texts_by_key
-from swarm_api.compose.volumes import volumes_of
+from swarm_api.compose.volumes import long_volumes, volumes_of
+from swarm_api.control_pb2 import NestedMount
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.spec.modes import is_on_every_node
@@ -18,6 +22,7 @@ from swarm_api.syntax.mounts import check_mount, parse_type
 from swarm_api.syntax.quantities import parse_mode, parse_size
 from swarm_api.types_pb2 import ConfigReference, Mount
 
+_MAX_NESTED = 1000  # mounts of one project
 _TMPFS_DEFAULTS = frozenset({"rw", "noexec", "nosuid", "nodev"})
 
 #: Has the folder that a path was relative to, where it is written out: it still names something of the project.
@@ -38,7 +43,7 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
             section.items("tmpfs"), lambda item, at: _tmpfs(str(item), Section({}, at, section.warnings))
         )
     )
-    mounted = [*(str(volume.keys.get("target")) for volume in volumes), *(mount.target for mount in scratch)]
+    mounted = {*(str(volume.keys.get("target")) for volume in volumes), *(mount.target for mount in scratch)}
     for volume in volumes:
         place = Section(volume.keys, volume.position, section.warnings)
         folder = folder_of(project, place)
@@ -50,7 +55,7 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
             mount.volume_labels[STACK_LABEL] = carried.names.stack
         elif mount.type == Mount.TYPE_BIND and folder is not None:
             stays = is_pinned and volume.keys.get("read_only") is False
-            container.configs.extend(_carry(mount, carried, folder, place, mounted, stays=stays))
+            _mount_from_project(spec, mount, project, carried, place, folder=folder, mounted=mounted, stays=stays)
         if mount.bind_create_source and not is_pinned:
             mount.bind_create_source, mount.bind_create_on_only_node = False, True
         for path in (mount.source, mount.volume_driver_opts.get("device", "")):
@@ -74,24 +79,80 @@ def folder_of(project: Project, volume: Section) -> Path | None:
     return None if str(volume.get("source", "")).startswith(("/", "~")) else project.folder
 
 
+def _mount_from_project(
+    spec: ServiceSpec,
+    mount: Mount,
+    project: Project,
+    carried: CarriedFiles,
+    place: Section,
+    *,
+    folder: Path,
+    mounted: set[str],
+    stays: bool,
+) -> None:
+    """Turn the bind of a relative path into a volume or sent files, with the folders for data that lie inside it."""
+    source, data_folders = Path(mount.source), _data_folders(project, carried)
+    inside, read_only = list(data_folders.inside(source, mount.target, mounted)), mount.read_only
+    place.warnings.attempt(partial(_require_sent, mount, carried, place))
+    if source in data_folders.volumes:
+        _replace_by_volume(mount, carried, folder, place)
+    else:
+        spec.task.container.configs.extend(_carry(mount, carried, folder, place, mounted, stays=stays))
+    # The whole project is mounted for its code: every service's data would tie all of them to one node.
+    can_nest = mount.type == Mount.TYPE_VOLUME or not (mount.source or folder.is_relative_to(source))
+    for name, target in inside:
+        if can_nest:
+            _nest(carried, spec, mount, _folder_volume(carried, name, target, read_only=read_only), place)
+        else:
+            place.warnings.add(place.position, f"does not show the data of the volume {name} at {target}.")
+
+
+def _data_folders(project: Project, carried: CarriedFiles) -> DataFolders:
+    """Return those of all services, so that a service's mounts do not depend on which others are deployed."""
+    if carried.data_folders is None:
+        mounted: dict[Path, str] = {}
+        unreported = Warnings(project.document)  # a service's own conversion reports its problems
+        for short, service in project.defined.items():
+            with suppress(ComposeError):
+                for volume in long_volumes(Section(service, ("services", short), unreported)):
+                    folder = folder_of(project, Section(volume.keys, volume.position, unreported))
+                    if str(volume.keys.get("type")).lower() == "bind" and folder is not None:
+                        path = Path(project.absolute(str(volume.keys.get("source", ""))))
+                        mounted[path] = carried.volume_for(path, folder)
+        carried.data_folders = DataFolders(mounted, carried.files)
+    return carried.data_folders
+
+
+def _folder_volume(carried: CarriedFiles, name: str, target: str, *, read_only: bool) -> Mount:
+    mount = Mount(type=Mount.TYPE_VOLUME, source=name, target=target, read_only=read_only)
+    mount.volume_labels[STACK_LABEL] = carried.names.stack
+    return mount
+
+
+def _replace_by_volume(mount: Mount, carried: CarriedFiles, folder: Path, place: Section) -> None:
+    name = carried.volume_for(Path(mount.source), folder)
+    mount.CopyFrom(_folder_volume(carried, name, mount.target, read_only=mount.read_only))
+    place.warnings.add(
+        place.position,
+        f"names a folder that is missing or empty: the data go to the volume {mount.source}, on the task's node.",
+    )
+
+
+def _nest(carried: CarriedFiles, spec: ServiceSpec, outer: Mount, inner: Mount, place: Section) -> None:
+    if len(carried.nested) == _MAX_NESTED:
+        raise place.error(f"more than {_MAX_NESTED} mounted folders lie in others; mount fewer", kind=TooLargeError)
+    inner.volume_no_copy = True  # its first files and its owner come from the service that names it
+    carried.nested.append(NestedMount(service=spec.annotations.name, mount=inner, outer_volume=outer.source))
+
+
 def _carry(
-    mount: Mount, carried: CarriedFiles, folder: Path, place: Section, mounted: list[str], *, stays: bool
+    mount: Mount, carried: CarriedFiles, folder: Path, place: Section, mounted: set[str], *, stays: bool
 ) -> list[ConfigReference]:
     """Carry what a relative path names to the nodes (`carried_files`); then the mount itself is emptied.
 
     What `stays` is written to by a task on a certain node, and is a path of that node.
     """
     source = Path(mount.source)
-    place.warnings.attempt(partial(_require_sent, mount, carried, place))
-    if is_for_data(source, carried.files):
-        name = carried.volume_for(source, folder)
-        mount.CopyFrom(Mount(type=Mount.TYPE_VOLUME, target=mount.target, source=name, read_only=mount.read_only))
-        mount.volume_labels[STACK_LABEL] = carried.names.stack
-        place.warnings.add(
-            place.position,
-            f"names a folder that is missing or empty: the data go to the volume {mount.source}, on the task's node.",
-        )
-        return []
     mount.bind_create_source = False  # an empty folder cannot stand for the user's files
     if stays:
         return []

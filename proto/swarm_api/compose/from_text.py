@@ -35,6 +35,7 @@ def from_text(request: DeployStackRequest) -> tuple[DeployStackRequest, list[str
     loaded.CopyFrom(request)
     loaded.ClearField("compose")
     loaded.MergeFrom(conversion.request)
+    loaded.allow_mount_changes = request.allow_mount_changes  # unset would mean a client that cannot consent
     if found := problems(loaded):
         raise ComposeError(*found)
     return loaded, list(map(files.as_written, warnings))

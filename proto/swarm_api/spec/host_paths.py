@@ -6,7 +6,7 @@ symbolic links resolved, so that neither leads to a place that the service was n
 
 import posixpath
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 from swarm_api.defaults import CONFIG_FILE, RUN_DIR, STATE_DIR
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS
@@ -28,6 +28,19 @@ _ENGINE_SOCKET = "docker.sock"  # of an engine without root, wherever it is
 _PROCESS = re.compile(r"/proc/(?:\d+|self|thread-self)(?:/|$)")  # has links to every file of the node
 #: File systems that a volume may mount; others are disks of the node, or are put together from its folders.
 _VOLUME_TYPES = frozenset({"", "none", "bind", "nfs", "nfs4", "cifs", "smb3", "tmpfs"})
+#: What the system or its programs provide on each machine, and no application keeps its data in.
+_OF_THE_MACHINE = re.compile(
+    r"/|/(etc|tmp|var/tmp|var/log)|/etc/(localtime|timezone|passwd|group|hosts|hostname|machine-id|resolv\.conf)"
+    r"|/(dev|proc|sys|run|lib/modules|etc/ssl/certs|usr/share/zoneinfo)(/.*)?|.*\.sock"
+)
+
+
+def data_folder(mount: Mount) -> str:
+    """Return the path of a bind that may hold an application's data; empty for any other mount."""
+    if mount.type != Mount.TYPE_BIND:
+        return ""
+    path = canonical(mount.source)
+    return "" if _OF_THE_MACHINE.fullmatch(path) else path
 
 
 def folder_of(mount: Mount) -> str:
@@ -90,6 +103,14 @@ def canonical(path: str) -> str:
 def is_below(path: str, folder: str) -> bool:
     """Whether the path is the folder, or in it."""
     return path == folder or path.startswith(folder.rstrip("/") + "/")
+
+
+def with_parents(path: str) -> Iterator[str]:
+    """Yield the path, and then each folder around it."""
+    yield path
+    while path != (parent := posixpath.dirname(path)):
+        path = parent
+        yield path
 
 
 def is_unmountable(path: str) -> bool:

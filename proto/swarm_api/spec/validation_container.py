@@ -21,6 +21,7 @@ _IMAGE = re.compile(
     r"(?:@[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9a-fA-F]{32,})?"
 )
 _VARIABLE = re.compile(r"[^\s\0]+")
+_MAX_PATH_LENGTH = 4096
 VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
 TMPFS_OPTION = re.compile(r"exec|[ug]id=[0-9]{1,10}|nr_inodes=[0-9]{1,10}[kmg]?|size=[0-9]{1,3}%")
 _NUMBER = re.compile(r"[0-9]{1,10}")
@@ -107,6 +108,8 @@ def is_signal(text: str) -> bool:
 
 def _mounts(spec: ContainerSpec) -> Iterator[str]:
     for mount in spec.mounts:
+        if max(len(mount.source), len(mount.target)) > _MAX_PATH_LENGTH:
+            yield f"task.container.mounts has a path of more than {_MAX_PATH_LENGTH} characters, which Linux refuses."
         if not mount.target.startswith("/"):
             yield f"task.container.mounts has the target {mount.target!r}, which is not an absolute path."
         if mount.type == Mount.TYPE_BIND and not mount.source.startswith("/"):

@@ -183,3 +183,18 @@ def test_a_link_that_comes_after_the_check_gives_a_restricted_task_no_other_fold
     left = host.run(["sh", "-ec", "ls /run; cat /run/shop/moved/b/disk/file; umount -R /run/shop"]).stdout.split()
     assert "node-binds" not in left
     assert left[-1] == "disk", "the mounts in the source stay"
+
+
+def test_a_volume_is_mounted_inside_a_read_only_one(
+    host: Host, runtime: DockerRuntime, networks: DockerNetworks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    init = host.init()
+    assert init is not None
+    monkeypatch.setenv(ROOT_VARIABLE, f"/proc/{init.pid}/root")
+    host.run(["docker", "run", "--rm", "--network", "none", "-v", "inner:/in", IMAGE, "touch", "/in/file"])
+    task = joined(networks)
+    for source, target in (("outer", "/all"), ("inner", "/all/a/b")):
+        task.spec.container.mounts.add(type=Mount.TYPE_VOLUME, source=source, target=target, read_only=True)
+    container = runtime.start(runtime.create(order_for(task)).id)
+    assert host.run(["docker", "exec", container.id, "ls", "/all/a/b"]).stdout == "file\n"
+    runtime.remove(container.id)

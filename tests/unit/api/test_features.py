@@ -23,7 +23,12 @@ from tests.unit.served_cluster import ServedCluster, Server
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
-HARMLESS: set[str] = set()
+HARMLESS: set[str] = {
+    "DeployStackRequest.allow_mount_changes",  # these three only ask for a check
+    "RollbackStackRequest.allow_mount_changes",
+    "UpdateServiceRequest.allow_mount_changes",
+    "DeployStackRequest.nested_mounts",  # the volumes stay apart, as in 0.2
+}
 
 
 def requests() -> dict[str, set[str]]:

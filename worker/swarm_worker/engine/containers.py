@@ -15,6 +15,7 @@ from swarm_worker.core.events import Container, Phase
 from swarm_worker.engine import parse, registry, spec
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.images import DockerImages
+from swarm_worker.engine.mount_points import make_mount_points
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.node_description import describe
 from swarm_worker.engine.watch import PING_TIMEOUT_S, EngineWatch, with_last_output
@@ -71,6 +72,11 @@ class DockerRuntime:
                 return found
             self.remove(found.id)  # it may not be in all of its networks yet
             container_id = self._create(name, body)
+        try:
+            make_mount_points(self._api, order.task.spec.container.mounts)
+        except RefusedError:
+            self.remove(container_id)
+            raise
         if spec.connects_later(self._api.version):
             self._connect(order, container_id)
         name, writes = naming.stable_task_name(order.task), written_data(order.task.spec)

@@ -20,6 +20,7 @@ from swarm_worker.rpc.builds import BuildRpcs
 from swarm_worker.rpc.commands import CommandRpcs
 from swarm_worker.rpc.images import ImageRpcs
 from swarm_worker.rpc.logs import LogRpcs
+from swarm_worker.rpc.mount_sources import MountSourceRpcs
 from swarm_worker.rpc.node_logs import read_node_log
 from swarm_worker.rpc.ports import PortRpcs
 from swarm_worker.rpc.registries import RegistryRpcs
@@ -56,6 +57,7 @@ class ContainerService(
     CommandRpcs,
     ImageRpcs,
     LogRpcs,
+    MountSourceRpcs,
     PortRpcs,
     RegistryRpcs,
     TraceRpcs,

@@ -16,6 +16,7 @@ from swarm_manager.core.allocate.allocator import allocate_network
 from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.orchestrate.restart import history_needed
+from swarm_manager.core.schedule.left_mounts import remember_mounts
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -61,6 +62,7 @@ def reap_service(txn: PlanningTransaction, service_id: str, service: Service | N
             is_stopping = True
     if service is not None and not is_stopping:
         txn.delete(OBJECT_KIND_SERVICE, service_id)
+        remember_mounts(txn, service)
 
 
 def pass_on_grace(txn: PlanningTransaction, service: Service) -> Service:

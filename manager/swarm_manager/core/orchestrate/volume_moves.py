@@ -20,6 +20,7 @@ from collections.abc import Iterator, Sequence
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Node, Service, Task, Volume, VolumeMove
+from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job, is_on_every_node
 from swarm_api.spec.networks import shared_service
 
@@ -107,6 +108,7 @@ def _why_unfit(view: View, task: Task, node: Node) -> str:
     """What keeps the task from the node, apart from its volumes, and from affinities to tasks that may move with it."""
     bare = copy_of(task)
     del bare.spec.container.mounts[:]
+    bare.spec.container.mounts.extend(filter(data_folder, task.spec.container.mounts))
     info = NodeInfo(node.id, view.facts[node.id], view.load_of(node.id))
     info.of_service = sum(t.service_id == task.service_id and is_live(t) for t in view.tasks_on_node(node.id).values())
     return next((test.one for test in filters_for(view, bare, affinities=()) if not test.admits(info)), "")

@@ -20,6 +20,7 @@ from swarm_api.types_pb2 import Platform
 
 from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.schedule.affinities import AffinityMatch, match_affinities, services_avoiding
+from swarm_manager.core.schedule.folders import nodes_with_folders
 from swarm_manager.core.schedule.nodes import NodeInfo, demand_of, host_port_keys, host_ports
 from swarm_manager.core.schedule.volumes import nodes_closed_to, nodes_with_data
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, port_key
@@ -66,6 +67,7 @@ def filters_for(
             text = affinity.rule.text
             filters.append(Filter(affinity.is_met, f"fails the affinity {text}", f"fail the affinity {text}"))
     filters += [_without_service(name, node_ids) for name, node_ids in services_avoiding(view, task)]
+    filters += [_with_data(path, node_ids) for path, node_ids in nodes_with_folders(view, task)]
     filters += [_with_data(name, node_ids) for name, node_ids in nodes_with_data(view, task)]
     filters += [_without_move(name, node_ids) for name, node_ids in nodes_closed_to(view, task)]
     filters += [_free_port(view, key) for key in host_port_keys(task)]
@@ -148,7 +150,7 @@ def _without_service(name: str, node_ids: frozenset[str]) -> Filter:
 
 
 def _with_data(volume: str, node_ids: frozenset[str]) -> Filter:
-    words = f"the data of volume {volume}"
+    words = f"the data in {volume}" if volume.startswith("/") else f"the data of volume {volume}"
     return Filter(lambda info: info.id in node_ids, f"lacks {words}", f"lack {words}", is_static=True)
 
 

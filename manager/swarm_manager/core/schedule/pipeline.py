@@ -20,6 +20,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
+from swarm_manager.core.schedule.folders import held_folders
 from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
@@ -208,6 +209,9 @@ class _Placer:
         self._gateways.take(info.id, task.networks)
         new = self._txn.copy_task(task)
         new.node_id = info.id
+        if task.spec.container.mounts:
+            held = held_folders(self._txn, task.service_annotations.name, task.spec)
+            new.folders_to_make.extend(path for path, _ in held)
         status = new.status
         status.state = TASK_STATE_ASSIGNED
         status.timestamp.CopyFrom(self._txn.now)

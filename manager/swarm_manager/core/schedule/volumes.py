@@ -14,18 +14,22 @@ its data.  Only `volume rm` or the removal of the node ends it.
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from fnmatch import fnmatchcase
+from itertools import islice
 from typing import Any
 
-from swarm_api.kinds import VOLUME
+from swarm_api.kinds import VOLUME, name_of
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
+from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
-from swarm_api.spec.templates import TemplateError, expand, expand_container, values_of
+from swarm_api.spec.templates import TemplateError, as_pattern, expand, expand_container, values_of
 from swarm_api.spec.validation_container import VOLUME_NAME
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.states import is_moving
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
 
+from swarm_manager.core.schedule.folders import held_folders
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -39,7 +43,7 @@ _OF_ONE_TASK = re.compile(r"\{\{\s*\.Task\.(ID|Name)\s*\}\}")
 
 def has_local_volumes(spec: TaskSpec) -> bool:
     """Whether the task has volumes whose data are on its node alone."""
-    return any(map(_is_local, spec.container.mounts))
+    return any(map(is_local, spec.container.mounts))
 
 
 def node_with_folders(view: View, task: Task) -> str:
@@ -60,7 +64,7 @@ def _local_mounts(task: Task, node: Node) -> list[Mount]:
 
     Those that the node is going to refuse are left out.
     """
-    written = ContainerSpec(mounts=filter(_is_local, task.spec.container.mounts))
+    written = ContainerSpec(mounts=filter(is_local, task.spec.container.mounts))
     try:
         mounts = expand_container(written, values_of(task, node.id, node.description)).mounts if written.mounts else ()
     except TemplateError:
@@ -68,15 +72,21 @@ def _local_mounts(task: Task, node: Node) -> list[Mount]:
     return [mount for mount in mounts if VOLUME_NAME.fullmatch(mount.source)]
 
 
-def _is_local(mount: Mount) -> bool:
-    if mount.type != Mount.TYPE_VOLUME or not mount.source or _OF_ONE_TASK.search(mount.source):
+def is_of_one_task(mount: Mount) -> bool:
+    """Say whether each task gets a volume of another name."""
+    return bool(_OF_ONE_TASK.search(mount.source))
+
+
+def is_local(mount: Mount) -> bool:
+    """Say whether the mount is a volume whose data later tasks find, and only on that node."""
+    if mount.type != Mount.TYPE_VOLUME or not mount.source or is_of_one_task(mount):
         return False
     return mount.volume_driver in LOCAL_VOLUME_DRIVERS and mount.volume_driver_opts.get("type", "") not in _SHARED_TYPES
 
 
 def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
     """Each volume that decides where the task may run, with the nodes that have its data."""
-    mounts = list(filter(_is_local, task.spec.container.mounts))
+    mounts = list(filter(is_local, task.spec.container.mounts))
     is_new = bool(mounts)
     for mount in mounts:
         names = _possible_names(view, task, mount.source)
@@ -90,10 +100,22 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
             name = names.pop() if len(names) == 1 else mount.source
             yield name, frozenset(one.node_id for one in own or data)
     if is_new and task.slot:
-        for name in sorted(_mounted_with(view, {mount.source for mount in mounts})):
-            if data := _data_of(view, name):
-                yield name, frozenset(one.node_id for one in data)
-                return
+        yield from islice(_places_of_companions(view, {mount.source for mount in mounts}), 1)
+
+
+def _places_of_companions(view: View, names: set[str]) -> Iterator[tuple[str, frozenset[str]]]:
+    """Yield the volumes and folders next to which new volumes have to begin, with their nodes."""
+    together = _mounted_with(view, names)
+    for name in sorted(together):
+        if nodes := nodes_of_volume(view, name):
+            yield name, nodes
+    users = (
+        service
+        for service in view.services.values()
+        if any(mount.source in together for mount in service.spec.task.container.mounts)
+    )
+    for service in sorted(users, key=name_of):
+        yield from held_folders(view, name_of(service), service.spec.task)
 
 
 def closed_nodes(volume: Volume) -> frozenset[str]:
@@ -108,7 +130,7 @@ def closed_nodes(volume: Volume) -> frozenset[str]:
 
 def nodes_closed_to(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
     """Each volume of the task that has `closed_nodes`, with these."""
-    for mount in filter(_is_local, task.spec.container.mounts):
+    for mount in filter(is_local, task.spec.container.mounts):
         for name in sorted(_possible_names(view, task, mount.source)):
             if (volume := view.named(VOLUME, name)) is not None and (closed := closed_nodes(volume)):
                 yield name, closed
@@ -122,6 +144,20 @@ def must_release_volume(view: View, task: Task, node: Node) -> bool:
     return any(volume is not None and node.id in closed_nodes(volume) for volume in volumes)
 
 
+def nodes_of_volume(view: View, name: str) -> frozenset[str]:
+    """Return the nodes that have data of the volume."""
+    return frozenset(data.node_id for data in _data_of(view, name))
+
+
+def records_of(view: View, mount: Mount) -> list[Volume]:
+    """Return what the state has of the mount's volume or folder; for a template, of each name that it may become."""
+    name = mount.source if mount.type == Mount.TYPE_VOLUME else data_folder(mount)
+    if (pattern := as_pattern(name)) != name:
+        return [volume for volume in view.volumes.values() if fnmatchcase(name_of(volume), pattern)]
+    volume = view.named(VOLUME, name)
+    return [] if volume is None else [volume]
+
+
 def _data_of(view: View, name: str) -> list[Volume.NodeData]:
     volume = view.named(VOLUME, name)
     return [one for one in volume.data if one.node_id in view.nodes] if volume is not None else []
@@ -131,7 +167,7 @@ def _mounted_with(view: View, names: set[str]) -> set[str]:
     """These volumes, those that a service mounts together with one of them, and so on."""
     specs = (one.spec for one in view.services.values() if len(one.spec.task.container.mounts) > 1)
     groups = [
-        {mount.source for mount in spec.task.container.mounts if _is_local(mount)}
+        {mount.source for mount in spec.task.container.mounts if is_local(mount)}
         for spec in specs
         if not is_on_every_node(spec)
     ]

@@ -5,7 +5,10 @@ from collections.abc import Mapping
 from typing import NamedTuple
 from urllib.parse import quote
 
+from swarm_api.types_pb2 import Mount
+
 from swarm_worker.engine.http import EngineHttp
+from swarm_worker.tasks.runtime import NotFoundError
 
 _AT_REST = ("created", "exited", "dead")  # states of a container
 
@@ -33,6 +36,14 @@ async def inspect(engine: EngineHttp, name: str) -> Details:
     return Details(found["Mountpoint"], found.get("Labels") or {}, is_folder)
 
 
+async def settings(engine: EngineHttp, name: str) -> Mount:
+    """Return the driver, options and labels that the volume was created with."""
+    found = await engine.get(_url(name))
+    return Mount(
+        volume_driver=found["Driver"], volume_driver_opts=found.get("Options"), volume_labels=found.get("Labels")
+    )
+
+
 async def create(engine: EngineHttp, name: str, labels: Mapping[str, str]) -> None:
     """Create a volume that is a folder of the engine."""
     await engine.post("/volumes/create", {"Name": name, "Labels": labels})
@@ -50,4 +61,6 @@ async def holders(engine: EngineHttp, name: str) -> list[Holder]:
 
 
 def _url(name: str) -> str:
+    if "/" in name:  # the engine would redirect `/data` to the volume `data`
+        raise NotFoundError(f"{name} is a folder of the node, and no volume of Docker.")
     return f"/volumes/{quote(name, safe='')}"

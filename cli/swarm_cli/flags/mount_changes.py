@@ -1,0 +1,9 @@
+"""The consent to changes of mounts, for every command that gives a service another spec."""
+
+import click
+
+mount_changes_option = click.option(
+    "--allow-mount-changes",
+    is_flag=True,
+    help="Continue if a service would no longer see its data, or a volume would ignore changed settings.",
+)

@@ -1,0 +1,123 @@
+"""Applies the rules of `core/mounts/` to a request, and refuses what needs the user's consent."""
+
+from collections.abc import Sequence
+
+from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, UpdateServiceRequest
+from swarm_api.ids import new_id
+from swarm_api.kinds import SERVICE, STACK, VOLUME, name_of
+from swarm_api.namespaces import is_in
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.control.references import members_of
+from swarm_manager.core.mounts.findings import Findings, Survey
+from swarm_manager.core.mounts.folder_places import folder_record, place_folders
+from swarm_manager.core.mounts.hidden_data import data_left_behind, hidden_data
+from swarm_manager.core.mounts.nesting import with_nested_mounts
+from swarm_manager.core.mounts.volume_settings import ignored_settings
+from swarm_manager.core.schedule.left_mounts import latest_mounts, without_services
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import RefusedError
+from swarm_manager.rpc.auth import method
+from swarm_manager.store.change_sets import ChangeSetBuilder
+
+_MAX_IN_REFUSAL = 3  # sentences: the status of a call has little room
+_MAX_IN_REPLY = 100  # sentences of each kind: the reply is part of the commit
+_CONSENT = "if that is intended, add --allow-mount-changes, which deletes no data."
+
+
+class MountReview:
+    """The part of a deploy that concerns mounts.  Deploy its `request`, and then call `conclude`."""
+
+    def __init__(self, before: View, request: DeployStackRequest, survey: Survey | None) -> None:
+        """Without a `survey`, folders keep the places that they have."""
+        self._before, self._survey = before, survey
+        self._findings = Findings()
+        self._latest = latest_mounts(before)
+        self.request = with_nested_mounts(before, request, self._latest, self._findings)
+
+    def conclude(self, after: View, changes: ChangeSetBuilder, response: DeployStackResponse) -> None:
+        """Record the places of folders, and complete the response.  Raises RefusedError for lack of consent."""
+        request, findings = self.request, self._findings
+        services = [found for spec in request.services if (found := after.named(SERVICE, spec.annotations.name))]
+        containers = {name_of(service): service.spec.task.container for service in services}
+        for service in services:
+            old = self._latest.get(name_of(service), ContainerSpec())
+            findings.objections += _objections(self._before, old, service, self._survey or {})
+        findings.objections += data_left_behind(self._before, self._leaving(), containers)
+        self._record(after, services, changes)
+        objections = _distinct(findings.objections)
+        if objections and _needs_consent(request):
+            if not request.dry_run:
+                raise _refusal(objections)
+            objections.append(f"This deploy would be refused; {_CONSENT}")
+        response.warnings.extend([*_distinct(findings.warnings), *objections])
+        response.notes.extend(_distinct(findings.notes))
+
+    def _leaving(self) -> dict[str, ContainerSpec]:
+        """Return the services that the stack has, or had when it was removed, and that the file lacks."""
+        before, request = self._before, self.request
+        if before.named(STACK, request.name) is not None:
+            names = set(map(name_of, members_of(before.services.values(), request.name)))
+        else:
+            own = (v for v in before.volumes.values() if v.spec.annotations.labels.get(STACK_LABEL) == request.name)
+            users = {user.partition("/")[0] for volume in own for data in volume.data for user in data.users}
+            names = {name for name in users if is_in(request.name, name)}
+        names -= {*request.keep_services, *(spec.annotations.name for spec in request.services)}
+        return {name: self._latest[name] for name in names if name in self._latest}
+
+    def _record(self, after: View, services: Sequence[Service], changes: ChangeSetBuilder) -> None:
+        names = set(map(name_of, services))
+        records = {name_of(volume): volume for volume in after.volumes.values() if not names.isdisjoint(volume.left_by)}
+        if self._survey is not None:
+            for path, places in place_folders(self._before, after, services, self._survey, self._findings).items():
+                records[path] = folder_record(after, path, places, changes.now)
+        for record in records.values():
+            _store(after, changes, without_services(record, names.intersection(record.left_by)))
+
+
+def _store(view: View, changes: ChangeSetBuilder, record: Volume) -> None:
+    """Store what follows from the deploy; like the scheduler's records, it takes no permission for volumes."""
+    if record.id:
+        if record != view.get(VOLUME.number, record.id):
+            changes.follow(record)
+    elif record.data:
+        record.id = new_id()
+        changes.followers.add(record.id)
+        changes.create(record)
+
+
+def review_update(view: View, request: UpdateServiceRequest, old: Service, new: Service) -> list[str]:
+    """Return the warnings about the mounts of an updated service.  Raises RefusedError for lack of consent."""
+    objections = _distinct(_objections(view, old.spec.task.container, new, {}))
+    if objections and _needs_consent(request):
+        raise _refusal(objections)
+    return objections
+
+
+def _objections(view: View, old: ContainerSpec, service: Service, survey: Survey) -> list[str]:
+    hidden = hidden_data(view, name_of(service), old, service.spec.task.container)
+    return [*hidden, *ignored_settings(view, service.spec, survey)]
+
+
+def _needs_consent(request: DeployStackRequest | UpdateServiceRequest) -> bool:
+    """Clients before 0.3 leave the field unset, and could never consent."""
+    return request.HasField("allow_mount_changes") and not request.allow_mount_changes
+
+
+def _refusal(objections: Sequence[str]) -> RefusedError:
+    remedy = Remedy(
+        action="If that is intended, allow the changes of mounts; no data are deleted.",
+        cli=_CONSENT,
+        rpc=method(),
+        field="allow_mount_changes",
+    )
+    return RefusedError(f"{' '.join(_distinct(objections, _MAX_IN_REFUSAL))} Nothing was changed", remedy)
+
+
+def _distinct(sentences: Sequence[str], limit: int = _MAX_IN_REPLY) -> list[str]:
+    distinct = list(dict.fromkeys(sentences))
+    rest = len(distinct) - limit
+    return [*distinct[:limit], f"({rest} more of this kind.)"] if rest > 0 else distinct

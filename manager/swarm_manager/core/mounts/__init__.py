@@ -1,0 +1,1 @@
+"""What a deploy does to the data that services mount."""

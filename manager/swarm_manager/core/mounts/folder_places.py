@@ -1,0 +1,300 @@
+"""Decides on which nodes the services of a deploy have the folders that they bind: `/srv/app/data:/data`.
+
+Theory of operation
+    The nodes have said which of the paths they have.  A service may run where all of its paths are; one that no node
+    has is made on a single node.  A service that has a folder on one node keeps that node, also while it is down, and
+    when the path appears elsewhere.  Paths that all nodes have hold no service.
+
+    Services that share or nest a folder, or share a volume or a network namespace, are a group.  The nodes are ranked
+    once for the group, and a service that needs a node takes the best one that is open to it.  So they come together
+    whenever their constraints and data allow it.
+
+    The result is recorded with the deploy, for the scheduler (`core/schedule/folders.py`).
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from copy import copy
+from dataclasses import dataclass
+
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.kinds import VOLUME, name_of
+from swarm_api.objects_pb2 import Service, Task, Volume
+from swarm_api.spec.host_paths import data_folder, is_below, with_parents
+from swarm_api.spec.modes import is_on_every_node
+from swarm_api.spec.networks import shared_service
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.states import is_folder
+from swarm_api.types_pb2 import TASK_STATE_RUNNING
+
+from swarm_manager.core.mounts.findings import Findings, Survey
+from swarm_manager.core.mounts.hidden_data import may_have_run
+from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.schedule.filters import admits, filters_for
+from swarm_manager.core.schedule.folders import folder_user, recorded_nodes
+from swarm_manager.core.schedule.nodes import NodeInfo, demand_of
+from swarm_manager.core.schedule.volumes import is_local, nodes_with_data
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+_NAMED_NODES = 5  # in one sentence
+
+Nodes = frozenset[str]
+#: By path and name of a service, the nodes on which it has the folder; none when the folder does not hold it.
+Places = dict[str, dict[str, Nodes]]
+
+
+def folders_to_place(spec: ServiceSpec) -> dict[str, bool]:
+    """Return the paths that the service wants made where they are missing, each with whether it writes there."""
+    found: dict[str, bool] = {}
+    for mount in spec.task.container.mounts:
+        path = data_folder(mount)
+        if path and "{{" not in path and (mount.bind_create_on_only_node or mount.bind_create_source):
+            found[path] = found.get(path, False) or not mount.read_only
+    return {} if is_on_every_node(spec) else found
+
+
+def place_folders(before: View, after: View, services: Sequence[Service], survey: Survey, findings: Findings) -> Places:
+    """Decide for the services of a deploy; `after` is the state with their new specs."""
+    placer = _FolderPlacer(before, after, survey, findings)
+    for group in _groups([service for service in services if not is_on_every_node(service.spec)]):
+        if any(folders_to_place(service.spec) for service in group):
+            placer.place_group(group)
+    return placer.places
+
+
+def folder_record(view: View, path: str, places: Mapping[str, Nodes], now: Timestamp) -> Volume:
+    """Return the folder's record with these services on these nodes.  A new record has no id."""
+    record = copy_of(view.named(VOLUME, path) or Volume())
+    record.spec.annotations.name = path
+    created = {data.node_id: copy_of(data.created_at) for data in record.data}
+    users = {data.node_id: set(data.users) - set(map(folder_user, places)) for data in record.data}
+    for service, nodes in places.items():
+        for node_id in nodes:
+            users.setdefault(node_id, set()).add(folder_user(service))
+    del record.data[:]
+    for node_id, names in sorted(users.items()):
+        if names:
+            record.data.add(node_id=node_id, users=sorted(names), created_at=created.get(node_id, now))
+    return record
+
+
+def _groups(services: Sequence[Service]) -> Iterator[list[Service]]:
+    """Yield the services that are tied to each other, directly or through others."""
+    paths = {path for service in services for path in folders_to_place(service.spec)}
+    ties = [_ties(service.spec, paths) for service in services]
+    tied: dict[str, list[int]] = {}
+    for index, own in enumerate(ties):
+        for tie in own:
+            tied.setdefault(tie, []).append(index)
+    for own in ties:
+        group: set[int] = set()
+        left = list(own)
+        while left:
+            joining = set(tied.pop(left.pop(), ())) - group
+            group |= joining
+            left += [tie for index in joining for tie in ties[index]]
+        if group:
+            yield [services[index] for index in sorted(group)]
+
+
+def _ties(spec: ServiceSpec, paths: set[str]) -> set[str]:
+    folders = {parent for path in folders_to_place(spec) for parent in with_parents(path) if parent in paths}
+    volumes = {mount.source for mount in spec.task.container.mounts if is_local(mount)}
+    return {*folders, *volumes, f"network of {shared_service(spec.task) or spec.annotations.name}"}
+
+
+@dataclass(frozen=True, slots=True)
+class _Member:
+    """A service of a group."""
+
+    service: Service
+    task: Task  #: what its first task would be
+    admitted: Nodes  #: by its constraints and its volumes
+    sources: dict[str, Nodes]  #: by path, where it finds the folder; without the paths that hold no service
+    used: frozenset[str]  #: the paths in which it may have data
+
+    @property
+    def reachable(self) -> Nodes:
+        """The admitted nodes that have all of its folders, except those that no node has."""
+        return self.admitted.intersection(*filter(None, self.sources.values()))
+
+
+class _FolderPlacer:
+    def __init__(self, before: View, after: View, survey: Survey, findings: Findings) -> None:
+        self.places: Places = {}
+        self._before, self._view, self._findings = before, after, findings
+        self._answered = frozenset(survey.keys() & set(after.nodes))
+        self._silent = frozenset(after.nodes) - self._answered
+        self._found = {node_id: set(survey[node_id].paths) for node_id in self._answered}
+        self._shared = {node_id: set(survey[node_id].shared_paths) for node_id in self._answered}
+        self._recorded = [name_of(volume) for volume in after.volumes.values() if is_folder(volume)]
+        self._infos = {key: NodeInfo(key, facts, after.load_of(key)) for key, facts in after.facts.items()}
+
+    def place_group(self, services: Sequence[Service]) -> None:
+        """Decide for services that belong on one node."""
+        members = [self._member(service) for service in services]
+        self._hold_outer_folders(members)
+        ranked = self._ranked(members)
+        has_writer = any(folders_to_place(member.service.spec)[path] for member in members for path in member.sources)
+        chosen: dict[str, list[Nodes]] = {}
+        for member in members:
+            nodes = self._choose(member, ranked, has_writer=has_writer)
+            if nodes is None:
+                continue
+            for path in folders_to_place(member.service.spec):
+                is_held = path in member.sources
+                self.places.setdefault(path, {})[name_of(member.service)] = nodes if is_held else frozenset()
+                if is_held:
+                    self._report(member, path, nodes)
+                    chosen.setdefault(path, []).append(nodes)
+            if len(nodes) == 1:
+                self._infos[min(nodes)].take(demand_of(member.task))
+        self._warn_if_apart(chosen)
+
+    # What is known
+
+    def _member(self, service: Service) -> _Member:
+        spec, rules = service.spec, NodeRules(service)
+        task = Task(service_id=service.id, service_annotations=spec.annotations, spec=spec.task, slot=1)
+        task.endpoint.spec.CopyFrom(spec.endpoint)
+        admitted = frozenset(node.id for node in self._view.nodes.values() if rules.admit(node))
+        for source, with_data in nodes_with_data(self._view, task):
+            if not source.startswith("/"):  # the places of folders are being decided
+                admitted = admitted & with_data or admitted
+        paths, name = folders_to_place(spec), name_of(service)
+        used = {path for path in paths if recorded_nodes(self._view, path, name)}
+        if (old := self._before.services.get(service.id)) is not None:
+            used.update(folders_to_place(old.spec))
+        if not may_have_run(self._before, name):
+            used.clear()
+        sources = {path: self._source(name, path, writes=paths[path], is_used=path in used) for path in paths}
+        held = {path: nodes for path, nodes in sources.items() if nodes is not None}
+        return _Member(service, task, admitted, held, frozenset(used))
+
+    def _source(self, service: str, path: str, *, writes: bool, is_used: bool) -> Nodes | None:
+        """Return where the service finds the path; None if anywhere, and no nodes if it has to be made."""
+        found, shared = self._having(path), _nodes_with(self._shared, path)
+        own = recorded_nodes(self._view, path, service)
+        if shared:
+            return None if found == self._answered else found | shared
+        if len(own) == 1 and (own <= found | self._silent or not found):
+            return own
+        recorded = recorded_nodes(self._view, path)
+        if not (own or is_used) and (in_use := recorded & (found | self._silent)):
+            return in_use if len(in_use) == 1 else found | in_use
+        # What the only node has is its own, if the service writes there: nodes that join later lack it.
+        is_everywhere = found == self._answered and len(found) > int(writes)
+        return None if is_everywhere else found | (own & self._silent)
+
+    def _having(self, path: str) -> Nodes:
+        return _nodes_with(self._found, path)
+
+    def _running(self, member: _Member) -> Nodes:
+        tasks = self._view.tasks_of_service(member.service.id).values()
+        return frozenset(task.node_id for task in tasks if task.status.state == TASK_STATE_RUNNING)
+
+    def _homes_of_relatives(self, path: str) -> Nodes:
+        """Return the nodes of the recorded folders inside and around this one."""
+        related = (other for other in self._recorded if is_below(path, other) or is_below(other, path))
+        return frozenset(node_id for other in related for node_id in recorded_nodes(self._view, other))
+
+    # The choice
+
+    def _ranked(self, members: Sequence[_Member]) -> list[str]:
+        """Return all nodes, the best one for the whole group first."""
+        paths = {path for member in members for path in member.sources}
+        reaching = Counter(node_id for member in members for node_id in member.reachable)
+        related = Counter(node_id for path in paths for node_id in self._homes_of_relatives(path))
+        running = Counter(node_id for member in members for node_id in self._running(member))
+        needs = [(filters_for(self._view, member.task), demand_of(member.task)) for member in members]
+
+        def rank(node_id: str) -> tuple[int, int, bool, int, int, int, str]:
+            trial, fitting = copy(self._infos[node_id]), 0
+            for filters, demand in needs:
+                trial.of_service = 0
+                fitting += admits(trial, filters)
+                trial.take(demand)
+            is_closed = bool(trial.facts.refusal) or node_id in self._silent
+            # Data come first, then whether the tasks can run there, then the load.
+            data = (-reaching[node_id], -related[node_id])
+            return (*data, is_closed, -running[node_id], -fitting, trial.tasks, self._view.name_of_node(node_id))
+
+        return sorted(self._infos, key=rank)
+
+    def _choose(self, member: _Member, ranked: Sequence[str], *, has_writer: bool) -> Nodes | None:
+        """Return the nodes of the service's folders; None leaves its records as they are."""
+        if not member.sources:
+            return frozenset()
+        name, existing = name_of(member.service), {path: nodes for path, nodes in member.sources.items() if nodes}
+        common = frozenset(ranked).intersection(*existing.values())
+        if not common:
+            where = "; ".join(f"{path} is on {self._names(nodes)}" for path, nodes in existing.items())
+            self._findings.warnings.append(f"No node has all folders of service {name}: {where}. Copy them to one.")
+            return None
+        is_complete = len(existing) == len(member.sources)
+        if not member.admitted:
+            if not is_complete:
+                self._findings.warnings.append(
+                    f"No node meets the constraints of service {name}; deploy again when one does, to make its folders."
+                )
+            return None
+        needs_one_copy = has_writer and any(self._may_be_held(member, path) for path in member.sources)
+        if is_complete and member.reachable and not needs_one_copy:
+            return common
+        with_copies = member.admitted.intersection(*map(self._having, existing))
+        candidates = member.reachable & self._running(member) or member.reachable or with_copies or member.admitted
+        return frozenset([next(node_id for node_id in ranked if node_id in candidates)])
+
+    def _may_be_held(self, member: _Member, path: str) -> bool:
+        """Say whether the service may be kept to one of several copies: not if it may have data in the others."""
+        is_single = member.service.spec.replicated.replicas <= 1
+        return is_single and path not in member.used and not _nodes_with(self._shared, path)
+
+    def _hold_outer_folders(self, members: Sequence[_Member]) -> None:
+        """Let a path that all nodes have hold its service if another one's folder is in it, as /srv/db is in /srv."""
+        outer = {parent for member in members for path in member.sources for parent in with_parents(path)}
+        for member in members:
+            for path in folders_to_place(member.service.spec):
+                if path in outer and self._may_be_held(member, path):
+                    member.sources.setdefault(path, self._having(path))
+
+    # What the user learns
+
+    def _report(self, member: _Member, path: str, nodes: Nodes) -> None:
+        name, findings, where = name_of(member.service), self._findings, self._names(nodes)
+        recorded = recorded_nodes(self._view, path, name)
+        had, is_used = recorded or member.sources[path], path in member.used
+        if had and had.isdisjoint(nodes):
+            (findings.objections if is_used else findings.warnings).append(
+                f"Service {name} gets the folder {path} of {where}, and not that of {self._names(had)}; nothing is "
+                "copied."
+            )
+        elif not had and (unknown := self._silent & member.admitted - nodes):
+            # A node that has been down for long must not hold up every new service.
+            is_likely = is_used or not all(map(self._view.node_is_gone, unknown))
+            (findings.objections if is_likely else findings.warnings).append(
+                f"Service {name} gets an empty folder {path}, although {self._names(unknown)} did not answer and may "
+                "have it."
+            )
+        is_there = bool(nodes & self._having(path) or nodes & had & self._silent)
+        findings.notes.append(
+            f"The folder {path} {'is' if is_there else 'is made'} on {where}; service {name} runs only there."
+        )
+
+    def _warn_if_apart(self, chosen: Mapping[str, Sequence[Nodes]]) -> None:
+        for path, own in chosen.items():
+            around = [nodes for parent in with_parents(path) for nodes in chosen.get(parent, ())]
+            if not own[0].intersection(*around) and not _nodes_with(self._shared, path):
+                self._findings.warnings.append(
+                    f"The services that mount {path} do not see the same files: their constraints or their other data "
+                    f"keep them on different nodes ({self._names(own[0].union(*around))})."
+                )
+
+    def _names(self, nodes: Nodes) -> str:
+        names = sorted(map(self._view.name_of_node, nodes))
+        return ", ".join(names) if len(names) <= _NAMED_NODES else f"{len(names)} nodes"
+
+
+def _nodes_with(paths_by_node: Mapping[str, set[str]], path: str) -> Nodes:
+    return frozenset(node_id for node_id, paths in paths_by_node.items() if path in paths)

@@ -1,0 +1,49 @@
+"""Folders of nodes hold the services that bind them, as volumes do.
+
+A deploy decides on which nodes a service has a folder (`core/mounts/folder_places.py`), and records that as a volume
+whose name is the path.  The record binds only the services that it names: for another one, the same path may mean
+another node's folder.  Without a record a task may go anywhere, and a node that lacks the path rejects it.
+"""
+
+from collections.abc import Iterator
+
+from swarm_api.kinds import VOLUME, name_of
+from swarm_api.objects_pb2 import Task
+from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.networks import sharing
+from swarm_api.specs_pb2 import TaskSpec
+
+from swarm_manager.core.state.snapshot import View
+
+
+def folder_user(service: str) -> str:
+    """Name a service as the record of a folder does: all its slots share the folder."""
+    return f"{service}/*"
+
+
+def recorded_nodes(view: View, path: str, service: str | None = None) -> frozenset[str]:
+    """Return the nodes on which this service, or any, has the folder."""
+    volume = view.named(VOLUME, path)
+    if volume is None:
+        return frozenset()
+    used = (data for data in volume.data if service is None or folder_user(service) in data.users)
+    return frozenset(data.node_id for data in used if data.node_id in view.nodes)
+
+
+def held_folders(view: View, service: str, spec: TaskSpec) -> Iterator[tuple[str, frozenset[str]]]:
+    """Yield each folder that holds the service, with the nodes that have it."""
+    for mount in spec.container.mounts:
+        if mount.bind_create_on_only_node and (path := data_folder(mount)):
+            user = service.rpartition("_run_")[0] if spec.one_off else service
+            if nodes := recorded_nodes(view, path, user):
+                yield path, nodes
+
+
+def nodes_with_folders(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
+    """Yield the `held_folders` of the task, and those of its sidecars, which have to follow it."""
+    name = task.service_annotations.name
+    yield from held_folders(view, name, task.spec)
+    for sidecar_id in sorted(view.services_in_network(sharing(name))):
+        sidecar = view.services[sidecar_id]
+        if not sidecar.pending_delete:
+            yield from held_folders(view, name_of(sidecar), sidecar.spec.task)

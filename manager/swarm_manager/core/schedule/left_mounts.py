@@ -1,0 +1,60 @@
+"""Volumes remember how a removed service mounted them, so that `down` and `up` is checked as an update is."""
+
+from collections.abc import Iterable
+
+from swarm_api.kinds import SERVICE, VOLUME, name_of
+from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.host_paths import is_below
+from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.types_pb2 import Mount
+
+from swarm_manager.core.schedule.volumes import records_of
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.transaction import Transaction
+
+MAX_SERVICES = 32  # that one volume remembers
+
+
+def remember_mounts(txn: Transaction, service: Service) -> None:
+    """Record the mounts of a service that is being deleted, unless it has a successor already."""
+    name, mounts = name_of(service), service.spec.task.container.mounts
+    if service.spec.task.one_off or txn.named(SERVICE, name) or cluster_version(txn.cluster) < Release(0, 3):
+        return
+    changed: dict[str, Volume] = {}
+    for mount in mounts:
+        record = min(records_of(txn, mount), key=name_of, default=None)
+        if record is None or len(record.left_by) >= MAX_SERVICES:
+            continue
+        if record.id not in changed:
+            changed[record.id] = without_services(record, [name])
+        inside = (inner for inner in mounts if is_below(inner.target, mount.target))
+        changed[record.id].left_by[name].mounts.extend(map(_without_options, inside))
+    for volume in changed.values():
+        txn.put(VOLUME.number, volume)
+
+
+def _without_options(mount: Mount) -> Mount:
+    """Options may hold passwords, and other people may read the volume than could read the service."""
+    return Mount(type=mount.type, source=mount.source, target=mount.target, volume_subpath=mount.volume_subpath)
+
+
+def without_services(volume: Volume, names: Iterable[str]) -> Volume:
+    """Return a copy that has forgotten the mounts of these services."""
+    changed = copy_of(volume)
+    for name in names:
+        changed.left_by.pop(name, None)
+    return changed
+
+
+def latest_mounts(view: View) -> dict[str, ContainerSpec]:
+    """Return what each service mounts, by its name; for a removed one, what is known of its last mounts."""
+    found: dict[str, ContainerSpec] = {}
+    for volume in view.volumes.values():
+        for name, left in volume.left_by.items():
+            found.setdefault(name, ContainerSpec()).mounts.extend(left.mounts)
+    for service in sorted(view.services.values(), key=lambda service: not service.pending_delete):
+        if not service.spec.task.one_off:
+            found[name_of(service)] = service.spec.task.container
+    return found

@@ -1,0 +1,81 @@
+"""Before a deploy is decided, asks the nodes what they have of the folders and volumes that it mounts."""
+
+import asyncio
+from contextlib import suppress
+from typing import Any
+
+from google.protobuf.message import DecodeError
+from swarm_api.control_pb2 import DeployStackRequest
+from swarm_api.ids import new_id
+from swarm_api.kinds import SERVICE, VOLUME
+from swarm_api.node_volumes_pb2 import InspectMountSourcesRequest, MountSources
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.validation_container import VOLUME_NAME
+
+from swarm_manager.control.permitted import require
+from swarm_manager.control.preparation import Prepared
+from swarm_manager.core.mounts.findings import Survey
+from swarm_manager.core.mounts.folder_places import folders_to_place
+from swarm_manager.core.mounts.volume_settings import with_new_settings
+from swarm_manager.core.schedule.volumes import is_local, nodes_of_volume
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, why_lost
+from swarm_manager.errors import ManagerError, RefusedError
+from swarm_manager.rpc.authorization import grants
+
+ANSWER_TIMEOUT_S = 5.0
+MAX_FOLDERS = 1000  # of one deploy: every node looks for each
+
+
+class MountSurveyor:
+    """A step of `control/preparation.py`, which sets `mount_survey`.
+
+    A client may give up an attempt before a slow node's time is over.  Its next attempt joins the same survey.
+    """
+
+    def __init__(self, nodes: NodeCalls) -> None:
+        self._nodes = nodes
+        self._surveys: dict[tuple[str, bytes], asyncio.Task[Survey]] = {}
+
+    async def __call__(self, view: View, prepared: Prepared[Any]) -> None:
+        """Ask the nodes, if the request is a deploy and all of them know the question."""
+        request = prepared.request
+        if not isinstance(request, DeployStackRequest) or cluster_version(view.cluster) < Release(0, 3):
+            return
+        question, node_ids = _question(view, request)
+        key = (request.request_id or new_id(), question.SerializeToString())
+        if key not in self._surveys:
+            reachable = [node_id for node_id in node_ids if why_lost(view, node_id) is None]
+            self._surveys[key] = asyncio.create_task(self._survey(question, reachable))
+            asyncio.get_running_loop().call_later(2 * ANSWER_TIMEOUT_S, self._surveys.pop, key)
+        prepared.mount_survey = await asyncio.shield(self._surveys[key])
+
+    async def _survey(self, question: InspectMountSourcesRequest, node_ids: list[str]) -> Survey:
+        answers: dict[str, MountSources] = {}
+
+        async def ask(node_id: str) -> None:
+            with suppress(ManagerError, DecodeError, TimeoutError):  # the decision allows for nodes that are silent
+                async with asyncio.timeout(ANSWER_TIMEOUT_S):
+                    answer = await answer_of(self._nodes, node_id, "InspectMountSources", question)
+                answers[node_id] = MountSources.FromString(answer)
+
+        await asyncio.gather(*map(ask, node_ids))
+        return answers
+
+
+def _question(view: View, request: DeployStackRequest) -> tuple[InspectMountSourcesRequest, set[str]]:
+    """Return what to ask, and which nodes.  A deploy without folders and without new settings asks none."""
+    paths: set[str] = set()
+    volumes: set[str] = set()
+    node_ids: set[str] = set()
+    for spec in request.services:
+        require(view, ["create", "update"], SERVICE.noun, spec.annotations.name)
+        paths.update(folders_to_place(spec))
+        for mount, _ in with_new_settings(view, spec):
+            if VOLUME_NAME.fullmatch(mount.source) and grants(view).may("use", VOLUME.noun, mount.source):
+                volumes.add(mount.source)
+                node_ids.update(nodes_of_volume(view, mount.source) if is_local(mount) else view.nodes)
+    if len(paths) > MAX_FOLDERS:
+        raise RefusedError(f"A deploy can bind at most {MAX_FOLDERS} folders of nodes; split the stack.")
+    question = InspectMountSourcesRequest(paths=sorted(paths), volumes=sorted(volumes))
+    return question, set(view.nodes) if paths else node_ids

@@ -1,0 +1,56 @@
+"""Folders of a project and of the nodes, on real engines."""
+
+from pathlib import Path
+
+import pytest
+
+from testbed.cluster import Testbed
+from testbed.host import Host
+from testbed.images.catalogue import TEST_IMAGES
+from testbed.swarm import Swarm
+
+FILE = """
+x-idle: &idle {image: "busybox:local", stop_signal: SIGKILL, command: sleep 100000}
+services:
+  web: {<<: *idle, volumes: ["FOLDER/uploads:/uploads"]}
+  backup: {<<: *idle, volumes: ["FOLDER:/all:ro"]}
+"""
+
+
+@pytest.fixture(scope="module")
+def hosts(testbed: Testbed) -> list[Host]:
+    return testbed.renew(2, TEST_IMAGES)
+
+
+@pytest.fixture(scope="module")
+def swarm(hosts: list[Host]) -> Swarm:
+    cluster = Swarm(hosts, managers=1)
+    cluster.form()
+    return cluster
+
+
+def test_nested_folders_of_the_project_outlast_a_stray_file(swarm: Swarm, tmp_path: Path) -> None:
+    file = tmp_path / "compose.yaml"
+    file.write_text(FILE.replace("FOLDER", "./data"))
+    swarm.cli("up", "-f", file, "-p", "own")
+    swarm.cli("exec", "own_web", "touch", "/uploads/photo")
+    (tmp_path / "data/uploads").mkdir(parents=True)
+    (tmp_path / "data/uploads/.DS_Store").write_text("stray")
+    assert "--allow-mount-changes" in swarm.cli("up", "-f", file, "-p", "own", check=False).stderr
+    assert swarm.cli("exec", "own_backup", "ls", "/all/uploads").stdout == "photo\n"
+
+
+def test_a_folder_is_made_on_one_node_never_deleted_and_found_again(swarm: Swarm, tmp_path: Path) -> None:
+    file, disk = tmp_path / "compose.yaml", tmp_path / "disk"
+    disk.mkdir()
+    for host in swarm.hosts:  # they share the machine's other folders
+        host.run(["mount", "-t", "tmpfs", "disk", str(disk)])
+    file.write_text(FILE.replace("FOLDER", f"{disk}/data"))
+    said = swarm.cli("up", "-f", file, "-p", "bound").stdout
+    (home,) = (host.name for host in swarm.hosts if host.run(["ls", str(disk)]).stdout)
+    assert f"is made on {home}" in said
+    swarm.cli("exec", "bound_web", "touch", "/uploads/photo")
+    swarm.cli("down", "-f", file, "-p", "bound", "--volumes")
+    swarm.cli("volume", "rm", disk / "data", disk / "data/uploads")
+    assert f"is on {home}" in swarm.cli("up", "-f", file, "-p", "bound").stdout
+    assert swarm.cli("exec", "bound_backup", "ls", "/all/uploads").stdout == "photo\n"

@@ -1,0 +1,144 @@
+"""No deploy takes data out of the sight of a service in silence, and nested folders stay nested."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from swarm_api.node_volumes_pb2 import MountSources
+from swarm_api.releases import Release
+from swarm_api.types_pb2 import Mount
+
+from tests.unit.cli.compose_folder import ALLOW, ComposeFolder
+from tests.unit.cli.conftest import Run
+from tests.unit.previous_release import set_cluster_version
+from tests.unit.served_cluster import ServedCluster
+
+pytestmark = pytest.mark.long
+
+
+@pytest.fixture
+def shop(tmp_path: Path, cluster: ServedCluster, swarm: Run) -> ComposeFolder:
+    return ComposeFolder(tmp_path, cluster, swarm)
+
+
+@pytest.mark.parametrize("is_removed_between", [False, True])
+@pytest.mark.parametrize(
+    ("old", "new", "said"),
+    [
+        (["data:/d"], ["other:/d"], "the volume shop_other in place of the volume shop_data"),
+        (["data:/d"], [], "no mount in place of"),
+        (["data:/d"], ["data:/e"], "no mount in place of"),
+        (["data:/d"], ["data:/d", "other:/d/in"], "in place of /in of the volume shop_data"),
+        (["data:/d", "other:/d/in"], ["data:/d"], "in place of the volume shop_other"),
+        (["data:/d"], ["/srv/d:/d"], "the node's /srv/d in place of"),
+        (["/srv/d:/d"], ["data:/d"], "in place of the node's /srv/d"),
+        (["data:/d"], [{"type": "tmpfs", "target": "/d"}], "a tmpfs in place of"),
+        (["data:/d"], [{"type": "volume", "source": "data", "target": "/d", "volume": {"subpath": "a"}}], "gets /a of"),
+        (["/d"], ["data:/d"], "gets the volume shop_data"),
+    ],
+)
+def test_hiding_data_needs_consent_once(
+    shop: ComposeFolder, swarm: Run, old: list[Any], new: list[Any], said: str, is_removed_between: bool
+) -> None:
+    assert shop.up(db=old).code == 0
+    if is_removed_between:
+        assert swarm("stack", "rm", "shop").code == 0
+    refused, plan = shop.up(db=new), shop.up("--dry-run", db=new)
+    assert (refused.code, plan.code) == (1, 2)
+    assert all(said in text and ALLOW in text for text in (refused.err, plan.err))
+    assert shop.up(ALLOW, db=new).code == 0
+    assert swarm("stack", "rm", "shop").code == 0
+    assert shop.up(db=new).code == 0
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (["data:/d"], ["other:/e", "data:/d/:ro"]),
+        (["data:/d/in"], ["data:/d/in", "other:/d"]),
+        (["/etc/localtime:/etc/localtime", "/tmp"], []),
+        ([{"type": "tmpfs", "target": "/d"}], ["data:/d"]),
+        (["/srv/d:/d"], ["/srv/d/:/d", "/srv/d/in:/d/in:ro"]),
+    ],
+)
+def test_other_changes_need_none(shop: ComposeFolder, old: list[Any], new: list[Any]) -> None:
+    assert [shop.up(db=volumes).code for volumes in (old, new)] == [0, 0]
+
+
+def test_a_stray_file_does_not_unmount_the_data_nor_a_missing_one_the_files(shop: ComposeFolder) -> None:
+    shop.up(db=["./data:/d"])
+    had = shop.mounts("db")
+    shop.write("data/.DS_Store")
+    assert "only while it is missing or empty" in shop.up(db=["./data:/d"]).err
+    assert shop.mounts("db") == had
+    assert shop.up(ALLOW, db=["./data:/d"]).code == 0
+    (shop.folder / "data/.DS_Store").unlink()
+    assert shop.up(db=["./data:/d"]).code == 1
+
+
+@pytest.mark.parametrize("is_removed_between", [False, True])
+def test_a_renamed_service_lacks_its_anonymous_volume(
+    shop: ComposeFolder, swarm: Run, is_removed_between: bool
+) -> None:
+    shop.up(db=["/d"])
+    if is_removed_between:
+        swarm("stack", "rm", "shop")
+    refused = shop.up("--remove-orphans", postgres=["/d"])
+    assert (refused.code, "the data that shop_db had" in refused.err) == (1, True)
+    assert shop.up("postgres", db=["/d"], postgres=["/d"]).code == 0
+
+
+@pytest.mark.parametrize(
+    "command", ["stack rollback shop", "service rollback shop_db", "service update --mount-rm /d shop_db"]
+)
+def test_rollbacks_and_updates_are_checked(shop: ComposeFolder, swarm: Run, command: str) -> None:
+    shop.up(db=[])
+    shop.up(db=["data:/d"])
+    assert (swarm(*command.split()).code, shop.mounts("db")) == (1, {"/d": "shop_data"})
+    assert (swarm(*command.split(), ALLOW).code, shop.mounts("db")) == (0, {})
+
+
+def test_settings_that_a_volume_would_ignore_need_consent(
+    shop: ComposeFolder, cluster: ServedCluster, swarm: Run
+) -> None:
+    shop.up(db=["data:/d"])
+    shop.volumes["data"] = {"driver_opts": {"type": "cifs", "device": "//files/d", "o": "password=hush"}}
+    refused = shop.up(db=["data:/d"])
+    assert (refused.code, "keeps its options" in refused.err, "hush" in refused.err) == (1, True, False)
+    cluster.nodes.mount_sources[shop.nodes("db").pop()] = MountSources(volumes={"shop_data": Mount()})
+    swarm("stack", "rm", "shop")
+    assert shop.up(db=["data:/d"]).code == 1
+    assert shop.up(ALLOW, db=["data:/d"]).code == 0
+    shop.volumes["data"] = {}
+    assert shop.up(db=["data:/d"]).code == 0
+
+
+NESTED: dict[str, Any] = {"web": ["./data/uploads:/uploads"], "backup": ["./data:/all:ro"]}
+
+
+@pytest.mark.parametrize("file", ["unrelated", "data/uploads/.gitkeep", "data/README"])
+def test_nested_folders_stay_nested(shop: ComposeFolder, cluster: ServedCluster, swarm: Run, file: str) -> None:
+    shop.write(file)
+    for _ in range(2):
+        assert shop.up(**NESTED).code == 0
+        assert shop.mounts("backup")["/all/uploads"] == shop.mounts("web")["/uploads"]
+        assert all(mount.read_only for mount in cluster.service("shop_backup").spec.task.container.mounts)
+        assert len(shop.nodes("web", "backup")) == 1
+        assert shop.up("--dry-run", "backup", **NESTED).code == 0
+        swarm("stack", "rm", "shop")
+
+
+def test_a_folder_that_cannot_show_the_inner_one_says_so(shop: ComposeFolder) -> None:
+    assert "does not show the data of the volume" in shop.up(web=["./uploads:/uploads"], backup=[".:/all"]).err
+
+
+def test_volumes_of_the_previous_release_stay_apart_until_asked(shop: ComposeFolder, cluster: ServedCluster) -> None:
+    volumes = ["./data:/all", "./data/uploads:/uploads"]
+    set_cluster_version(cluster, Release(0, 2))
+    shop.up(web=volumes)
+    set_cluster_version(cluster, Release(0, 3))
+    plan = shop.up("--dry-run", web=volumes)
+    assert (plan.code, "does not see the files" in plan.err) == (0, True)
+    shop.up(ALLOW, web=volumes)
+    assert "does not see" not in shop.up(web=volumes).err
+    assert "/all/uploads" in shop.mounts("web")

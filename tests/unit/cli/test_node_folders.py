@@ -1,0 +1,138 @@
+"""A folder that services bind by its absolute path is made on one node, and holds them there."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from swarm_api.node_volumes_pb2 import MountSources
+from swarm_api.releases import Release
+
+from tests.unit.cli.compose_folder import ALLOW, ComposeFolder
+from tests.unit.cli.conftest import Run
+from tests.unit.previous_release import set_cluster_version
+from tests.unit.served_cluster import ServedCluster
+
+pytestmark = pytest.mark.long
+
+
+@pytest.fixture
+def shop(tmp_path: Path, cluster: ServedCluster, swarm: Run) -> ComposeFolder:
+    return ComposeFolder(tmp_path, cluster, swarm)
+
+
+DATA = ["/srv/app:/data"]
+
+
+def exists(cluster: ServedCluster, path: str, *nodes: str) -> None:
+    cluster.nodes.mount_sources.update({node: MountSources(paths=[path]) for node in nodes})
+
+
+def placed(constraint: str, volumes: list[str]) -> dict[str, Any]:
+    return {"volumes": volumes, "deploy": {"placement": {"constraints": [constraint]}}}
+
+
+def lose(cluster: ServedCluster, name: str) -> None:
+    cluster.lose_node(name)
+    cluster.run(10)
+
+
+def test_it_is_made_where_the_plan_says_and_all_that_are_tied_to_it_go_there(
+    shop: ComposeFolder, cluster: ServedCluster
+) -> None:
+    exists(cluster, "/srv", "n1", "n2", "n3")
+    services: dict[str, Any] = {
+        "app": {"volumes": [*DATA, "data:/d"], "deploy": {"replicas": 2}, "depends_on": ["cache"]},
+        "backup": ["/srv:/all:ro"],
+        "cache": ["data:/d"],
+        "fetch": {"volumes": DATA, "network_mode": "service:vpn"},
+        "vpn": [],
+        "web": placed("node.hostname==n3", ["/srv/app/public:/public"]),
+    }
+    assert "/srv/app is made on n3; service shop_app" in shop.up("--dry-run", **services).out
+    assert shop.up(**services).code == 0
+    assert shop.nodes(*services) == {"n3"}
+    assert cluster.tasks("shop_app")[0].folders_to_make == ["/srv/app"]
+
+
+def test_unrelated_folders_are_spread(shop: ComposeFolder) -> None:
+    shop.up(a=["/srv/a:/d"], b=["/srv/ab:/d"], c=["/srv/c:/d"])
+    assert len(shop.nodes("a", "b", "c")) == 3
+
+
+def test_it_draws_its_services_and_keeps_them_when_it_appears_elsewhere(
+    shop: ComposeFolder, cluster: ServedCluster, swarm: Run
+) -> None:
+    exists(cluster, "/srv/app", "n3")
+    assert "/srv/app is on n3" in shop.up(db=DATA).out
+    swarm("stack", "rm", "shop")
+    exists(cluster, "/srv/app", "n1", "n2")
+    shop.up(db=DATA, backup=DATA)
+    assert shop.nodes("db", "backup") == {"n3"}
+
+
+@pytest.mark.parametrize(
+    ("volume", "sources"),
+    [
+        ("/etc/localtime:/etc/localtime", MountSources()),
+        ("/srv/app:/d", MountSources(paths=["/srv/app"])),
+        ("/nfs/new:/d", MountSources(shared_paths=["/nfs/new"])),
+        ({"type": "bind", "source": "/srv/app", "target": "/d", "bind": {"create_host_path": False}}, MountSources()),
+    ],
+)
+def test_other_paths_hold_no_service(
+    shop: ComposeFolder, cluster: ServedCluster, volume: Any, sources: MountSources
+) -> None:
+    cluster.nodes.mount_sources.update(dict.fromkeys(("n1", "n2", "n3"), sources))
+    shop.up(web={"volumes": [volume], "deploy": {"replicas": 3}}, logs={"volumes": DATA, "deploy": {"mode": "global"}})
+    assert len(shop.nodes("web")) == len(shop.nodes("logs")) == 3
+
+
+def test_services_that_are_kept_apart_have_a_folder_each(shop: ComposeFolder) -> None:
+    done = shop.up(a=placed("node.hostname==n1", DATA), b=placed("node.hostname!=n1", DATA))
+    assert (done.code, "do not see the same files" in done.err) == (0, True)
+
+
+@pytest.mark.parametrize("way_out", ["constraint", "volume rm --force /srv/app", "node rm --force n3"])
+def test_a_service_waits_for_its_lost_node_and_has_a_way_out(
+    shop: ComposeFolder, cluster: ServedCluster, swarm: Run, way_out: str
+) -> None:
+    exists(cluster, "/srv/app", "n3")
+    shop.up(db=DATA)
+    lose(cluster, "n3")
+    assert "/srv/app is on n3" in shop.up("--dry-run", db=DATA).out
+    assert shop.nodes("db") == {""}
+    assert "lack the data in /srv/app" in swarm("service", "ps", "shop_db").out
+    db = placed("node.hostname!=n3", DATA) if way_out == "constraint" else DATA
+    if way_out == "constraint":
+        assert shop.up(db=db).code == 1
+    else:
+        assert swarm(*way_out.split()).code == 0
+    done = shop.up(ALLOW, db=db)
+    assert (done.code, f"is made on {shop.nodes('db').pop()}" in done.out) == (0, True)
+
+
+def test_none_is_made_while_a_ready_node_may_have_it(shop: ComposeFolder, cluster: ServedCluster) -> None:
+    cluster.nodes.mount_sources["n3"] = None
+    assert shop.up(db=DATA).code == 1
+    lose(cluster, "n3")
+    done = shop.up(db=DATA)
+    assert (done.code, "n3 did not answer" in done.err) == (0, True)
+
+
+def test_a_service_of_the_previous_release_keeps_its_task(shop: ComposeFolder, cluster: ServedCluster) -> None:
+    set_cluster_version(cluster, Release(0, 2))
+    shop.up(db=DATA)
+    assert not cluster.core.snapshot.volumes
+    (task,) = cluster.tasks("shop_db")
+    exists(cluster, "/srv/app", task.node_id)
+    set_cluster_version(cluster, Release(0, 3))
+    assert f"is on {task.node_id}" in shop.up(db=DATA).out
+    assert [kept.id for kept in cluster.tasks("shop_db")] == [task.id]
+
+
+def test_commands_for_volumes_leave_it_alone(shop: ComposeFolder, swarm: Run) -> None:
+    shop.up(db=[*DATA, "data:/d"])
+    assert "copy them yourself" in swarm("volume", "move", "/srv/app", "n3").err
+    assert "lacks the data in /srv/app" in swarm("volume", "move", "shop_data", "n3").err
+    swarm("stack", "rm", "shop")
+    assert swarm("volume", "ls", "-q", "--filter", "dangling=true").out == "shop_data\n"

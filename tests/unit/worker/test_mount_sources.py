@@ -1,0 +1,31 @@
+"""What a node says of the folders and volumes that a deploy mounts."""
+
+from pathlib import Path
+
+from swarm_api.containers_pb2 import DeleteVolumeDataRequest
+from swarm_api.node_volumes_pb2 import InspectMountSourcesRequest
+from swarm_worker.rpc.mount_sources import on_shared_file_systems
+
+from tests.unit.nodes_with_volumes import Node
+
+
+async def test_only_what_exists_is_reported_and_a_folder_is_never_deleted(tmp_path: Path) -> None:
+    node = Node("n1", tmp_path)
+    folder = str(node.create("media", Options={"type": "nfs"}))
+    request = InspectMountSourcesRequest(
+        paths=[folder, f"{folder}/new", "/\0", "/" + "x" * 300], volumes=["media", "new"]
+    )
+    await node.start()
+    try:
+        for path in (folder, "/media"):
+            await node.service.DeleteVolumeData(DeleteVolumeDataRequest(volume=path))
+        found = await node.service.InspectMountSources(request)
+    finally:
+        await node.stop()
+    assert found.paths == [folder]
+    assert {name: dict(made.volume_driver_opts) for name, made in found.volumes.items()} == {"media": {"type": "nfs"}}
+
+
+def test_the_innermost_and_latest_file_system_counts() -> None:
+    table = "auto /my\\040nas autofs rw 0 0\nnas:/ /my\\040nas nfs4 rw 0 0\n/dev/sdb /my\\040nas/disk ext4 rw 0 0\n"
+    assert on_shared_file_systems(["/my nas/a", "/my nas/disk/a", "/my nastier"], table) == {"/my nas/a"}
