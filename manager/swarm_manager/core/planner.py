@@ -30,6 +30,7 @@ from swarm_manager.core.orchestrate.rebalance import rebalance, wants_moves
 from swarm_manager.core.orchestrate.service import orchestrate
 from swarm_manager.core.orchestrate.sidecars import sidecars_of, with_partner
 from swarm_manager.core.orchestrate.start_order import waits_for
+from swarm_manager.core.orchestrate.stop_order import hold_dependencies, may_be_held
 from swarm_manager.core.schedule.network_faults import services_at_faults
 from swarm_manager.core.schedule.pipeline import place
 from swarm_manager.core.state.objects import is_assigned, is_live
@@ -117,9 +118,10 @@ def plan(
     for network_id in sorted(scope.networks):
         if (network := txn.networks.get(network_id)) is not None:
             allocate_network(txn, network)
-    for service_id in sorted(scope.services):
+    active = scope.services - hold_dependencies(txn, scope.services)
+    for service_id in sorted(active):
         orchestrate(txn, service_id)
-    rebalance(txn, scope.services)
+    rebalance(txn, active)
     assigned = place(txn, _ready_to_place(txn, _waiting(txn, scope)))
     _allocate_gateways(txn, scope, assigned)
     leaving = set(filter(covers, snapshot.leaving_networks))
@@ -165,6 +167,7 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
     if scope.retry_waiting:  # tasks may also move to where there is room now
         scope.services |= {s.id for s in view.services.values() if covers(s.id) and wants_moves(view, s)}
         scope.services |= services_at_faults(view)
+        scope.services |= {s.id for s in view.services.values() if covers(s.id) and may_be_held(view, s)}
     elif view.unassigned:  # with affinities, any task that is placed or replaced may make a node fit
         scope.retry_waiting = any(service.spec.task.placement.affinities for service in view.services.values())
     return scope

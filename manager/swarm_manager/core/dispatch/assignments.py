@@ -23,6 +23,7 @@ from swarm_api.dispatcher_pb2 import (
     SecretAssignment,
     ServiceAssignment,
 )
+from swarm_api.kinds import SERVICE
 from swarm_api.naming import CONFIG_KEY, REGISTRY_KEY, SECRET_KEY, STACK_LABEL, TASK_KEY, name_in_file
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task, TaskStatus
@@ -291,7 +292,7 @@ def _ports(view: View, network: Network) -> Iterator[Assignment]:
 def _services(view: View, network: Network) -> Iterator[Assignment]:
     for service_id in view.services_in_network(network.id):
         service = view.services[service_id]
-        if not service.pending_delete:
+        if not service.pending_delete or _keeps_its_name(view, service, network):
             item = ServiceAssignment(
                 service_id=service_id,
                 network_id=network.id,
@@ -303,6 +304,14 @@ def _services(view: View, network: Network) -> Iterator[Assignment]:
                 session_affinity=service.spec.endpoint.session_affinity,
             )
             yield Assignment(key=f"service/{network.id}/{service_id}", service=item)
+
+
+def _keeps_its_name(view: View, removed: Service, network: Network) -> bool:
+    """Whether a removed service still serves its dependents in a network where no successor has taken its name."""
+    if view.id_of_name(SERVICE.number, removed.spec.annotations.name) in view.services_in_network(network.id):
+        return False
+    members = view.tasks_in_network(network.id)
+    return any(is_serving(task) and task.id in members for task in view.tasks_of_service(removed.id).values())
 
 
 def stack_of(service: Service) -> str:

@@ -18,6 +18,7 @@ from swarm_api.objects_pb2 import (
     Volume,
 )
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.networks import shared_service
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 from swarm_manager.core.orchestrate.rebalance import wants_moves
@@ -27,7 +28,7 @@ from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
 
-#: In a dirty set: a task ended or was deleted, which freed resources, an address or a port.
+#: In a dirty set: a task ended or was deleted, which freed resources, an address, a port or a dependency.
 FREED = "freed"
 
 _PLANNED = frozenset({OBJECT_KIND_NODE, OBJECT_KIND_SERVICE, OBJECT_KIND_NETWORK, OBJECT_KIND_CLUSTER})
@@ -47,6 +48,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             dirty.add(event.id)
         if isinstance(event.old, Service) and event.old.spec.task.placement.affinities:
             dirty.add(FREED)  # it may not keep others from its nodes any more
+        if _changes_stop_order(event):
+            dirty.add(FREED)
         if isinstance(event.old, Volume):
             dirty |= _opened_or_closed(event.old, event.new if isinstance(event.new, Volume) else Volume())
         if isinstance(event.old, Task):
@@ -56,6 +59,12 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
         if isinstance(event.new, Task):
             dirty.add(event.new.service_id)
     return dirty
+
+
+def _changes_stop_order(event: Event) -> bool:
+    """Whether a service that needs others changed, so that one of those may no longer have to outlive it."""
+    versions = [service for service in (event.old, event.new) if isinstance(service, Service)]
+    return any(service.spec.depends_on or shared_service(service.spec.task) for service in versions)
 
 
 def _opened_or_closed(old: Volume, new: Volume) -> frozenset[str]:
