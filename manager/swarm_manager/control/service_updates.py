@@ -13,8 +13,8 @@ from swarm_api.types_pb2 import Share, TaskState
 
 from swarm_manager.core.orchestrate.canary import is_held_back, promote, size_of, start_or_continue
 from swarm_manager.core.orchestrate.progress import progress
-from swarm_manager.core.orchestrate.spec_changes import is_replacing, spec_before_update, start_over
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.orchestrate.spec_changes import is_other_job, is_replacing, spec_before_update, start_over
+from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import seconds_ns
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
@@ -42,6 +42,25 @@ def with_spec(service: Service, spec: ServiceSpec, at: Timestamp, canary: Share 
     changed.spec_changed_by = caller_name()
     start_or_continue(service, changed, canary, at)
     return changed
+
+
+def run_again_if_due(view: View, service: Service, deployed: Service, at: Timestamp) -> Service:
+    """Return `deployed`, which is the service after a deploy, with another run if it is a changed job or has failed."""
+    if is_other_job(service.spec, deployed.spec):
+        again = copy_of(deployed)
+        again.job_iteration.index = service.job_iteration.index + 1
+        return again
+    is_active = any(is_wanted(task) and is_live(task) for task in view.tasks_of_service(service.id).values())
+    if is_active or deployed.spec.HasField("schedule") or is_replacing(service.spec, deployed.spec):
+        return deployed
+    last_run = progress(view, service.id)
+    if last_run.failed:
+        again = copy_of(deployed)
+        again.ClearField("update_status")  # the failure may have paused it
+        return restarted(again, caller_name(), at)
+    if last_run.completed and deployed.update_status.state in _RESUMED:  # a retry succeeded after the pause
+        return resumed(deployed, caller_name(), at)
+    return deployed
 
 
 def with_grace(service: Service, period: Duration) -> Service:
@@ -187,6 +206,10 @@ def returned_to(service: Service, spec: ServiceSpec, at: Timestamp) -> Service:
     changed.spec_changed_by = caller_name()
     start_over(service, changed)
     changed.ClearField("canary")
+    if is_other_job(service.spec, spec):
+        changed.job_iteration.index = service.job_iteration.index + 1
+    if is_job(spec):  # its tasks are not replaced, so nothing would ever complete the rollback
+        return changed
     changed.update_status.CopyFrom(
         UpdateStatus(state=UpdateStatus.STATE_ROLLBACK_STARTED, started_at=at, message="Manually requested rollback.")
     )

@@ -42,7 +42,7 @@ from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.references import members_of, references, refuse_in_use, users_of
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
-from swarm_manager.control.service_updates import restarted, returned_to, with_grace, with_spec
+from swarm_manager.control.service_updates import restarted, returned_to, run_again_if_due, with_grace, with_spec
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_plan import add_details
 from swarm_manager.control.versions import plan_update
@@ -341,7 +341,7 @@ class Deployment:
         gets_new_tasks = is_replacing(service.spec, spec) and not is_job(spec)
         if gets_new_tasks and self._restores:
             return returned_to(service, spec, at)
-        changed = with_spec(service, spec, at)
+        changed = run_again_if_due(self._before, service, with_spec(service, spec, at), at)
         if not gets_new_tasks and spec.annotations.name in self._request.recreate:
             return restarted(changed, caller_name(), at)
         return changed

@@ -8,8 +8,8 @@ Theory of operation
 
     `service update --force` starts the next iteration (spec_changes.py), and so does a schedule (cron.py).  The tasks
     of other iterations are stopped and become history, unless the schedule allows concurrent runs: then each unfinished
-    iteration continues in its own slots.  Other changes of the spec leave running tasks alone; later tasks get the new
-    spec.
+    iteration continues in its own slots.  A deploy or a rollback that changes its containers starts the next iteration,
+    too.  Other changes of the spec leave running tasks alone; later tasks get the new spec.
 """
 
 from collections.abc import Iterable

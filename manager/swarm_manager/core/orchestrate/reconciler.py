@@ -9,7 +9,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPolicy, TaskState
 
 from swarm_manager.core.orchestrate.canary import is_held_back, stable_side
-from swarm_manager.core.orchestrate.task_template import outdated_test, task_template
+from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test, task_template
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import ns, timestamp
@@ -86,12 +86,12 @@ class ServiceReconciler:
         return outdated_test(self.txn, self.stable or self.service)
 
     def differs_from_newest(self, slot: Slot) -> Test:
-        """Whether a task of the slot is on another side of the canary than the slot's newest one."""
+        """Whether a task of the slot is of an earlier run, or on another side of the canary than the slot's newest one."""
         if self.stable is None:
-            return self.is_outdated
+            return or_superseded(self.service, self.is_outdated)
         newest = slot.newest()
         is_stable = newest is not None and self.is_outdated(newest)
-        return self.is_unstable if is_stable else self.is_outdated
+        return or_superseded(self.service, self.is_unstable if is_stable else self.is_outdated)
 
     def slot(self, key: SlotKey) -> Slot:
         """The slot with this key, created if it does not exist."""

@@ -44,6 +44,11 @@ def start_over(before: Service, changed: Service) -> None:
         changed.job_iteration.index = before.job_iteration.index + 1
 
 
+def is_other_job(before: ServiceSpec, after: ServiceSpec) -> bool:
+    """Whether a job without a schedule gets other containers, so that a deploy or a rollback runs it again."""
+    return is_job(after) and not after.HasField("schedule") and is_replacing(before, after)
+
+
 def spec_before_update(service: Service) -> ServiceSpec | None:
     """The spec that a rollback restores; None if it is not known.
 

@@ -6,9 +6,10 @@ do not wait: a dependency that is down for a moment must not keep them from star
 """
 
 from swarm_api.kinds import SERVICE
-from swarm_api.objects_pb2 import Service
+from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import ServiceDependency
+from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
@@ -19,7 +20,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.orchestrate.jobs import job_progress
-from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -46,6 +47,25 @@ def missing_dependency(view: View, service: Service) -> str:
     return next((reason for d in service.spec.depends_on if (reason := _missing(view, d))), "")
 
 
+def update_waits_for(view: View, service: Service) -> str:
+    """What an update or a rollback waits for before it replaces tasks, as a sentence; empty if it may go on.
+
+    A rollback is a repair, so it waits only for the one-shots that go back with it.
+    """
+    if service.update_status.state != UpdateStatus.STATE_ROLLBACK_STARTED:
+        return missing_dependency(view, service)
+    one_shots = (needed for needed in service.spec.depends_on if _runs_again_for(view, needed, service))
+    return next((reason for needed in one_shots if (reason := _missing(view, needed))), "")
+
+
+def _runs_again_for(view: View, dependency: ServiceDependency, rolled_back: Service) -> bool:
+    service = view.referred_to(SERVICE, dependency.service)
+    if service is None or dependency.condition != ServiceDependency.CONDITION_COMPLETED:
+        return False
+    is_same_commit = service.spec_version == rolled_back.spec_version
+    return is_same_commit or service.update_status.state == UpdateStatus.STATE_ROLLBACK_STARTED
+
+
 def _missing(view: View, dependency: ServiceDependency) -> str:
     service = view.referred_to(SERVICE, dependency.service)
     if service is None or service.pending_delete:
@@ -56,11 +76,17 @@ def _missing(view: View, dependency: ServiceDependency) -> str:
 
 
 def _has_failed(view: View, service: Service) -> bool:
-    is_outdated = outdated_test(view, service)
+    return any(task.status.state in (TASK_STATE_FAILED, TASK_STATE_REJECTED) for task in _present_run(view, service))
+
+
+def _present_run(view: View, service: Service) -> list[Task]:
+    """The tasks that say how the service fares with its present spec."""
+    is_earlier = or_superseded(service, outdated_test(view, service))
     tasks = view.tasks_of_service(service.id).values()
-    return any(
-        task.status.state in (TASK_STATE_FAILED, TASK_STATE_REJECTED) and not is_outdated(task) for task in tasks
-    )
+    if is_job(service.spec):
+        return [task for task in tasks if task.job_iteration.index == service.job_iteration.index]
+    is_update_due = not service.HasField("update_status") and any(map(is_earlier, filter(is_wanted, tasks)))
+    return [task for task in tasks if not is_earlier(task) and (is_wanted(task) or not is_update_due)]
 
 
 def _meets(view: View, service: Service, condition: ServiceDependency.Condition.ValueType) -> bool:
@@ -69,8 +95,7 @@ def _meets(view: View, service: Service, condition: ServiceDependency.Condition.
         return job.completed >= job.wanted
     if service.spec.WhichOneof("mode") == "replicated" and not service.spec.replicated.replicas:
         return True
-    is_outdated = outdated_test(view, service)
-    current = [task for task in view.tasks_of_service(service.id).values() if not is_outdated(task)]
+    current = _present_run(view, service)
     states = [task.status.state for task in current]
     if condition == ServiceDependency.CONDITION_COMPLETED:
         return TASK_STATE_COMPLETE in states and not any(TASK_STATE_NEW < s < TASK_STATE_COMPLETE for s in states)

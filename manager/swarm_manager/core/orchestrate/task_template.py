@@ -6,6 +6,7 @@ from swarm_api.objects_pb2 import NetworkAttachment, Service, Task
 from swarm_api.spec.networks import is_network
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import PrivilegePolicy, TaskSpec
+from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_PENDING, NetworkAttachmentConfig
 
 from swarm_manager.core.access.policies import policy_of
@@ -59,6 +60,15 @@ def outdated_test(view: View, service: Service) -> Callable[[Task], bool]:
         return known[version] or ns(task.meta.created_at) < restarted_ns
 
     return is_outdated
+
+
+def or_superseded(service: Service, is_outdated: Callable[[Task], bool]) -> Callable[[Task], bool]:
+    """Extend the test to replaced tasks from before the service's latest update, restart or rollback.
+
+    They may have the present spec, but how they ended says nothing about the present run.
+    """
+    began_ns = ns(service.update_status.started_at)
+    return lambda task: is_outdated(task) or (not is_wanted(task) and ns(task.meta.created_at) < began_ns)
 
 
 def cluster_attachments(task: TaskSpec) -> list[NetworkAttachmentConfig]:

@@ -36,7 +36,8 @@ from swarm_manager.core.orchestrate.healing import replace
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns
 from swarm_manager.core.orchestrate.restart import earliest_start_ns
 from swarm_manager.core.orchestrate.spec_changes import is_replacing, spec_before_update
-from swarm_manager.core.orchestrate.start_order import missing_dependency
+from swarm_manager.core.orchestrate.start_order import update_waits_for
+from swarm_manager.core.orchestrate.task_template import or_superseded
 from swarm_manager.core.schedule.pipeline import fits_without, waits_for_node
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
@@ -79,7 +80,7 @@ class Update:
         busy = sum(1 for slot, task in self._slots if self._is_busy(slot, task))
         free = (self._parallelism() or len(self._slots)) - busy
         due = list(self._due())
-        if due and self._waits_for_dependency():
+        if due and update_waits_for(self._reconciler.txn, self._reconciler.service):
             return
         for slot, task, is_update in due:
             if free <= 0:
@@ -113,12 +114,6 @@ class Update:
             return False
         self._set_status(UpdateStatus.STATE_UPDATING, "update in progress", starts=True)
         return True
-
-    def _waits_for_dependency(self) -> bool:
-        """Whether a service that this one depends on has to be ready first; `progress` says which."""
-        if self._status.state in _ROLLING_BACK:
-            return False
-        return bool(missing_dependency(self._reconciler.txn, self._reconciler.service))
 
     # What to replace
 
@@ -178,7 +173,8 @@ class Update:
     def _replace(self, slot: Slot, task: Task, *, is_update: bool) -> bool:
         """Replace the task, unless earlier replacements failed too recently or too often. Return whether it did."""
         is_outdated = self._is_outdated if is_update else self._reconciler.is_unstable
-        not_before_ns = earliest_start_ns(slot, self._reconciler.service.spec.task.restart, is_outdated)
+        service = self._reconciler.service
+        not_before_ns = earliest_start_ns(slot, service.spec.task.restart, or_superseded(service, is_outdated))
         if not_before_ns is None or self._reconciler.must_wait(not_before_ns):
             return False
         replace(self._reconciler, slot, task, self._order(slot, is_update=is_update), is_update=is_update)
