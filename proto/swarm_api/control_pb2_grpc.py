@@ -120,6 +120,16 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.RemoveResponse.FromString,
                 _registered_method=True)
+        self.ChangeServices = channel.unary_unary(
+                '/swarm.v1.Control/ChangeServices',
+                request_serializer=swarm__api_dot_control__pb2.ChangeServicesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.ChangeServicesResponse.FromString,
+                _registered_method=True)
+        self.WaitServices = channel.unary_unary(
+                '/swarm.v1.Control/WaitServices',
+                request_serializer=swarm__api_dot_control__pb2.WaitServicesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.WaitServicesResponse.FromString,
+                _registered_method=True)
         self.Rebalance = channel.unary_unary(
                 '/swarm.v1.Control/Rebalance',
                 request_serializer=swarm__api_dot_control__pb2.RebalanceRequest.SerializeToString,
@@ -464,6 +474,20 @@ class ControlServicer:
 
     def RemoveService(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ChangeServices(self, request, context):
+        """Scales, stops, starts or restarts several services in one commit: all of them, or none.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def WaitServices(self, request, context):
+        """Answers when none of the services has the verdict WAITING, or one has failed, or `max_wait` has passed. Call it again to wait longer.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -859,6 +883,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveService,
                     request_deserializer=swarm__api_dot_control__pb2.RemoveRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.RemoveResponse.SerializeToString,
+            ),
+            'ChangeServices': grpc.unary_unary_rpc_method_handler(
+                    servicer.ChangeServices,
+                    request_deserializer=swarm__api_dot_control__pb2.ChangeServicesRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.ChangeServicesResponse.SerializeToString,
+            ),
+            'WaitServices': grpc.unary_unary_rpc_method_handler(
+                    servicer.WaitServices,
+                    request_deserializer=swarm__api_dot_control__pb2.WaitServicesRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.WaitServicesResponse.SerializeToString,
             ),
             'Rebalance': grpc.unary_unary_rpc_method_handler(
                     servicer.Rebalance,
@@ -1555,6 +1589,60 @@ class Control:
             '/swarm.v1.Control/RemoveService',
             swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
             swarm__api_dot_control__pb2.RemoveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ChangeServices(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/ChangeServices',
+            swarm__api_dot_control__pb2.ChangeServicesRequest.SerializeToString,
+            swarm__api_dot_control__pb2.ChangeServicesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WaitServices(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/WaitServices',
+            swarm__api_dot_control__pb2.WaitServicesRequest.SerializeToString,
+            swarm__api_dot_control__pb2.WaitServicesResponse.FromString,
             options,
             channel_credentials,
             insecure,

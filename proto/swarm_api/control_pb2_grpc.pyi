@@ -63,6 +63,10 @@ class ControlStub:
     CreateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _control_pb2.CreateServiceResponse]
     UpdateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _control_pb2.UpdateServiceResponse]
     RemoveService: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]
+    ChangeServices: _grpc.UnaryUnaryMultiCallable[_control_pb2.ChangeServicesRequest, _control_pb2.ChangeServicesResponse]
+    """Scales, stops, starts or restarts several services in one commit: all of them, or none."""
+    WaitServices: _grpc.UnaryUnaryMultiCallable[_control_pb2.WaitServicesRequest, _control_pb2.WaitServicesResponse]
+    """Answers when none of the services has the verdict WAITING, or one has failed, or `max_wait` has passed. Call it again to wait longer."""
     Rebalance: _grpc.UnaryUnaryMultiCallable[_control_pb2.RebalanceRequest, _control_pb2.RebalanceResponse]
     """Starts moving tasks from busy to idle nodes, a few at a time; each task stops only once its replacement runs."""
     ListTasks: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListTasksRequest, _control_pb2.ListTasksResponse]
@@ -164,6 +168,10 @@ class ControlAsyncStub(ControlStub):
     CreateService: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _control_pb2.CreateServiceResponse]  # type: ignore[assignment]
     UpdateService: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _control_pb2.UpdateServiceResponse]  # type: ignore[assignment]
     RemoveService: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]  # type: ignore[assignment]
+    ChangeServices: _aio.UnaryUnaryMultiCallable[_control_pb2.ChangeServicesRequest, _control_pb2.ChangeServicesResponse]  # type: ignore[assignment]
+    """Scales, stops, starts or restarts several services in one commit: all of them, or none."""
+    WaitServices: _aio.UnaryUnaryMultiCallable[_control_pb2.WaitServicesRequest, _control_pb2.WaitServicesResponse]  # type: ignore[assignment]
+    """Answers when none of the services has the verdict WAITING, or one has failed, or `max_wait` has passed. Call it again to wait longer."""
     Rebalance: _aio.UnaryUnaryMultiCallable[_control_pb2.RebalanceRequest, _control_pb2.RebalanceResponse]  # type: ignore[assignment]
     """Starts moving tasks from busy to idle nodes, a few at a time; each task stops only once its replacement runs."""
     ListTasks: _aio.UnaryUnaryMultiCallable[_control_pb2.ListTasksRequest, _control_pb2.ListTasksResponse]  # type: ignore[assignment]
@@ -364,6 +372,22 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RemoveRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveResponse, _abc.Awaitable[_control_pb2.RemoveResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ChangeServices(
+        self,
+        request: _control_pb2.ChangeServicesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.ChangeServicesResponse, _abc.Awaitable[_control_pb2.ChangeServicesResponse]]:
+        """Scales, stops, starts or restarts several services in one commit: all of them, or none."""
+
+    @_abc_1.abstractmethod
+    def WaitServices(
+        self,
+        request: _control_pb2.WaitServicesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.WaitServicesResponse, _abc.Awaitable[_control_pb2.WaitServicesResponse]]:
+        """Answers when none of the services has the verdict WAITING, or one has failed, or `max_wait` has passed. Call it again to wait longer."""
 
     @_abc_1.abstractmethod
     def Rebalance(

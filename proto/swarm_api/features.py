@@ -15,6 +15,8 @@ from swarm_api.releases import RELEASE, Release
 
 #: Requests, fields and enum values, and what people call them.
 NEW_FEATURES: dict[str, str] = {
+    "ChangeServicesRequest": "Changing several services at once",
+    "WaitServicesRequest": "Waiting on the manager",
     "UpdateConfig.allow_overlap": "Overlapping tasks on one volume",
     "DeployStackRequest.compose": "A compose file as text",
 }

@@ -2,11 +2,8 @@
 
 import click
 from swarm_api.defaults import MAX_REPLICAS
-from swarm_api.objects_pb2 import Service
 
-from swarm_cli.errors import CliError, InputError
-from swarm_cli.render.output import echo
-from swarm_cli.session import current
+from swarm_cli.errors import CliError
 
 
 def parse_targets(targets: tuple[str, ...]) -> list[tuple[str, int]]:
@@ -20,13 +17,3 @@ def parse_targets(targets: tuple[str, ...]) -> list[tuple[str, int]]:
             raise CliError(f"Cannot scale {name} to {count}: a service has at most {MAX_REPLICAS} replicas.")
         parsed.append((name, int(count)))
     return parsed
-
-
-def scale_one(name: str, replicas: int) -> Service:
-    """Set a service's replicas and say so."""
-    try:
-        scaled = current().client.services.scale(name, replicas)
-    except ValueError as error:
-        raise InputError(str(error)) from error
-    echo(f"{name} scaled to {replicas}")
-    return scaled

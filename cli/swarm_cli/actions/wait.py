@@ -1,22 +1,20 @@
 """Waiting for services, as `--detach`, `--quiet` and `--timeout` say."""
 
 import contextlib
-import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import takewhile
 
-from swarm_api.client.errors import DeniedError, NotConvergedError, NotFoundError
+import click
+from click.core import ParameterSource
+from swarm_api.client.errors import DeniedError, NotFoundError
 from swarm_api.naming import node_name
-from swarm_api.objects_pb2 import Node
-from swarm_api.states import is_over
+from swarm_api.objects_pb2 import Node, Service
 from swarm_api.types_pb2 import NodeState
 
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.progress import progress
 from swarm_cli.session import Session
 
-_POLL_INTERVAL_S = 0.2
 STABLE_S = 0.5  # a container that exits immediately does not count as running
 
 
@@ -35,7 +33,7 @@ def wait_for(session: Session, service_ids: Sequence[str], wait: Wait) -> None:
         return
     with goes_on_when_interrupted(), progress(quiet=wait.quiet or session.format != "table") as shown:
         session.client.wait_converged(
-            list(service_ids),
+            [Service(id=service_id) for service_id in service_ids],
             timeout_s=wait.timeout_s or None,
             stable_s=STABLE_S,
             on_progress=shown.show,
@@ -55,25 +53,17 @@ def goes_on_when_interrupted() -> Iterator[None]:
 def wait_until_stopped(session: Session, service_ids: Sequence[str], wait: Wait) -> None:
     """Wait until no containers of the services' tasks are left running; NotConvergedError after the timeout.
 
+    A timeout that the user did not choose begins after the grace periods, however long the chain of dependencies.
     A node that is down cannot be waited for; a warning names it.
     """
     if wait.detach or not service_ids:
         return
-    deadline = time.monotonic() + wait.timeout_s if wait.timeout_s else None
+    context = click.get_current_context(silent=True)
+    is_default = context is not None and context.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
     with goes_on_when_interrupted():
-        while left := [task for task in session.client.tasks.list(service_ids=service_ids) if not is_over(task)]:
-            node_ids = {task.node_id for task in left}
-            down = list(takewhile(bool, (name_if_down(session, one) for one in node_ids)))  # mostly one call
-            if len(down) == len(node_ids):
-                for name in sorted(down):
-                    warn(f"Node {name} is down; containers that still run there are stopped when it returns.")
-                return
-            if deadline is not None and time.monotonic() > deadline:
-                raise NotConvergedError(
-                    f"{len(left)} containers still run after {wait.timeout_s:g} s; they are being stopped in the "
-                    "background."
-                )
-            time.sleep(_POLL_INTERVAL_S)
+        down = session.client.wait_stopped(service_ids, timeout_s=wait.timeout_s or None, after_grace=is_default)
+    for name in down:
+        warn(f"Node {name} is down; containers that still run there are stopped when it returns.")
 
 
 def name_if_down(session: Session, node_id: str) -> str:

@@ -1,6 +1,6 @@
 """The commands of docker compose, such as `up`, `ps` and `down`: for the compose file of the working folder."""
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -12,26 +12,23 @@ from swarm_api.compose.load import Project
 from swarm_api.compose.selection import pulled, selected, with_settings
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import StackChange
-from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.kinds import name_of
 from swarm_api.naming import STACK_LABEL, name_in_file, name_in_stack
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Service, Volume
-from swarm_api.spec.modes import is_job, is_scaled_to_zero, is_stopped
+from swarm_api.spec.modes import is_stopped
+from swarm_api.spec.service_actions import UnknownServiceError, can_stop, in_stack
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_over, is_wanted
-from swarm_api.text.enums import from_label
 from swarm_api.text.similar_names import did_you_mean
-from swarm_api.types_pb2 import PortConfig, TaskState
 
 from swarm_cli.actions.deploy import deploy, remove
 from swarm_cli.actions.process import names_in_project
 from swarm_cli.actions.remove_images import pinned_images, remove_images
-from swarm_cli.actions.scale import parse_targets, scale_one
+from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.show_logs import log_options, show_logs
-from swarm_cli.actions.show_tasks import project_task_options, show_tasks, task_names
+from swarm_cli.actions.show_tasks import project_task_options, show_tasks
 from swarm_cli.actions.volumes import remove_volume
-from swarm_cli.actions.wait import Wait, name_if_down, wait_for, wait_until_stopped
-from swarm_cli.commands.service_running import change, port_argument, show_ports
+from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.stack import show_stacks, stack_services
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import (
@@ -41,24 +38,14 @@ from swarm_cli.flags.common import (
     object_filter,
     removal_options,
     wait_limits,
-    wait_options,
 )
 from swarm_cli.flags.mount_changes import mount_changes_option
-from swarm_cli.flags.param_type import Number
-from swarm_cli.flags.project import ProjectChoice, project_log_options, project_options
+from swarm_cli.flags.project import ProjectChoice, grace_option, project_log_options, project_options
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.stacks import show_changes
 from swarm_cli.render.volumes import volume_users
 from swarm_cli.session import current
 
-_grace_option = click.option(
-    "--timeout",
-    "-t",
-    "grace_s",
-    type=click.IntRange(0, MAX_STOP_TIMEOUT_S),
-    metavar="SECONDS",
-    help="Time to wait before killing the containers. Default: their stop_grace_period.",
-)
 local_option = click.option("--local", is_flag=True, help="Build with this machine's Docker instead of on a node.")
 some_services = click.argument("services", nargs=-1, metavar="[SERVICE]...")
 
@@ -163,7 +150,7 @@ def ls(show_all: bool, filters: dict[str, list[str]]) -> None:
         spec = service.spec
         if is_stopped(spec):
             stopped.add(spec.annotations.labels[STACK_LABEL])
-        elif _can_stop(spec):
+        elif can_stop(spec):
             active.add(spec.annotations.labels[STACK_LABEL])
     show_stacks(filters, without=stopped - active)
 
@@ -193,105 +180,13 @@ def logs(services: tuple[str, ...], project: ProjectChoice, **options: Any) -> N
     show_logs(session, LogSelection(services=names_in_project(session, services)), **options)
 
 
-@click.command()
-@click.argument("targets", nargs=-1, required=True, metavar="SERVICE=REPLICAS...")
-@project_options
-@wait_options
-def scale(targets: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Scale services of the compose project."""
-    parsed = parse_targets(targets)
-    found = deployed_services(project, [short for short, _ in parsed])
-    ids = [scale_one(name_of(service), replicas).id for service, (_, replicas) in zip(found, parsed, strict=True)]
-    wait_for(current(), ids, Wait(detach, quiet, timeout_s))
-
-
-@click.command()
-@some_services
-@project_options
-@_grace_option
-@partial(wait_options, timeout_flag="--wait-timeout")
-def stop(
-    services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
-) -> None:
-    """Stop the tasks of the compose project until 'start' or 'up'.
-
-    SERVICE is a name in the compose file. Default: all services.
-    """
-    ids = change(_stoppable(project, services), "stop", grace_s=grace_s)
-    wait_until_stopped(current(), ids, Wait(detach, quiet, timeout_s and timeout_s + (grace_s or 0)))
-
-
-@click.command()
-@some_services
-@project_options
-@wait_options
-def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Start the stopped services of the compose project with their previous number of tasks.
-
-    SERVICE is a name in the compose file; its dependencies are also started. Default: all services.
-    """
-    named = _stoppable(project, services)
-    needed = _stopped_dependencies(project, named) if services else []
-    wait_for(current(), change((*needed, *named), "start"), Wait(detach, quiet, timeout_s))
-
-
-def _stopped_dependencies(project: ProjectChoice, names: Sequence[str]) -> list[str]:
-    """The project's other services that these depend on, directly or not, and that were stopped; all by full name."""
-    others = {name_of(one): one.spec for one in deployed_services(project, ())}
-    left, stopped = [others.pop(name) for name in names if name in others], []
-    while left:
-        for dependency in left.pop().depends_on:
-            if (spec := others.pop(dependency.service, None)) is not None:
-                left.append(spec)
-                if is_stopped(spec):
-                    stopped.append(dependency.service)
-    return stopped
-
-
-@click.command()
-@some_services
-@project_options
-@_grace_option
-@partial(wait_options, timeout_flag="--wait-timeout")
-def restart(
-    services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
-) -> None:
-    """Replace all tasks of the compose project, a few at a time, and start stopped services.
-
-    SERVICE is a name in the compose file. Default: all services.
-    """
-    found = deployed_services(project, services)
-    ids = change(tuple(name_of(one) for one in found if is_stopped(one.spec)), "start")
-    ids += change(tuple(name_of(one) for one in found if not is_stopped(one.spec)), "restart", grace_s=grace_s)
-    wait_for(current(), ids, Wait(detach, quiet, timeout_s and timeout_s + (grace_s or 0)))
-
-
-def _stoppable(project: ProjectChoice, services: Sequence[str]) -> tuple[str, ...]:
-    """The full names of these services; of the whole project, those that can be stopped and started."""
-    chosen = []
-    for service in deployed_services(project, services):
-        if services or _can_stop(service.spec):
-            chosen.append(name_of(service))
-        elif is_job(service.spec):
-            warn(f"{name_of(service)} is a job, which runs to its end; it is left as it is.")
-    return tuple(chosen)
-
-
-def _can_stop(spec: ServiceSpec) -> bool:
-    return spec.HasField("schedule") or not (is_job(spec) or is_scaled_to_zero(spec))
-
-
 def deployed_services(project: ProjectChoice, names: Sequence[str]) -> list[Service]:
     """The project's services with these names in the compose file, or all; CliError when one is not deployed."""
     stack = project.stack()
-    deployed = {
-        name_of(one): one for one in stack_services(stack) if not one.pending_delete and not one.spec.task.one_off
-    }
-    wanted = [name_in_stack(stack, short) for short in names]
-    _require(wanted, deployed, stack)
-    if not deployed:
-        raise CliError(f"The services of the stack {stack} are being removed; 'swarm-cli up' deploys them again.")
-    return [deployed[name] for name in wanted or deployed]
+    try:
+        return in_stack(stack, stack_services(stack), names)
+    except UnknownServiceError as error:
+        raise CliError(str(error)) from None
 
 
 def _require(names: Sequence[str], known: Collection[str], stack: str) -> None:
@@ -305,92 +200,6 @@ def _require(names: Sequence[str], known: Collection[str], stack: str) -> None:
 @click.command()
 @some_services
 @project_options
-@click.option("--signal", "-s", default="KILL", show_default=True, help="Signal to send, by name or number.")
-def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None:
-    """Send a signal to the tasks of the compose project.
-
-    A task that exits is replaced according to its restart policy, unless 'stop' was used. SERVICE is a name in the
-    compose file. Default: all services.
-    """
-    states = (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING)
-    _each_task(
-        deployed_services(project, services),
-        "signal",
-        partial(current().client.containers.signal, signal=signal),
-        states,
-    )
-
-
-@click.command()
-@some_services
-@project_options
-def pause(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """Pause the tasks of the compose project until 'unpause'.
-
-    Paused tasks receive no traffic. SERVICE is a name in the compose file. Default: all services.
-    """
-    _each_task(deployed_services(project, services), "pause", current().client.containers.pause)
-
-
-@click.command()
-@some_services
-@project_options
-def unpause(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """Unpause the tasks of the compose project.
-
-    SERVICE is a name in the compose file. Default: all services.
-    """
-    _each_task(
-        deployed_services(project, services), "unpause", partial(current().client.containers.pause, paused=False)
-    )
-
-
-def _each_task(
-    services: Sequence[Service],
-    what: str,
-    act: Callable[[str], None],
-    states: Collection[int] = (TaskState.TASK_STATE_RUNNING,),
-) -> None:
-    """Call `act` with the id of each of the services' tasks in these states, except on nodes that are down."""
-    listed = current().client.tasks.list(service_ids=[one.id for one in services])
-    chosen = [task for task in listed if task.status.state in states]
-    lost = set(filter(partial(name_if_down, current()), {task.node_id for task in chosen}))
-    names = task_names(current(), [task for task in chosen if task.node_id not in lost])
-    ids: dict[str, list[str]] = {}  # during an update, two tasks may have the same name
-    for task_id, name in names.items():
-        ids.setdefault(name, []).append(task_id)
-    if not ids:
-        echo("No task runs.", err=True)
-
-    def act_on(name: str) -> None:
-        for task_id in ids[name]:
-            act(task_id)
-            echo(name)
-
-    each(list(ids), what, act_on)
-
-
-@click.command()
-@click.argument("service")
-@port_argument
-@project_options
-@click.option("--protocol", type=click.Choice(["tcp", "udp", "sctp"]), help="Protocol of the port. Default: tcp.")
-@click.option("--index", type=Number(min=1), help="Index of the task if the service has multiple replicas.")
-@format_option
-def port(
-    service: str, target: PortConfig | None, project: ProjectChoice, protocol: str | None, index: int | None
-) -> None:
-    """Print the public port of a service in the compose project."""
-    if protocol is not None:
-        if target is None:
-            raise click.UsageError("--protocol needs a port")
-        target.protocol = from_label(PortConfig.Protocol, protocol)
-    show_ports(deployed_services(project, [service])[0], target, index)
-
-
-@click.command()
-@some_services
-@project_options
 @click.option("--volumes", "-v", "with_volumes", is_flag=True, help="Also delete the project's volumes and their data.")
 @click.option(
     "--rmi",
@@ -398,7 +207,7 @@ def port(
     help="Also remove images; 'local' removes only built images without a custom name.",
 )
 @click.option("--remove-orphans", is_flag=True, help="Also remove services that are no longer in the compose file.")
-@_grace_option
+@grace_option
 @partial(removal_options, timeout_flag="--wait-timeout")
 def down(
     services: tuple[str, ...],

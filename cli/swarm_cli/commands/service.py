@@ -10,9 +10,10 @@ from swarm_api.spec.networks import is_network
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 from swarm_api.types_pb2 import Share
 
+from swarm_cli.actions.change_services import change_services
 from swarm_cli.actions.pin_images import Pins
 from swarm_cli.actions.rebalance import rebalance as even_out
-from swarm_cli.actions.scale import parse_targets, scale_one
+from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import show_tasks, task_options
 from swarm_cli.actions.wait import Wait, wait_for
@@ -174,9 +175,7 @@ def logs(names: tuple[str, ...], **options: Any) -> None:
 @wait_options
 def scale(targets: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
     """Scale replicated services, and wait until their tasks run."""
-    session = current()
-    ids = [scale_one(name, replicas).id for name, replicas in parse_targets(targets)]
-    wait_for(session, ids, Wait(detach, quiet, timeout_s))
+    change_services("scale", dict(parse_targets(targets)), Wait(detach, quiet, timeout_s))
 
 
 @service.command("update")

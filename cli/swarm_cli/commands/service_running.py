@@ -8,9 +8,10 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import PortConfig, TaskState
 
-from swarm_cli.actions.wait import Wait, wait_for, wait_until_stopped
-from swarm_cli.errors import CliError, InputError
-from swarm_cli.flags.common import each, format_option, wait_options
+from swarm_cli.actions.change_services import change_services
+from swarm_cli.actions.wait import Wait
+from swarm_cli.errors import CliError
+from swarm_cli.flags.common import format_option, wait_options
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import ParamType
 from swarm_cli.render.output import echo
@@ -28,7 +29,7 @@ def stop(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) ->
 
     The services keep their settings, ports and virtual IPs. A scheduled job starts no more runs.
     """
-    wait_until_stopped(current(), change(names, "stop"), Wait(detach, quiet, timeout_s))
+    change_services("stop", names, Wait(detach, quiet, timeout_s))
 
 
 @click.command()
@@ -36,7 +37,7 @@ def stop(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) ->
 @wait_options
 def start(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
     """Start stopped services with their previous number of tasks."""
-    wait_for(current(), change(names, "start"), Wait(detach, quiet, timeout_s))
+    change_services("start", names, Wait(detach, quiet, timeout_s))
 
 
 @click.command()
@@ -48,24 +49,7 @@ def restart(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float)
     Tasks are replaced according to the service's update settings. No new version is created. A job runs again. To
     replace a single task, use 'swarm-cli task restart'.
     """
-    wait_for(current(), change(names, "restart"), Wait(detach, quiet, timeout_s))
-
-
-def change(names: tuple[str, ...], verb: str, **options: int | None) -> list[str]:
-    """Have the client do it to each service; their ids."""
-    session = current()
-    changed: list[str] = []
-
-    def act(name: str) -> None:
-        try:
-            service: Service = getattr(session.client.services, verb)(name, **options)
-        except ValueError as error:
-            raise InputError(str(error)) from error
-        echo(service.spec.annotations.name)
-        changed.append(service.id)
-
-    each(names, verb, act)
-    return changed
+    change_services("restart", names, Wait(detach, quiet, timeout_s))
 
 
 def _parse_port(text: str) -> PortConfig:

@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 import click
 from swarm_api.compose.load import Project, load
+from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -80,3 +81,13 @@ def _project_options(command: Callable[..., None], *names: str) -> Callable[...,
         metavar="NAME",
         help="Stack name. Default: the compose file's 'name', or the folder's name.",
     )(with_files(file_options(call)))
+
+
+grace_option = click.option(
+    "--timeout",
+    "-t",
+    "grace_s",
+    type=click.IntRange(0, MAX_STOP_TIMEOUT_S),
+    metavar="SECONDS",
+    help="Time to wait before killing the containers. Default: their stop_grace_period.",
+)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, Self
 
-from swarm_api.client.convergence import Convergence
+from swarm_api.client.waiting import Convergence
 
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Cell, Column, Table, rich_table

@@ -66,7 +66,8 @@ def replicas(service: Service, progress: ServiceProgress | None) -> Cell:
         text += f" (max {limit} per node)"
     if progress.failed:
         return Cell(f"{text}, {progress.failed} failed", "red")
-    return Cell(text, "green" if reached >= progress.wanted else "yellow")
+    is_well = reached >= progress.wanted and progress.verdict != progress.VERDICT_WAITING
+    return Cell(text, "green" if is_well else "yellow")
 
 
 def published(service: Service) -> list[PortConfig]:
@@ -77,6 +78,8 @@ def published(service: Service) -> list[PortConfig]:
 def _note(service: Service, progress: ServiceProgress | None) -> str:
     if service.pending_delete:
         return "being removed"
+    if progress is not None and progress.stopping and progress.reason:
+        return progress.reason
     state = service.update_status.state
     if state in (UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED):
         return service.update_status.message

@@ -13,6 +13,8 @@ from swarm_manager.control.node_certificates import NodeCertificateRpcs
 from swarm_manager.control.nodes import NodeRpcs
 from swarm_manager.control.passwords import PasswordRpcs
 from swarm_manager.control.rebalance import RebalanceRpcs
+from swarm_manager.control.service_changes import ServiceChangeRpcs
+from swarm_manager.control.service_waits import ServiceWaitRpcs
 from swarm_manager.control.services import ServiceRpcs
 from swarm_manager.control.stacks import StackRpcs
 from swarm_manager.control.tasks import TaskRpcs
@@ -26,6 +28,8 @@ class ControlRpcs(
     NodeRpcs,
     CompromisedNodeRpcs,
     ServiceRpcs,
+    ServiceChangeRpcs,
+    ServiceWaitRpcs,
     RebalanceRpcs,
     TaskRpcs,
     NetworkRpcs,

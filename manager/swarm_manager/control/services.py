@@ -41,6 +41,7 @@ from swarm_manager.control.service_updates import (
 from swarm_manager.control.writes import write
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.snapshot import Snapshot, View
+from swarm_manager.core.state.times import ns
 from swarm_manager.errors import BadRequestError, RefusedError, VersionConflictError
 from swarm_manager.rpc.auth import caller_name
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -60,14 +61,17 @@ class ServiceRpcs(PreparingServicer):
         """All services that pass the filter, and the progress of each."""
         view = await self._view(stale=request.stale)
         chosen = select(view, view.services.values(), request.filter)
-        found = {service.id: progress(view, service.id) for service in chosen}
+        now_ns = ns(self._store.clock.read().now)
+        found = {service.id: progress(view, service.id, now_ns) for service in chosen}
         return ListServicesResponse(services=chosen, progress=found, version=view.index)
 
     async def GetService(self, request: GetRequest) -> GetServiceResponse:
         """One service, and its progress."""
         view = await self._view(stale=request.stale)
         service = find(view, SERVICE, request.id)
-        return GetServiceResponse(service=service, progress=progress(view, service.id))
+        return GetServiceResponse(
+            service=service, progress=progress(view, service.id, ns(self._store.clock.read().now))
+        )
 
     async def CreateService(self, request: CreateServiceRequest) -> CreateServiceResponse:
         """Create a service; the planner creates its tasks."""

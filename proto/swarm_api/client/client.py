@@ -14,6 +14,7 @@ A client is not thread-safe.
 """
 
 import contextlib
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import cached_property
@@ -71,19 +72,19 @@ __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "repl
 
 # These are imported when they are used: every command of swarm-cli would wait for them.
 if TYPE_CHECKING:
-    from swarm_api.client.convergence import Convergence
     from swarm_api.client.images import Images
     from swarm_api.client.log_merge import LogOptions
     from swarm_api.client.log_stream import LogStream
     from swarm_api.client.registries import Registries
     from swarm_api.client.upgrade import Upgrade
     from swarm_api.client.volumes import Volumes
+    from swarm_api.client.waiting import Convergence
     from swarm_api.client.watch import Watch
     from swarm_api.doctor_pb2 import CheckList
 else:
 
     def __getattr__(name):
-        if module := {"Convergence": "convergence", "LogOptions": "log_merge", "Watch": "watch"}.get(name):
+        if module := {"Convergence": "waiting", "LogOptions": "log_merge", "Watch": "watch"}.get(name):
             return getattr(import_module(f"swarm_api.client.{module}"), name)
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
@@ -410,15 +411,38 @@ class Client:
         stable_s: float = 0.0,
         on_progress: "Callable[[list[Convergence]], None] | None" = None,
     ) -> "list[Convergence]":
-        """Wait until the services (objects, ids or names) have converged, and stay so for `stable_s` seconds.
+        """Wait until the services (objects, ids or names) have converged, with tasks that ran for `stable_s` seconds.
 
-        Unless `stable_s` is 0, a task that replaces a crashed one has to run for 5 seconds.  `on_progress` is called
-        with the services' progress after every poll.  Raises NotConvergedError after `timeout_s` seconds (None: never)
-        and UpdateStoppedError when an update is paused or rolled back.
+        A task that replaces a crashed one has to run for at least 5 seconds.  `on_progress` is called with the
+        services' progress after every change.  Raises NotConvergedError after `timeout_s` seconds (None: never) or when
+        only paused tasks are missing, UpdateStoppedError when an update is paused or rolled back, and TasksFailedError.
         """
-        from swarm_api.client.convergence import ConvergenceWaiter
+        from swarm_api.client.waiting import follow, until_converged
 
         wanted = [services] if isinstance(services, (Service, str)) else services
-        ids = [one.id if isinstance(one, Service) else self.services.get(one).id for one in wanted]
-        watcher = ManagerConnection(self._access.endpoints, budget_s=self._budget_s)
-        return ConvergenceWaiter(self.connection, watcher, ids).wait(timeout_s, stable_s, on_progress)
+        ids = [service.id if isinstance(service, Service) else self.services.get(service).id for service in wanted]
+        if not ids:
+            return []
+        if not self.connection.is_finalized():
+            from swarm_api.client.compat.convergence import ConvergenceWaiter
+
+            return ConvergenceWaiter(self.connection, self.connection, ids).wait(timeout_s, stable_s, on_progress)
+        limit_s = math.inf if timeout_s is None else timeout_s
+        return until_converged(follow(self.connection, ids, limit_s, stable_s), ids, limit_s, on_progress)
+
+    def wait_stopped(
+        self, service_ids: Sequence[str], *, timeout_s: float | None = None, after_grace: bool = False
+    ) -> list[str]:
+        """Wait until stopped or removed services have no containers. Return the nodes that are down and may have some.
+
+        Raises NotConvergedError after `timeout_s` seconds, to which `after_grace` adds the services' grace periods.
+        """
+        from swarm_api.client.compat.convergence import poll_stopping
+        from swarm_api.client.waiting import follow, until_stopped
+
+        if not service_ids:
+            return []
+        limit_s = math.inf if timeout_s is None else timeout_s
+        if self.connection.is_finalized():
+            return until_stopped(follow(self.connection, service_ids, limit_s), limit_s, after_grace=after_grace)
+        return until_stopped(poll_stopping(self.connection, service_ids), limit_s, after_grace=after_grace)

@@ -13,12 +13,11 @@ from google.protobuf.message import Message
 
 from swarm_api import control_pb2 as api
 from swarm_api.client.channel import ManagerConnection
-from swarm_api.client.errors import ConflictError
+from swarm_api.client.errors import ConflictError, InvalidRequestError
 from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, GROUP, NETWORK, ROLE, SECRET, SERVICE, USER, Kind, O
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Config, Group, Network, Node, Role, Secret, Service, Task, User
-from swarm_api.spec import modes
 from swarm_api.specs_pb2 import (
     ConfigSpec,
     GroupSpec,
@@ -29,6 +28,7 @@ from swarm_api.specs_pb2 import (
     ServiceSpec,
     UserSpec,
 )
+from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import Share, TaskState
 
 S = TypeVar("S", bound=Message)
@@ -133,6 +133,10 @@ def _duration(seconds: int | None) -> Duration | None:
     return None if seconds is None else Duration(seconds=seconds)
 
 
+class _UnfitServiceError(InvalidRequestError, ValueError):
+    """The manager's refusal, as the ValueError that `scale`, `stop` and `start` promise."""
+
+
 class Services(Collection[Service, ServiceSpec]):
     """Requests for services."""
 
@@ -230,44 +234,45 @@ class Services(Collection[Service, ServiceSpec]):
         )
         return self._connection.call(lambda stub: stub.UpdateService, request).service
 
+    def change(
+        self,
+        action: str,
+        services: Sequence[str] | Mapping[str, int] = (),
+        *,
+        stack: str = "",
+        grace_s: int | None = None,
+    ) -> api.ChangeServicesResponse:
+        """`scale`, `stop`, `start` or `restart` services in one commit: `change("scale", {"web": 3, "db": 1})`.
+
+        With `stack`, names are those of its compose file, none means all, and the rules of docker compose apply.
+        """
+        request = api.ChangeServicesRequest(stack=stack, stop_grace_period=_duration(grace_s), request_id=new_id())
+        request.action = from_label(api.ChangeServicesRequest.Action, action)
+        for name in services:
+            request.targets.add(service=name, replicas=services[name] if isinstance(services, Mapping) else None)
+        if not self._connection.is_finalized():
+            from swarm_api.client.compat.service_actions import change_services
+
+            return change_services(self, request)
+        return self._connection.call(lambda stub: stub.ChangeServices, request)
+
     def scale(self, name: str, replicas: int) -> Service:
         """Set the number of replicas; ValueError for a service that is not replicated."""
-
-        def change(spec: ServiceSpec) -> None:
-            if spec.WhichOneof("mode") not in ("replicated", None):
-                raise ValueError(f"{spec.annotations.name} is not replicated, so it cannot be scaled.")
-            spec.replicated.replicas = replicas
-            spec.replicated.stopped_replicas = 0
-
-        return self.edit(name, change)
+        return self._changed("scale", {name: replicas})
 
     def stop(self, name: str, *, grace_s: int | None = None) -> Service:
         """Stop all tasks until `start`, or suspend a schedule; ValueError for a service that cannot be stopped."""
-
-        def change(spec: ServiceSpec) -> None:
-            if spec.HasField("schedule"):
-                spec.schedule.suspended = True
-            elif modes.is_job(spec):
-                raise ValueError(f"{name} is a job, so it cannot be stopped; 'swarm-cli service rm' removes it.")
-            else:
-                modes.stop(spec)
-
-        return self.edit(name, change, grace_s=grace_s)
+        return self._changed("stop", [name], grace_s=grace_s)
 
     def start(self, name: str) -> Service:
         """Run as many tasks as before `stop`; ValueError when that is not known."""
+        return self._changed("start", [name])
 
-        def change(spec: ServiceSpec) -> None:
-            if spec.HasField("schedule"):
-                spec.schedule.suspended = False
-            elif modes.is_job(spec):
-                raise ValueError(f"{name} is a job; 'swarm-cli service restart' runs it again.")
-            elif modes.is_scaled_to_zero(spec):
-                raise ValueError(f"{name} was never stopped, but scaled to 0: 'swarm-cli service scale {name}=N'.")
-            else:
-                modes.start(spec)
-
-        return self.edit(name, change)
+    def _changed(self, action: str, service: Sequence[str] | Mapping[str, int], grace_s: int | None = None) -> Service:
+        try:
+            return self.get(self.change(action, service, grace_s=grace_s).services[0].id)
+        except InvalidRequestError as error:
+            raise _UnfitServiceError(str(error)) from error
 
     def rollback(self, name: str, *, to_spec_version: int = 0, allow_mount_changes: bool | None = None) -> Service:
         """Return to the previous spec, or to an earlier version."""

@@ -6,6 +6,7 @@ from google.protobuf.json_format import ParseDict
 from google.protobuf.message import Message
 from swarm_api.ca_pb2 import IssueNodeCertificateRequest, IssueUserCertificateRequest, RenewNodeCertificateRequest
 from swarm_api.control_pb2 import (
+    ChangeServicesRequest,
     CreateConfigRequest,
     CreateGroupRequest,
     CreateNetworkRequest,
@@ -24,6 +25,7 @@ from swarm_api.control_pb2 import (
     UpdateNodeRequest,
     UpdateSecretRequest,
     UpdateServiceRequest,
+    WaitServicesRequest,
     WatchRequest,
 )
 from swarm_api.dispatcher_pb2 import SessionRequest, UpdateTaskStatusRequest
@@ -153,6 +155,8 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         "CreateGroup": [ParseDict({"spec": {"annotations": {"name": "web"}, "roles": BINDINGS}}, CreateGroupRequest())],
         "CreateUser": [ParseDict({"spec": {"annotations": {"name": "ann"}, "roles": BINDINGS}}, CreateUserRequest())],
         "GetAccess": [GetAccessRequest(verb="update", kind="service", name="web")],
+        "ChangeServices": [ChangeServicesRequest(action="ACTION_SCALE", targets=[{"service": "web", "replicas": 2}])],
+        "WaitServices": [WaitServicesRequest(services=["web"], max_wait={})],
         "Rebalance": [RebalanceRequest(all=True), RebalanceRequest(services=["web"], dry_run=True)],
         "ListServices": [ParseDict({"filter": filters}, ListRequest())],
         "ListTasks": [ParseDict({"filter": filters, "desiredStates": ["TASK_STATE_RUNNING"]}, ListTasksRequest())],

@@ -1,10 +1,17 @@
-"""The progress of a service: how many tasks it wants and has, and what it waits for."""
+"""How far a service is, and the one verdict on it that every client shows.
+
+A service has converged when each of its slots has a task of the present spec that has finished for good or has run for
+a while, no other task is wanted, and no update is under way.  A job has converged when all its tasks are complete.
+While a canary waits for its promotion, the tasks of the stable version count as up to date.
+
+The verdict does not rely on the planner having seen the latest change: it is true from the commit of that change on.
+"""
 
 from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
-from swarm_api.spec.modes import is_job
-from swarm_api.states import message_of, problem_of, state_name
+from swarm_api.spec.modes import is_job, is_stopped
+from swarm_api.states import is_wanted, message_of, problem_of, state_name
 from swarm_api.types_pb2 import (
     NODE_STATE_DOWN,
     TASK_STATE_COMPLETE,
@@ -13,44 +20,184 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 
+from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.jobs import job_progress
-from swarm_manager.core.orchestrate.reconciler import Slot, restart_policy, slot_key
+from swarm_manager.core.orchestrate.reconciler import Slot, Test, restart_policy, slot_key
 from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import replicas_of
-from swarm_manager.core.orchestrate.start_order import missing_dependency
-from swarm_manager.core.orchestrate.task_template import outdated_test
-from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.orchestrate.start_order import update_waits_for
+from swarm_manager.core.orchestrate.stop_order import is_ending, may_be_held, time_to_stop_ns
+from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
+from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import SECOND_NS, ns
+
+#: How long a task must have run to count: a container that exits at once is not running.
+STABLE_NS = SECOND_NS // 2
+#: The same for a task whose predecessor crashed, as it is likely to crash, too.
+_STABLE_AFTER_CRASH_NS = 5 * SECOND_NS
+#: Tasks that crash one after the other, each within this time, are a crash loop.
+_CRASH_LOOP_NS = 60 * SECOND_NS
+
+_UNDER_WAY = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED})
+_PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
+
+_Verdict = tuple["ServiceProgress.Verdict.ValueType", str]
 
 
-def progress(view: View, service_id: str) -> ServiceProgress:
-    """How many tasks the service wants, runs and completed, and why the first one that does not run is waiting."""
+def progress(view: View, service_id: str, now_ns: int = 0, stable_ns: int = STABLE_NS) -> ServiceProgress:
+    """Count the service's tasks and judge it at `now_ns` of the cluster clock, by default as of the last commit."""
     service = view.services.get(service_id)
     if service is None:
-        return ServiceProgress()
-    wanted = [t for t in view.tasks_of_service(service_id).values() if t.desired_state <= TASK_STATE_RUNNING]
+        return _of_ending(view, Service(id=service_id, pending_delete=True))
+    if is_ending(service):
+        return _of_ending(view, service)
+    wanted = list(filter(is_wanted, view.tasks_of_service(service_id).values()))
     if is_job(service.spec):
-        job = job_progress(view, service)
-        current = [t for t in wanted if t.job_iteration.index == service.job_iteration.index]
-        return ServiceProgress(
-            wanted=job.wanted,
-            running=job.running,
-            completed=job.completed,
-            failed=job.failed,
-            waiting_for=service.planning_error or _waiting_for(view, current),
-        )
-    running = [view.is_known_to_run(t) for t in wanted]
-    slots = len({t.node_id for t in wanted}) if service.spec.HasField("global") else replicas_of(service)
-    return ServiceProgress(
-        wanted=0 if service.pending_delete else slots,
-        running=sum(running),
-        completed=sum(1 for t in wanted if t.status.state == TASK_STATE_COMPLETE),
-        failed=0 if all(running) else sum(1 for t in wanted if _is_given_up(view, service, t)),
+        return _of_job(view, service, wanted)
+    return _of_lasting(view, service, wanted, max(now_ns, view.clock_ns), stable_ns)
+
+
+def _of_ending(view: View, service: Service) -> ServiceProgress:
+    found = _left_to_stop(view, service)
+    found.running = sum(_runs(view, task) for task in view.tasks_of_service(service.id).values())
+    if not found.stopping:
+        found.verdict = found.VERDICT_REMOVED if service.pending_delete else found.VERDICT_STOPPED
+        return found
+    is_held = found.running and may_be_held(view, service)
+    why = "the services that depend on it stop first" if is_held else "its tasks are stopping"
+    found.verdict, found.reason, found.waiting_for = found.VERDICT_WAITING, why, service.planning_error
+    return found
+
+
+def _left_to_stop(view: View, service: Service) -> ServiceProgress:
+    live = list(filter(is_live, view.tasks_of_service(service.id).values()))
+    down = {task.node_id for task in live if is_assigned(task) and view.node_is_gone(task.node_id)}
+    times_ns = [time_to_stop_ns(service, task) for task in live if task.node_id not in down]
+    found = ServiceProgress(stopping=len(times_ns), down_nodes=sorted(map(view.name_of_node, down)))
+    if times_ns:
+        found.time_to_stop.FromNanoseconds(max(times_ns))
+    return found
+
+
+def _of_job(view: View, service: Service, wanted: list[Task]) -> ServiceProgress:
+    job = job_progress(view, service)
+    current = [task for task in wanted if task.job_iteration.index == service.job_iteration.index]
+    found = _left_to_stop(view, service) if is_stopped(service.spec) else ServiceProgress()
+    found.wanted, found.completed, found.failed = job.wanted, job.completed, job.failed
+    found.paused = sum(view.is_known_to_run(task) and task.status.container.paused for task in current)
+    found.running = found.up_to_date = max(job.running - found.paused, 0)
+    found.waiting_for = service.planning_error or _waiting_for(view, current) or _paused(view, current)
+    if is_stopped(service.spec):
+        found.verdict = found.VERDICT_STOPPED
+    elif service.spec.HasField("schedule") or job.completed >= job.wanted:
+        found.verdict = found.VERDICT_CONVERGED
+    else:
+        found.verdict = found.VERDICT_FAILED if _has_failed(found) else found.VERDICT_WAITING
+        found.reason = found.waiting_for
+    return found
+
+
+def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, stable_ns: int) -> ServiceProgress:
+    is_outdated = outdated_test(view, service)
+    current = wanted if is_held_back(service) else [task for task in wanted if not is_outdated(task)]
+    running = [task for task in current if _runs(view, task)]
+    settling = [
+        task
+        for task in running
+        if now_ns - _running_since_ns(task) < max(stable_ns, _probation_ns(view, task, is_outdated))
+    ]
+    ends = _final_states(view, service, current, is_outdated)
+    found = ServiceProgress(
+        wanted=_slots_wanted(view, service, wanted),
+        running=sum(_runs(view, task) for task in wanted),
+        up_to_date=len(running),
+        settling=len(settling),
+        paused=sum(view.is_known_to_run(task) and task.status.container.paused for task in current),
+        completed=sum(task.status.state == TASK_STATE_COMPLETE for task in wanted),
+        finished=ends.count(TASK_STATE_COMPLETE),
+        failed=len(ends) - ends.count(TASK_STATE_COMPLETE),
         misplaced=_misplaced(view, service, wanted),
         waiting_for=service.planning_error
-        or ((_before_update(view, service) or _paused(view, wanted)) if all(running) else _waiting_for(view, wanted)),
+        or _waiting_for(view, current)
+        or _before_update(view, service)
+        or _waiting_for(view, wanted)
+        or _paused(view, wanted)
+        or _on_probation(view, settling, is_outdated),
     )
+    found.verdict, found.reason = _verdict(service, found, len(wanted))
+    return found
+
+
+def _verdict(service: Service, found: ServiceProgress, tasks: int) -> _Verdict:
+    """Judge a service that is neither a job nor ending, of which `tasks` tasks should run now."""
+    update = service.update_status
+    if update.state in _PAUSED:
+        return found.VERDICT_UPDATE_PAUSED, update.message
+    if update.state in _UNDER_WAY:  # the update decides what follows from a failure
+        return found.VERDICT_WAITING, found.waiting_for or update.message
+    if _has_failed(found):
+        return found.VERDICT_FAILED, found.waiting_for
+    is_complete = found.up_to_date + found.paused + found.finished == found.wanted == tasks
+    if not is_complete or found.misplaced:
+        return found.VERDICT_WAITING, found.waiting_for or "its tasks are being planned"
+    if found.settling:
+        return found.VERDICT_WAITING, found.waiting_for or "its tasks have not run for long enough"
+    return (found.VERDICT_PAUSED, found.waiting_for) if found.paused else (found.VERDICT_CONVERGED, "")
+
+
+def _has_failed(found: ServiceProgress) -> bool:
+    """Whether tasks have failed for good, and no more are going to start."""
+    return found.failed > 0 and found.running + found.paused + found.completed + found.failed >= found.wanted
+
+
+def _runs(view: View, task: Task) -> bool:
+    return view.is_known_to_run(task) and not (task.status.container.paused or task.status.container.exited)
+
+
+def _slots_wanted(view: View, service: Service, wanted: list[Task]) -> int:
+    if not service.spec.HasField("global"):
+        return replicas_of(service)
+    rules = NodeRules(service)
+    eligible = {node_id for node_id, facts in view.facts.items() if not facts.refusal and rules.admit(facts.node)}
+    return len(eligible | {task.node_id for task in wanted})
+
+
+def _final_states(view: View, service: Service, current: list[Task], is_outdated: Test) -> list[int]:
+    """Return the states of the tasks that ended and that the restart policy does not replace."""
+    ended = [task for task in current if not is_live(task)]
+    if not ended:
+        return []
+    slots = {key: Slot(key) for key in map(slot_key, ended)}
+    for task in view.tasks_of_service(service.id).values():
+        if (slot := slots.get(slot_key(task))) is not None:
+            slot.tasks[task.id] = task
+    policy, is_earlier = restart_policy(service), or_superseded(service, is_outdated)
+    final = (task for task in ended if not restart_decision(slots[slot_key(task)], task, policy, is_earlier).replace)
+    return [task.status.state for task in final]
+
+
+def _probation_ns(view: View, task: Task, is_outdated: Test) -> int:
+    """How long a task must run because of crashes before it. In a crash loop it has to outlive its predecessors."""
+    lifetimes_ns: list[int] = []
+    while len(lifetimes_ns) < 2 and (previous := view.tasks.get(task.replaces)) is not None:
+        if previous.status.state != TASK_STATE_FAILED or is_outdated(previous):
+            break
+        lifetimes_ns.append(ns(previous.status.timestamp) - _running_since_ns(previous))
+        task = previous
+    if len(lifetimes_ns) == 2 and max(lifetimes_ns) < _CRASH_LOOP_NS:
+        return max(lifetimes_ns) + _STABLE_AFTER_CRASH_NS
+    return _STABLE_AFTER_CRASH_NS if lifetimes_ns else 0
+
+
+def _running_since_ns(task: Task) -> int:
+    return ns(task.status.running_since) or ns(task.status.timestamp)
+
+
+def _on_probation(view: View, settling: list[Task], is_outdated: Test) -> str:
+    task = min((task for task in settling if _probation_ns(view, task, is_outdated)), key=slot_key, default=None)
+    return "" if task is None else f"{_place(view, task)} has just been restarted: {_failure_before(view, task)}"
 
 
 def _misplaced(view: View, service: Service, wanted: list[Task]) -> int:
@@ -64,23 +211,13 @@ def _misplaced(view: View, service: Service, wanted: list[Task]) -> int:
 
 def _before_update(view: View, service: Service) -> str:
     """What an update in progress waits for before it replaces tasks."""
-    is_updating = service.update_status.state == UpdateStatus.STATE_UPDATING
-    return missing_dependency(view, service) if is_updating and service.spec.depends_on else ""
+    return update_waits_for(view, service) if service.update_status.state in _UNDER_WAY else ""
 
 
 def _paused(view: View, wanted: list[Task]) -> str:
-    """Name the first paused task: it counts as running, but receives no traffic."""
+    """Name the first paused task."""
     task = min((t for t in wanted if t.status.container.paused), key=lambda t: (t.slot, t.node_id), default=None)
     return "" if task is None else f"{_place(view, task)} is paused"
-
-
-def _is_given_up(view: View, service: Service, task: Task) -> bool:
-    """Whether the task failed and, as the restart policy says, no other one takes its place."""
-    if is_live(task) or task.status.state == TASK_STATE_COMPLETE:
-        return False
-    slot = Slot(slot_key(task))
-    slot.tasks = {t.id: t for t in view.tasks_of_service(service.id).values() if slot_key(t) == slot.key}
-    return not restart_decision(slot, task, restart_policy(service), outdated_test(view, service)).replace
 
 
 def _waiting_for(view: View, wanted: list[Task]) -> str:

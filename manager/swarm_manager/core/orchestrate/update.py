@@ -330,6 +330,11 @@ class Update:
                 txn.put(OBJECT_KIND_SERVICE, restarted)
 
 
+def was_rolled_back(service: Service, since_version: int) -> bool:
+    """Whether a rollback has changed the service's spec after this version of the state."""
+    return service.update_status.state in _ROLLING_BACK and service.spec_version.index > since_version
+
+
 def restarted_with(view: View, service: Service) -> list[Service]:
     """The services that depend on this one with `restart`."""
     names = {service.id, service.spec.annotations.name}

@@ -1,0 +1,162 @@
+"""The commands of docker compose for a project that is deployed: `scale`, `stop`, `start`, `kill`, `port` and more."""
+
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+
+import click
+from swarm_api.objects_pb2 import Service
+from swarm_api.text.enums import from_label
+from swarm_api.types_pb2 import PortConfig, TaskState
+
+from swarm_cli.actions.change_services import change_services
+from swarm_cli.actions.scale import parse_targets
+from swarm_cli.actions.show_tasks import task_names
+from swarm_cli.actions.wait import Wait, name_if_down
+from swarm_cli.commands.project import deployed_services, some_services
+from swarm_cli.commands.service_running import port_argument, show_ports
+from swarm_cli.flags.common import (
+    each,
+    format_option,
+    wait_options,
+)
+from swarm_cli.flags.param_type import Number
+from swarm_cli.flags.project import ProjectChoice, grace_option, project_options
+from swarm_cli.render.output import echo
+from swarm_cli.session import current
+
+
+@click.command()
+@click.argument("targets", nargs=-1, required=True, metavar="SERVICE=REPLICAS...")
+@project_options
+@wait_options
+def scale(targets: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
+    """Scale services of the compose project."""
+    change_services("scale", dict(parse_targets(targets)), Wait(detach, quiet, timeout_s), stack=project.stack())
+
+
+@click.command()
+@some_services
+@project_options
+@grace_option
+@partial(wait_options, timeout_flag="--wait-timeout")
+def stop(
+    services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
+) -> None:
+    """Stop the tasks of the compose project until 'start' or 'up'.
+
+    Services stop before those that they depend on. SERVICE is a name in the compose file. Default: all services.
+    """
+    change_services("stop", services, Wait(detach, quiet, timeout_s), stack=project.stack(), grace_s=grace_s)
+
+
+@click.command()
+@some_services
+@project_options
+@wait_options
+def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
+    """Start the stopped services of the compose project with their previous number of tasks.
+
+    SERVICE is a name in the compose file; its dependencies are also started. Default: all services.
+    """
+    change_services("start", services, Wait(detach, quiet, timeout_s), stack=project.stack())
+
+
+@click.command()
+@some_services
+@project_options
+@grace_option
+@partial(wait_options, timeout_flag="--wait-timeout")
+def restart(
+    services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
+) -> None:
+    """Replace all tasks of the compose project, a few at a time, and start stopped services.
+
+    SERVICE is a name in the compose file. Default: all services.
+    """
+    change_services("restart", services, Wait(detach, quiet, timeout_s), stack=project.stack(), grace_s=grace_s)
+
+
+@click.command()
+@some_services
+@project_options
+@click.option("--signal", "-s", default="KILL", show_default=True, help="Signal to send, by name or number.")
+def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None:
+    """Send a signal to the tasks of the compose project.
+
+    A task that exits is replaced according to its restart policy, unless 'stop' was used. SERVICE is a name in the
+    compose file. Default: all services.
+    """
+    states = (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING)
+    _each_task(
+        deployed_services(project, services),
+        "signal",
+        partial(current().client.containers.signal, signal=signal),
+        states,
+    )
+
+
+@click.command()
+@some_services
+@project_options
+def pause(services: tuple[str, ...], project: ProjectChoice) -> None:
+    """Pause the tasks of the compose project until 'unpause'.
+
+    Paused tasks receive no traffic. SERVICE is a name in the compose file. Default: all services.
+    """
+    _each_task(deployed_services(project, services), "pause", current().client.containers.pause)
+
+
+@click.command()
+@some_services
+@project_options
+def unpause(services: tuple[str, ...], project: ProjectChoice) -> None:
+    """Unpause the tasks of the compose project.
+
+    SERVICE is a name in the compose file. Default: all services.
+    """
+    _each_task(
+        deployed_services(project, services), "unpause", partial(current().client.containers.pause, paused=False)
+    )
+
+
+def _each_task(
+    services: Sequence[Service],
+    what: str,
+    act: Callable[[str], None],
+    states: Collection[int] = (TaskState.TASK_STATE_RUNNING,),
+) -> None:
+    """Call `act` with the id of each of the services' tasks in these states, except on nodes that are down."""
+    listed = current().client.tasks.list(service_ids=[one.id for one in services])
+    chosen = [task for task in listed if task.status.state in states]
+    lost = set(filter(partial(name_if_down, current()), {task.node_id for task in chosen}))
+    names = task_names(current(), [task for task in chosen if task.node_id not in lost])
+    ids: dict[str, list[str]] = {}  # during an update, two tasks may have the same name
+    for task_id, name in names.items():
+        ids.setdefault(name, []).append(task_id)
+    if not ids:
+        echo("No task runs.", err=True)
+
+    def act_on(name: str) -> None:
+        for task_id in ids[name]:
+            act(task_id)
+            echo(name)
+
+    each(list(ids), what, act_on)
+
+
+@click.command()
+@click.argument("service")
+@port_argument
+@project_options
+@click.option("--protocol", type=click.Choice(["tcp", "udp", "sctp"]), help="Protocol of the port. Default: tcp.")
+@click.option("--index", type=Number(min=1), help="Index of the task if the service has multiple replicas.")
+@format_option
+def port(
+    service: str, target: PortConfig | None, project: ProjectChoice, protocol: str | None, index: int | None
+) -> None:
+    """Print the public port of a service in the compose project."""
+    if protocol is not None:
+        if target is None:
+            raise click.UsageError("--protocol needs a port")
+        target.protocol = from_label(PortConfig.Protocol, protocol)
+    show_ports(deployed_services(project, [service])[0], target, index)

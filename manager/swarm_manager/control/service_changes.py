@@ -1,0 +1,61 @@
+"""Scaling, stopping, starting and restarting several services in one commit."""
+
+from swarm_api.control_pb2 import ChangeServicesRequest, ChangeServicesResponse
+from swarm_api.kinds import SERVICE, STACK, name_of
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import Service
+from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceError, plan_action
+
+from swarm_manager.control.permitted import find, visible
+from swarm_manager.control.service_checks import resolve_spec
+from swarm_manager.control.service_updates import restarted, with_grace, with_spec
+from swarm_manager.control.writes import write
+from swarm_manager.core.state.snapshot import Snapshot, View
+from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
+from swarm_manager.rpc.auth import caller_name
+from swarm_manager.rpc.servicers import ServicerBase
+from swarm_manager.store.change_sets import ChangeSetBuilder
+
+
+class ServiceChangeRpcs(ServicerBase):
+    """ChangeServices."""
+
+    async def ChangeServices(self, request: ChangeServicesRequest) -> ChangeServicesResponse:
+        """Do the action to all of the services, or to none."""
+
+        def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> ChangeServicesResponse:
+            try:
+                steps, response = plan_action(request, _candidates(snapshot, request))
+            except UnknownServiceError as error:
+                raise NotFoundError(str(error)) from None
+            except ActionError as error:
+                raise BadRequestError(str(error)) from None
+            for step in steps:
+                _record(snapshot, changes, step, request)
+            return response
+
+        return await write(self._store, request, ChangeServicesResponse, decide)
+
+
+def _candidates(view: View, request: ChangeServicesRequest) -> list[Service]:
+    stack = request.stack
+    if not stack:
+        return [find(view, SERVICE, target.service) for target in request.targets]
+    members = [found for found in visible(view, SERVICE) if found.spec.annotations.labels.get(STACK_LABEL) == stack]
+    if not members:
+        find(view, STACK, stack)  # its error suggests a similar name
+    return members
+
+
+def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeServicesRequest) -> None:
+    service = step.service
+    if service.pending_delete:
+        raise RefusedError(f"Service {name_of(service)} was removed; its last tasks are being stopped.")
+    if step.spec is None:
+        changed = restarted(service, caller_name(), changes.now)
+    else:
+        changed = with_spec(service, resolve_spec(view, step.spec, service), changes.now)
+    if request.HasField("stop_grace_period"):
+        changed = with_grace(changed, request.stop_grace_period)
+    if changed != service:
+        changes.update(changed)

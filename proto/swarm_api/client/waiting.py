@@ -1,0 +1,167 @@
+"""Waiting for services: the manager gives the verdict, and this module turns it into a result or an error."""
+
+import math
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+
+from swarm_api.client.channel import ManagerConnection
+from swarm_api.client.errors import NotConvergedError, NotFoundError, TasksFailedError, UpdateStoppedError
+from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest, WaitServicesResponse
+from swarm_api.objects_pb2 import Service, UpdateStatus
+from swarm_api.spec.modes import is_job
+
+_MAX_WAIT_S = 1.0  # of one call: after two seconds the connection takes a manager for frozen
+_SILENCE_S = 30.0  # waiting outlives a change of leader, and managers that are busy
+
+
+@dataclass(frozen=True, slots=True)
+class Convergence:
+    """The progress of a service."""
+
+    service_id: str
+    name: str
+    is_job: bool
+    wanted: int
+    running: int  #: current tasks that run; of a job: tasks that are complete
+    waiting_for: str  #: why the first task that does not run is waiting; empty: none is waiting
+    done: bool  #: whether it has converged
+    is_update: bool = False  #: whether tasks of the earlier version are being replaced; `running` has none of them
+    is_scheduled: bool = False  #: whether its tasks run later, so that none is waited for
+    finished: int = 0  #: current tasks of a service that ended by themselves with 0, and are not started again
+    paused: int = 0  #: current tasks whose processes are frozen; they are not in `running`
+    restarted_at_s: float = 0.0  #: in a cluster of version 0.2: Unix time at which a crashed task was last replaced
+    verdict: int = 0  #: a `ServiceProgress.Verdict`; 0 in a cluster of version 0.2
+
+    @property
+    def count(self) -> str:
+        """`2 of 3 running`."""
+        if self.is_scheduled:
+            return "scheduled"
+        counted = "complete" if self.is_job else "updated" if self.is_update else "running"
+        others = ((self.paused, "paused"), (self.finished, "finished"))
+        return f"{self.running} of {self.wanted} {counted}" + "".join(f", {n} {word}" for n, word in others if n)
+
+    @property
+    def is_settling(self) -> bool:
+        """Whether nothing is missing but a moment's proof that its tasks keep running."""
+        return not (self.done or self.waiting_for or self.is_update) and self.running == self.wanted
+
+    def __str__(self) -> str:
+        tail = f": {self.waiting_for.rstrip('.')}" if self.waiting_for and not self.done else ""
+        return f"{self.name}: {self.count}{tail}"
+
+
+def follow(
+    connection: ManagerConnection, ids: Sequence[str], timeout_s: float = math.inf, stable_s: float = 0.0
+) -> Iterator[WaitServicesResponse]:
+    """Yield the services' progress at once, then after each change or second, and when `timeout_s` has passed."""
+    deadline = time.monotonic() + timeout_s
+    request = WaitServicesRequest(services=ids)
+    request.stable_for.FromTimedelta(timedelta(seconds=stable_s))
+    request.max_wait.FromSeconds(0)
+    while True:
+        response = connection.call(lambda stub: stub.WaitServices, request, _SILENCE_S)
+        yield response
+        request.seen_digest, request.since_version = response.digest, request.since_version or response.version
+        left_s = deadline - time.monotonic()
+        request.max_wait.FromTimedelta(timedelta(seconds=left_s if 0 < left_s < _MAX_WAIT_S else _MAX_WAIT_S))
+
+
+def until_converged(
+    answers: Iterator[WaitServicesResponse],
+    ids: Sequence[str],
+    timeout_s: float,
+    on_progress: Callable[[list[Convergence]], None] | None,
+) -> list[Convergence]:
+    """Read answers until the services have converged; see `Client.wait_converged`."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        answer = next(answers)
+        services = [_convergence(answer, service_id) for service_id in ids]
+        if on_progress is not None:
+            on_progress(services)
+        missing = [service for service in services if not service.done]
+        if not missing:
+            return services
+        if all(service.verdict == ServiceProgress.VERDICT_PAUSED for service in missing):
+            raise NotConvergedError(f"Not converged: {'; '.join(map(str, missing))}; 'swarm-cli unpause' resumes it.")
+        if time.monotonic() >= deadline:
+            raise timed_out(services, timeout_s)
+
+
+def until_stopped(answers: Iterator[WaitServicesResponse], timeout_s: float, *, after_grace: bool) -> list[str]:
+    """Read answers until no container is left; see `Client.wait_stopped`."""
+    began = time.monotonic()
+    services = next(answers).progress.values()
+    if after_grace:  # at worst they stop one after the other
+        timeout_s += sum(service.time_to_stop.seconds for service in services)
+    while left := sum(service.stopping for service in services):
+        if time.monotonic() - began >= timeout_s:
+            raise NotConvergedError(
+                f"{left} containers still run after {timeout_s:g} s; they are being stopped in the background."
+            )
+        services = next(answers).progress.values()
+    return sorted({name for service in services for name in service.down_nodes})
+
+
+def timed_out(services: Sequence[Convergence], timeout_s: float) -> NotConvergedError:
+    """Return the error that says what is missing."""
+    missing = "; ".join(
+        f"{service}, but not for long enough" if service.is_settling else str(service)
+        for service in services
+        if not service.done
+    )
+    return NotConvergedError(f"Not converged within {timeout_s:g} s (it continues in the background): {missing}.")
+
+
+def raise_failure(service: Service, progress: ServiceProgress) -> None:
+    """Raise UpdateStoppedError or TasksFailedError if the verdict is a failure."""
+    name = service.spec.annotations.name
+    why = f": {progress.reason.rstrip('.')}" if progress.reason else ""
+    show, force = f"'swarm-cli service ps {name}'", f"'swarm-cli service update --force {name}'"
+    match progress.verdict:
+        case ServiceProgress.VERDICT_ROLLED_BACK:
+            raise UpdateStoppedError(
+                f"The update of {name} failed and was rolled back{why}; {show} shows the failed tasks."
+            )
+        case ServiceProgress.VERDICT_UPDATE_PAUSED:
+            raise UpdateStoppedError(
+                f"Service {name}{why}; see {show}, then update it again, 'swarm-cli service resume {name}' or "
+                f"'swarm-cli service rollback {name}'."
+            )
+        case ServiceProgress.VERDICT_FAILED if is_job(service.spec):
+            raise TasksFailedError(
+                f"The job {name} failed: {progress.completed} of {progress.wanted} tasks completed{why}; "
+                f"{show} shows the others, {force} runs the job again."
+            )
+        case ServiceProgress.VERDICT_FAILED:
+            raise TasksFailedError(
+                f"{progress.failed} of {progress.wanted} tasks of {name} failed, and are not started again{why}; "
+                f"{show} shows them, {force} tries again."
+            )
+
+
+def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
+    service, progress = answer.services.get(service_id), answer.progress[service_id]
+    if service is None or service.pending_delete:
+        raise NotFoundError(f"The service {service_id} was removed before it converged.")
+    raise_failure(service, progress)
+    is_scheduled = service.spec.HasField("schedule")
+    wanted = 0 if is_scheduled else progress.wanted
+    is_update = service.update_status.state in (UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED)
+    return Convergence(
+        service_id=service.id,
+        name=service.spec.annotations.name,
+        is_job=is_job(service.spec),
+        wanted=wanted,
+        running=min(progress.completed, wanted) if is_job(service.spec) else progress.up_to_date,
+        waiting_for=progress.waiting_for if progress.settling and not is_update else progress.reason,
+        done=progress.verdict in (progress.VERDICT_CONVERGED, progress.VERDICT_STOPPED),
+        is_update=is_update,
+        is_scheduled=is_scheduled,
+        finished=progress.finished,
+        paused=progress.paused,
+        verdict=progress.verdict,
+    )
