@@ -233,7 +233,7 @@ class Stage:
 
     def status(self, name: str) -> list[str]:
         service = self.cluster.service(name)
-        now = progress(self.cluster.snapshot, service.id)
+        now = progress(self.cluster.snapshot, service.id, self.cluster.now_ns)
         lines = [f"  {now.running} of {now.wanted} running"]
         if is_job(service.spec):
             lines = [f"  {now.completed} of {now.wanted} completed, {now.running} running, {now.failed} failed"]

@@ -53,7 +53,7 @@ def test_one_refusal_changes_nothing(cluster: ServedCluster, swarm: Run, is_fina
     before = cluster.snapshot.index
     for command, code, why in (
         ("scale db=2 agent=2", 2, "shop_agent is not replicated"),
-        ("restart db wep", 1, "did you mean 'web'"),
+        ("restart db webb", 1, "did you mean 'web'"),
         ("service stop shop_db nothing", 1, "no service 'nothing'"),
     ):
         done = swarm(*command.split())

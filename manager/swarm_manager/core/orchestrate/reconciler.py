@@ -86,7 +86,7 @@ class ServiceReconciler:
         return outdated_test(self.txn, self.stable or self.service)
 
     def differs_from_newest(self, slot: Slot) -> Test:
-        """Whether a task of the slot is of an earlier run, or on another side of the canary than the slot's newest one."""
+        """Whether a task of the slot is of an earlier run, or on another side of the canary than the newest one."""
         if self.stable is None:
             return or_superseded(self.service, self.is_outdated)
         newest = slot.newest()

@@ -5,6 +5,8 @@ version of both, the dependency comes first.  While other tasks of the service r
 do not wait: a dependency that is down for a moment must not keep them from starting.
 """
 
+from collections.abc import Iterable
+
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
@@ -23,6 +25,7 @@ from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
 
 _STARTED = frozenset({TASK_STATE_STARTING, TASK_STATE_RUNNING, TASK_STATE_COMPLETE})
 _WORDS = {
@@ -39,31 +42,41 @@ def waits_for(view: View, service: Service) -> str:
     tasks = view.tasks_of_service(service.id).values()
     if any(is_live(task) and is_assigned(task) and task.desired_state == TASK_STATE_RUNNING for task in tasks):
         return ""
-    return missing_dependency(view, service)
-
-
-def missing_dependency(view: View, service: Service) -> str:
-    """The first dependency that is not ready with its current version, as a sentence; empty: all are."""
-    return next((reason for d in service.spec.depends_on if (reason := _missing(view, d))), "")
+    has_run = any(task.status.HasField("running_since") for task in tasks)
+    if _is_rolling_back(service) and has_run:  # its old task is gone: do not wait for what will not run again
+        awaited = (d for d in service.spec.depends_on if not _is_one_shot(d) or _runs_again_for(view, d, service))
+        return _first_missing(view, awaited)
+    return _first_missing(view, service.spec.depends_on)
 
 
 def update_waits_for(view: View, service: Service) -> str:
     """What an update or a rollback waits for before it replaces tasks, as a sentence; empty if it may go on.
 
-    A rollback is a repair, so it waits only for the one-shots that go back with it.
+    A rollback is a repair, so it waits only for the one-shots that run again with it.
     """
-    if service.update_status.state != UpdateStatus.STATE_ROLLBACK_STARTED:
-        return missing_dependency(view, service)
-    one_shots = (needed for needed in service.spec.depends_on if _runs_again_for(view, needed, service))
-    return next((reason for needed in one_shots if (reason := _missing(view, needed))), "")
+    if _is_rolling_back(service):
+        return _first_missing(view, (d for d in service.spec.depends_on if _runs_again_for(view, d, service)))
+    return _first_missing(view, service.spec.depends_on)
+
+
+def _is_rolling_back(service: Service) -> bool:
+    return service.update_status.state == UpdateStatus.STATE_ROLLBACK_STARTED
+
+
+def _is_one_shot(dependency: ServiceDependency) -> bool:
+    return dependency.condition == ServiceDependency.CONDITION_COMPLETED
 
 
 def _runs_again_for(view: View, dependency: ServiceDependency, rolled_back: Service) -> bool:
     service = view.referred_to(SERVICE, dependency.service)
-    if service is None or dependency.condition != ServiceDependency.CONDITION_COMPLETED:
+    if service is None or not _is_one_shot(dependency):
         return False
-    is_same_commit = service.spec_version == rolled_back.spec_version
-    return is_same_commit or service.update_status.state == UpdateStatus.STATE_ROLLBACK_STARTED
+    return _is_rolling_back(service) or ns(service.meta.updated_at) >= ns(rolled_back.update_status.started_at)
+
+
+def _first_missing(view: View, dependencies: Iterable[ServiceDependency]) -> str:
+    """The first dependency that is not ready with its current version, as a sentence; empty: all are."""
+    return next((reason for dependency in dependencies if (reason := _missing(view, dependency))), "")
 
 
 def _missing(view: View, dependency: ServiceDependency) -> str:
