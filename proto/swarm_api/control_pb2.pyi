@@ -844,12 +844,68 @@ Global___ListServicesResponse: _TypeAlias = ListServicesResponse  # noqa: Y015
 class ServiceProgress(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    class _Verdict:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _VerdictEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[ServiceProgress._Verdict.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        VERDICT_UNSPECIFIED: ServiceProgress._Verdict.ValueType  # 0
+        """the manager is older than 0.3"""
+        VERDICT_WAITING: ServiceProgress._Verdict.ValueType  # 1
+        """tasks are starting, stopping or cannot run yet"""
+        VERDICT_CONVERGED: ServiceProgress._Verdict.ValueType  # 2
+        """all tasks run with the present spec or have finished; also a canary that waits, and a schedule"""
+        VERDICT_FAILED: ServiceProgress._Verdict.ValueType  # 3
+        """tasks failed and are not tried again"""
+        VERDICT_STOPPED: ServiceProgress._Verdict.ValueType  # 4
+        """it was stopped or scaled to 0 and has no container left, or its schedule is suspended"""
+        VERDICT_PAUSED: ServiceProgress._Verdict.ValueType  # 5
+        """it would have converged, but tasks are paused"""
+        VERDICT_UPDATE_PAUSED: ServiceProgress._Verdict.ValueType  # 6
+        """failures or a user have paused its update or rollback"""
+        VERDICT_ROLLED_BACK: ServiceProgress._Verdict.ValueType  # 7
+        """only from WaitServices: it was rolled back after `since_version`"""
+        VERDICT_REMOVED: ServiceProgress._Verdict.ValueType  # 8
+        """it was removed and has no container left, or it never existed"""
+
+    class Verdict(_Verdict, metaclass=_VerdictEnumTypeWrapper):
+        """The manager's judgement of a service. Only WAITING is expected to change without anyone's help."""
+
+    VERDICT_UNSPECIFIED: ServiceProgress.Verdict.ValueType  # 0
+    """the manager is older than 0.3"""
+    VERDICT_WAITING: ServiceProgress.Verdict.ValueType  # 1
+    """tasks are starting, stopping or cannot run yet"""
+    VERDICT_CONVERGED: ServiceProgress.Verdict.ValueType  # 2
+    """all tasks run with the present spec or have finished; also a canary that waits, and a schedule"""
+    VERDICT_FAILED: ServiceProgress.Verdict.ValueType  # 3
+    """tasks failed and are not tried again"""
+    VERDICT_STOPPED: ServiceProgress.Verdict.ValueType  # 4
+    """it was stopped or scaled to 0 and has no container left, or its schedule is suspended"""
+    VERDICT_PAUSED: ServiceProgress.Verdict.ValueType  # 5
+    """it would have converged, but tasks are paused"""
+    VERDICT_UPDATE_PAUSED: ServiceProgress.Verdict.ValueType  # 6
+    """failures or a user have paused its update or rollback"""
+    VERDICT_ROLLED_BACK: ServiceProgress.Verdict.ValueType  # 7
+    """only from WaitServices: it was rolled back after `since_version`"""
+    VERDICT_REMOVED: ServiceProgress.Verdict.ValueType  # 8
+    """it was removed and has no container left, or it never existed"""
+
     WANTED_FIELD_NUMBER: _builtins.int
     RUNNING_FIELD_NUMBER: _builtins.int
     COMPLETED_FIELD_NUMBER: _builtins.int
     WAITING_FOR_FIELD_NUMBER: _builtins.int
     FAILED_FIELD_NUMBER: _builtins.int
     MISPLACED_FIELD_NUMBER: _builtins.int
+    VERDICT_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    UP_TO_DATE_FIELD_NUMBER: _builtins.int
+    FINISHED_FIELD_NUMBER: _builtins.int
+    PAUSED_FIELD_NUMBER: _builtins.int
+    SETTLING_FIELD_NUMBER: _builtins.int
+    STOPPING_FIELD_NUMBER: _builtins.int
+    TIME_TO_STOP_FIELD_NUMBER: _builtins.int
+    DOWN_NODES_FIELD_NUMBER: _builtins.int
     wanted: _builtins.int
     running: _builtins.int
     completed: _builtins.int
@@ -859,6 +915,28 @@ class ServiceProgress(_message.Message):
     """tasks that failed and are not tried again"""
     misplaced: _builtins.int
     """tasks that have to move, because their nodes do not meet the service's constraints or platforms"""
+    verdict: Global___ServiceProgress.Verdict.ValueType
+    """what all the numbers amount to"""
+    reason: _builtins.str
+    """why it waits or has failed, for people"""
+    up_to_date: _builtins.int
+    """running tasks that have the present spec, or that a canary leaves alone"""
+    finished: _builtins.int
+    """tasks with the present spec that exited with 0 and are not started again"""
+    paused: _builtins.int
+    """tasks whose processes are frozen; they do not count as running"""
+    settling: _builtins.int
+    """up-to-date tasks that have not yet run for long enough to be trusted"""
+    stopping: _builtins.int
+    """of a stopped or removed service: tasks that have not ended, on nodes that are up"""
+    @_builtins.property
+    def time_to_stop(self) -> _duration_pb2.Duration:
+        """the longest time that one of those may take, once it is their turn"""
+
+    @_builtins.property
+    def down_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of a stopped or removed service: nodes that are down and may still run its containers"""
+
     def __init__(
         self,
         *,
@@ -868,14 +946,304 @@ class ServiceProgress(_message.Message):
         waiting_for: _builtins.str = ...,
         failed: _builtins.int = ...,
         misplaced: _builtins.int = ...,
+        verdict: Global___ServiceProgress.Verdict.ValueType = ...,
+        reason: _builtins.str = ...,
+        up_to_date: _builtins.int = ...,
+        finished: _builtins.int = ...,
+        paused: _builtins.int = ...,
+        settling: _builtins.int = ...,
+        stopping: _builtins.int = ...,
+        time_to_stop: _duration_pb2.Duration | None = ...,
+        down_nodes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["time_to_stop", b"time_to_stop"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "failed", b"failed", "misplaced", b"misplaced", "running", b"running", "waiting_for", b"waiting_for", "wanted", b"wanted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "misplaced", b"misplaced", "paused", b"paused", "reason", b"reason", "running", b"running", "settling", b"settling", "stopping", b"stopping", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "waiting_for", b"waiting_for", "wanted", b"wanted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ServiceProgress: _TypeAlias = ServiceProgress  # noqa: Y015
+
+@_typing.final
+class WaitServicesRequest(_message.Message):
+    """Which services to wait for, and for how long."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICES_FIELD_NUMBER: _builtins.int
+    MAX_WAIT_FIELD_NUMBER: _builtins.int
+    STABLE_FOR_FIELD_NUMBER: _builtins.int
+    SEEN_DIGEST_FIELD_NUMBER: _builtins.int
+    SINCE_VERSION_FIELD_NUMBER: _builtins.int
+    seen_digest: _builtins.str
+    """to follow the progress: answer when, and only when, the `digest` is no longer this one"""
+    since_version: _builtins.int
+    """a rollback after this version of the state is a failure; 0: after the call began"""
+    @_builtins.property
+    def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """whole ids or names; one that is being removed has only its id"""
+
+    @_builtins.property
+    def max_wait(self) -> _duration_pb2.Duration:
+        """at most, and by default, 25 s"""
+
+    @_builtins.property
+    def stable_for(self) -> _duration_pb2.Duration:
+        """How long each task must have run; unset: 0.5 s. One that replaces a crashed task needs at least 5 s."""
+
+    def __init__(
+        self,
+        *,
+        services: _abc.Iterable[_builtins.str] | None = ...,
+        max_wait: _duration_pb2.Duration | None = ...,
+        stable_for: _duration_pb2.Duration | None = ...,
+        seen_digest: _builtins.str = ...,
+        since_version: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["max_wait", b"max_wait", "stable_for", b"stable_for"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["max_wait", b"max_wait", "seen_digest", b"seen_digest", "services", b"services", "since_version", b"since_version", "stable_for", b"stable_for"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WaitServicesRequest: _TypeAlias = WaitServicesRequest  # noqa: Y015
+
+@_typing.final
+class WaitServicesResponse(_message.Message):
+    """The services when the wait ended. Both maps have the keys that the request used."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ProgressEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___ServiceProgress: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___ServiceProgress | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class ServicesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> _objects_pb2.Service: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _objects_pb2.Service | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    PROGRESS_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """of the state that was read"""
+    digest: _builtins.str
+    """for `seen_digest`"""
+    @_builtins.property
+    def progress(self) -> _containers.MessageMap[_builtins.str, Global___ServiceProgress]:
+        """of every service that was asked for"""
+
+    @_builtins.property
+    def services(self) -> _containers.MessageMap[_builtins.str, _objects_pb2.Service]:
+        """those that exist, without their history"""
+
+    def __init__(
+        self,
+        *,
+        progress: _abc.Mapping[_builtins.str, Global___ServiceProgress] | None = ...,
+        services: _abc.Mapping[_builtins.str, _objects_pb2.Service] | None = ...,
+        version: _builtins.int = ...,
+        digest: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "progress", b"progress", "services", b"services", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WaitServicesResponse: _TypeAlias = WaitServicesResponse  # noqa: Y015
+
+@_typing.final
+class ChangeServicesRequest(_message.Message):
+    """One action for several services."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Action:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _ActionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[ChangeServicesRequest._Action.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        ACTION_UNSPECIFIED: ChangeServicesRequest._Action.ValueType  # 0
+        """refused"""
+        ACTION_SCALE: ChangeServicesRequest._Action.ValueType  # 1
+        """set the number of replicas"""
+        ACTION_STOP: ChangeServicesRequest._Action.ValueType  # 2
+        """end all tasks, those of dependents first; suspend a schedule"""
+        ACTION_START: ChangeServicesRequest._Action.ValueType  # 3
+        """undo a stop; with `stack`, also that of the services' dependencies"""
+        ACTION_RESTART: ChangeServicesRequest._Action.ValueType  # 4
+        """replace all tasks as an update would, or run a job again; with `stack`, start what is stopped"""
+
+    class Action(_Action, metaclass=_ActionEnumTypeWrapper):
+        """What to do."""
+
+    ACTION_UNSPECIFIED: ChangeServicesRequest.Action.ValueType  # 0
+    """refused"""
+    ACTION_SCALE: ChangeServicesRequest.Action.ValueType  # 1
+    """set the number of replicas"""
+    ACTION_STOP: ChangeServicesRequest.Action.ValueType  # 2
+    """end all tasks, those of dependents first; suspend a schedule"""
+    ACTION_START: ChangeServicesRequest.Action.ValueType  # 3
+    """undo a stop; with `stack`, also that of the services' dependencies"""
+    ACTION_RESTART: ChangeServicesRequest.Action.ValueType  # 4
+    """replace all tasks as an update would, or run a job again; with `stack`, start what is stopped"""
+
+    @_typing.final
+    class Target(_message.Message):
+        """A service to change."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SERVICE_FIELD_NUMBER: _builtins.int
+        REPLICAS_FIELD_NUMBER: _builtins.int
+        service: _builtins.str
+        """its id or name; with `stack`, its name in the compose file"""
+        replicas: _builtins.int
+        """required for ACTION_SCALE, and refused otherwise"""
+        def __init__(
+            self,
+            *,
+            service: _builtins.str = ...,
+            replicas: _builtins.int | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "replicas", b"replicas"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "replicas", b"replicas", "service", b"service"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__replicas: _TypeAlias = _typing.Literal["replicas"]  # noqa: Y015
+        _WhichOneofArgType__replicas: _TypeAlias = _typing.Literal["_replicas", b"_replicas"]  # noqa: Y015
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__replicas) -> _WhichOneofReturnType__replicas | None: ...
+
+    ACTION_FIELD_NUMBER: _builtins.int
+    TARGETS_FIELD_NUMBER: _builtins.int
+    STACK_FIELD_NUMBER: _builtins.int
+    STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    action: Global___ChangeServicesRequest.Action.ValueType
+    """required"""
+    stack: _builtins.str
+    """the name of a stack, to follow the rules of docker compose"""
+    request_id: _builtins.str
+    """a request that is repeated with the same id is done once"""
+    @_builtins.property
+    def targets(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangeServicesRequest.Target]:
+        """with `stack`, none means all its services; a stop or a start then skips jobs"""
+
+    @_builtins.property
+    def stop_grace_period(self) -> _duration_pb2.Duration:
+        """of a stop or a restart: replaces that of the present containers"""
+
+    def __init__(
+        self,
+        *,
+        action: Global___ChangeServicesRequest.Action.ValueType = ...,
+        targets: _abc.Iterable[Global___ChangeServicesRequest.Target] | None = ...,
+        stack: _builtins.str = ...,
+        stop_grace_period: _duration_pb2.Duration | None = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "request_id", b"request_id", "stack", b"stack", "stop_grace_period", b"stop_grace_period", "targets", b"targets"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangeServicesRequest: _TypeAlias = ChangeServicesRequest  # noqa: Y015
+
+@_typing.final
+class ChangeServicesResponse(_message.Message):
+    """The services that the action applied to."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Changed(_message.Message):
+        """One of them."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ID_FIELD_NUMBER: _builtins.int
+        NAME_FIELD_NUMBER: _builtins.int
+        REPLICAS_FIELD_NUMBER: _builtins.int
+        id: _builtins.str
+        """for WaitServices"""
+        name: _builtins.str
+        """its full name"""
+        replicas: _builtins.int
+        """after ACTION_SCALE"""
+        def __init__(
+            self,
+            *,
+            id: _builtins.str = ...,
+            name: _builtins.str = ...,
+            replicas: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "replicas", b"replicas"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    SERVICES_FIELD_NUMBER: _builtins.int
+    SKIPPED_JOBS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangeServicesResponse.Changed]:
+        """including those that already were as requested"""
+
+    @_builtins.property
+    def skipped_jobs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the names of the stack's jobs that were left to run to their end"""
+
+    def __init__(
+        self,
+        *,
+        services: _abc.Iterable[Global___ChangeServicesResponse.Changed] | None = ...,
+        skipped_jobs: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["services", b"services", "skipped_jobs", b"skipped_jobs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangeServicesResponse: _TypeAlias = ChangeServicesResponse  # noqa: Y015
 
 @_typing.final
 class GetServiceResponse(_message.Message):

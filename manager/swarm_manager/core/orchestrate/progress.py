@@ -133,7 +133,8 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
 def _verdict(service: Service, found: ServiceProgress, tasks: int) -> _Verdict:
     """Judge a service that is neither a job nor ending, of which `tasks` tasks should run now."""
     update = service.update_status
-    if update.state in _PAUSED:
+    is_failed_restart = service.HasField("restart_asked_at") and _has_failed(found)  # there is nothing to roll back
+    if update.state in _PAUSED and not is_failed_restart:
         return found.VERDICT_UPDATE_PAUSED, update.message
     if update.state in _UNDER_WAY:  # the update decides what follows from a failure
         return found.VERDICT_WAITING, found.waiting_for or update.message

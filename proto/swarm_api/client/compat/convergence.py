@@ -187,9 +187,11 @@ class ConvergenceWaiter:
         first = self._first_spec.setdefault(service.id, service.spec_version.index)
         status = service.update_status
         if status.state in _ROLLED_BACK and service.spec_version.index != first:
-            raise_failure(service, ServiceProgress(verdict="VERDICT_ROLLED_BACK", reason=status.message))
+            raise_failure(service, ServiceProgress(verdict=ServiceProgress.VERDICT_ROLLED_BACK, reason=status.message))
         if status.state in (UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED):
-            raise_failure(service, ServiceProgress(verdict="VERDICT_UPDATE_PAUSED", reason=status.message))
+            raise_failure(
+                service, ServiceProgress(verdict=ServiceProgress.VERDICT_UPDATE_PAUSED, reason=status.message)
+            )
 
 
 def _check_not_failed(service: Service, progress: ServiceProgress | None) -> None:
