@@ -22,6 +22,10 @@ from testbed.process import wait_until
 
 ROOT = Path("/sys/fs/cgroup")
 PARENT = "raftswarm-testbed"
+# On v1, the containers of all testbeds are one group, which competes for processors with each daemon of each host. It
+# weighs as much as so many daemons. At the default of 1, a busy machine starves them until their health checks fail.
+_CPU_WEIGHT = 16
+_DEFAULT_SHARES = 1024
 _CPU_PERIOD_US = 100_000  # the kernel's default
 
 
@@ -66,6 +70,9 @@ class HostCgroup:
 
     def create(self) -> None:
         self.procs_file.parent.mkdir(parents=True, exist_ok=True)
+        if not is_v2():
+            (ROOT / "cpu" / self.path).mkdir(parents=True, exist_ok=True)
+            (ROOT / "cpu" / PARENT / "cpu.shares").write_text(str(_CPU_WEIGHT * _DEFAULT_SHARES))
 
     @property
     def delegated(self) -> Path:

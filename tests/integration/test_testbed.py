@@ -59,6 +59,13 @@ def test_a_host_is_a_machine_of_its_own(hosts: list[Host]) -> None:
     assert n1.run(["docker", "info", "--format", "{{.Name}}"]).stdout.strip() == "n1"
 
 
+@pytest.mark.skipif(cgroup.is_v2(), reason="on cgroup v2, a host's daemons are in one group with its containers")
+def test_containers_weigh_as_much_as_the_daemons_that_they_compete_with(hosts: list[Host]) -> None:
+    daemons = 4 * len(hosts)  # dockerd, containerd, worker and manager
+    tree = cgroup.ROOT / "cpu"
+    assert int((tree / cgroup.PARENT / "cpu.shares").read_text()) >= daemons * 1024
+
+
 def test_up_again_changes_nothing(testbed: Testbed, hosts: list[Host]) -> None:
     before = [(host.init(), host.engine.pid()) for host in hosts]
     testbed.up(3)
