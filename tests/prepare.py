@@ -1,0 +1,28 @@
+"""Fills the caches that tests would otherwise fill next to running clusters, and within their own time limits."""
+
+import sys
+from collections.abc import Callable
+from functools import partial
+
+from testbed import artifacts, engine_versions, roots
+from testbed.errors import TestbedError
+from tests.engines import OTHERS
+
+STEPS: dict[str, Callable[[], object]] = {
+    **{f"Docker {version}": partial(engine_versions.fetch, version, any_package=True) for version in OTHERS},
+    "a root of Debian": partial(roots.layers, "bookworm", roots.ENGINE_AND_DEPENDENCIES),
+    "the Debian package": artifacts.deb,
+}
+
+
+def main() -> None:
+    for name, make in STEPS.items():
+        sys.stderr.write(f"{name}\n")
+        try:
+            make()
+        except TestbedError as error:  # the tests that need it report that; the others can run
+            sys.stderr.write(f"{name} is missing: {error}\n")
+
+
+if __name__ == "__main__":
+    main()
