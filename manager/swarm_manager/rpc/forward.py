@@ -46,7 +46,8 @@ from swarm_manager.rpc.status import StatusError
 NO_LEADER_AFTER_S = 2.5  # a client that gives up after 4 s must learn why
 _POLL_INTERVAL_S = 0.03  # of the leader's address, during an election and while the leader's answer is awaited
 _FORWARD_TIMEOUT_S = 30.0  # for a caller without a deadline
-_DEADLINE_MARGIN_S = 0.2  # answer this long before the caller's deadline, so that it learns why
+_DEADLINE_MARGIN_S = 0.2  # answer at least this long before the caller's deadline, so that it learns why
+_DEADLINE_MARGIN_SHARE = 0.25  # of the caller's time: on a busy machine the answer takes longer
 _LEAVE = "/swarm.v1.RaftMembership/Leave"  # cuts this manager off from its leader before the answer comes
 
 Handler = Callable[[Any], Awaitable[Message]]
@@ -79,7 +80,8 @@ class Forwarder:
         clock = asyncio.get_running_loop().time
         give_up_at = clock() + self._no_leader_after_s
         if deadline is not None:
-            give_up_at = min(give_up_at, deadline - _DEADLINE_MARGIN_S)
+            margin_s = max(_DEADLINE_MARGIN_S, (deadline - clock()) * _DEADLINE_MARGIN_SHARE)
+            give_up_at = min(give_up_at, deadline - margin_s)
         in_doubt = False
         while True:
             try:

@@ -11,7 +11,8 @@ Theory of operation
     outcome.
 
     After a failed round, each address is examined without gRPC (`probe`).  Problems that a retry cannot solve, such as
-    a server of another cluster or a rejected certificate, end the call immediately.
+    a server of another cluster or a rejected certificate, end the call immediately.  A probe that times out proves
+    little on a busy machine, so it never outweighs what a manager has said.
 """
 
 import contextlib
@@ -25,6 +26,7 @@ from google.protobuf.message import Message
 from swarm_api.client.access import Endpoint
 from swarm_api.client.error_detail import detail_in
 from swarm_api.client.errors import (
+    NOTHING_DONE,
     REQUEST_ERRORS,
     CertificateRefusedError,
     ClientError,
@@ -44,7 +46,7 @@ from swarm_api.client.manager_channel import (
     may_be_done,
     tls_credentials,
 )
-from swarm_api.client.probe import ProbeOutcome, ProbeResult, first_reachable, probe
+from swarm_api.client.probe import STALLED, ProbeOutcome, ProbeResult, first_reachable, probe
 from swarm_api.control_pb2 import GetAccessRequest, GetClusterRequest
 from swarm_api.control_pb2_grpc import ControlStub
 from swarm_api.features import feature_refusal, new_feature
@@ -289,6 +291,12 @@ def _trusted_ca(call: grpc.Call) -> str:
     return ""
 
 
+def _is_from_manager(error: grpc.RpcError) -> bool:
+    """Whether a manager sent the error; those that gRPC makes have none of our metadata."""
+    trailing: Any = error.trailing_metadata() or ()
+    return any(key in (NOTHING_DONE[0], TRUSTED_CA) for key, _ in trailing)
+
+
 class _Attempts:
     """The failed attempts of a call, and the time left for more."""
 
@@ -301,6 +309,7 @@ class _Attempts:
         self.deadline = self._started + budget_s
         self._backoff_s = _BACKOFF_S[0]
         self._errors: dict[int, str] = {}
+        self._answers: dict[int, str] = {}  # the last error that each manager itself sent
         self._unexplained: set[int] = set()  # endpoints to probe, because their error is new
         self._probes: dict[int, ProbeResult] = {}
         self.excluded: set[int] = set()  # endpoints on which another attempt cannot succeed
@@ -315,6 +324,8 @@ class _Attempts:
         """Record an endpoint's error; raise the final error when the time is up."""
         self._in_doubt = self._in_doubt or (self._is_write and may_be_done(error))
         said = error.details() or error.code().name
+        if _is_from_manager(error):
+            self._answers[index] = said
         if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED or index not in self._errors:
             if self._errors.get(index) != said:
                 self._unexplained.add(index)
@@ -374,6 +385,9 @@ class _Attempts:
                 "This node's own manager does not answer, and the others take this request from people only: run it on "
                 "another manager, or with a context ('swarm-cli context')."
             )
+        for index, said in self._answers.items():
+            if self._probes[index].outcome in (ProbeOutcome.ANSWERS, ProbeOutcome.SILENT):
+                return NoManagerError(self._no_quorum_sentence(index, said))
         outcomes = [found.outcome for found in self._probes.values()]
         if outcomes and all(outcome is ProbeOutcome.CERTIFICATE_REFUSED for outcome in outcomes):
             address = self._endpoints[next(iter(self._probes))].address
@@ -386,8 +400,14 @@ class _Attempts:
             return NoManagerError(f"No manager can be used: {self._list()}; check this machine's clock.")
         if outcomes and all(outcome.is_final for outcome in outcomes):
             return NotAManagerError(f"No manager of this cluster: {self._list()}; {self._remedy(outcomes)}.")
-        if ProbeOutcome.ANSWERS in outcomes:
-            return NoManagerError(self._no_quorum_sentence())
+        for index, found in self._probes.items():
+            if found.outcome is ProbeOutcome.ANSWERS:
+                return NoManagerError(self._no_quorum_sentence(index, self._errors[index]))
+        if STALLED in self._probes.values():
+            return NoManagerError(
+                f"No manager answers in time: {self._list()}; check that its machine is not overloaded, and that a "
+                "quorum of the managers is running."
+            )
         remedy = "check that swarm-worker runs there, or name another manager with --manager"
         if ProbeOutcome.OTHER_CLUSTER in outcomes:  # one is down, and the CA was replaced
             remedy = self._remedy(outcomes)
@@ -411,11 +431,10 @@ class _Attempts:
             lines.append(f"{where} {found.outcome.value}{detail}")
         return ", ".join(lines)
 
-    def _no_quorum_sentence(self) -> str:
-        index = next(i for i, found in self._probes.items() if found.outcome is ProbeOutcome.ANSWERS)
-        said = self._errors[index].rstrip(".")
+    def _no_quorum_sentence(self, index: int, said: str) -> str:
+        said = said.rstrip(".")
         if said == "Deadline Exceeded":
-            said = "it does not answer in time"
+            said = "it does not answer in time (it is overloaded, or waits for a quorum)"
         return (
             f"The managers cannot serve the request within {self._budget_s:.0f} s: {self._endpoints[index].address} "
             f"says: {said}; check with 'swarm-cli info' that a majority of the managers is running."

@@ -51,6 +51,10 @@ class ProbeResult:
     detail: str = ""
 
 
+#: The kernel accepts the connection, and the program behind it is slow or frozen.
+STALLED = ProbeResult(ProbeOutcome.SILENT, "connected, but nothing was answered")
+
+
 def first_reachable(addresses: Sequence[str], deadline: float) -> int | None:
     """The index of the first `host:port` that accepts a TCP connection before `deadline` (monotonic seconds).
 
@@ -141,6 +145,8 @@ def _handshake(connection: "socket.socket", credentials: Credentials) -> ProbeRe
         if error.verify_code == _CERT_NOT_YET_VALID:
             return ProbeResult(ProbeOutcome.NOT_YET_VALID)
         return ProbeResult(ProbeOutcome.OTHER_CLUSTER, error.verify_message)
+    except TimeoutError:
+        return STALLED
     except (ssl.SSLError, ConnectionResetError) as error:
         return ProbeResult(ProbeOutcome.NO_TLS, str(error))
     with tls:
@@ -155,7 +161,7 @@ def _first_bytes(tls: "ssl.SSLSocket") -> ProbeResult:
         if tls.recv(1):
             return ProbeResult(ProbeOutcome.ANSWERS)
     except TimeoutError:
-        return ProbeResult(ProbeOutcome.SILENT, "connected, but nothing was answered")
+        return STALLED
     except OSError as error:
         return ProbeResult(ProbeOutcome.CERTIFICATE_REFUSED, str(error))
     return ProbeResult(ProbeOutcome.CERTIFICATE_REFUSED, "the connection was closed")

@@ -85,7 +85,7 @@ def test_a_write_whose_answer_was_lost_is_answered_again_and_not_done_again(star
 def test_no_quorum_ends_within_the_budget_and_says_what_the_manager_said(start: Start, endpoints: Endpoints) -> None:
     manager = start()
     manager.cluster.fails_next = [StatusError(grpc.StatusCode.UNAVAILABLE, "2 of 3 managers are missing.")] * 1000
-    connection = ManagerConnection(endpoints(manager.address), budget_s=0.6)
+    connection = ManagerConnection(endpoints(manager.address), budget_s=2)
     began = time.monotonic()
     with pytest.raises(errors.NoManagerError, match="says: 2 of 3 managers are missing; check with 'swarm-cli info'"):
         list_nodes(connection)
@@ -107,13 +107,13 @@ def test_what_only_root_may_do_waits_for_this_nodes_own_manager(
     connection.close()
     cluster.fails_next = [StatusError(grpc.StatusCode.UNAVAILABLE, "a quorum is 2")] * 1000
     other.cluster.fails_next = [denied]
-    connection = ManagerConnection((socket_of_node, *endpoints(other.address)), budget_s=0.3)
+    connection = ManagerConnection((socket_of_node, *endpoints(other.address)), budget_s=2)
     with pytest.raises(errors.NoManagerError, match="says: a quorum is 2"):
         list_nodes(connection)
     connection.close()
     other.cluster.fails_next = [denied]
     absent = Endpoint(f"{socket_of_node.address}.absent")
-    connection = ManagerConnection((absent, *endpoints(other.address)), budget_s=0.3)
+    connection = ManagerConnection((absent, *endpoints(other.address)), budget_s=2)
     with pytest.raises(errors.NoManagerError, match="own manager does not answer"):
         list_nodes(connection)
     connection.close()
@@ -150,7 +150,7 @@ def test_a_clock_that_is_behind_is_not_taken_for_another_cluster(start: Start) -
 
 def test_when_the_ca_was_replaced_and_a_manager_is_down_both_are_said(start: Start, endpoints: Endpoints) -> None:
     manager = start(of=Authority("cluster2"))
-    connection = ManagerConnection(endpoints(manager.address, f"127.0.0.1:{free_port()}"), budget_s=0.3)
+    connection = ManagerConnection(endpoints(manager.address, f"127.0.0.1:{free_port()}"), budget_s=2)
     with pytest.raises(errors.NoManagerError, match=r"refuses the connection.*CA was replaced.*token create"):
         list_nodes(connection)
 
@@ -216,7 +216,7 @@ def test_a_write_that_may_have_been_done_is_not_said_to_be_refused(
 ) -> None:
     manager = start()
     manager.cluster.fails_next = [*answers, *[answers[-1]] * 1000]
-    connection = ManagerConnection(endpoints(manager.address), budget_s=1.0)
+    connection = ManagerConnection(endpoints(manager.address), budget_s=2)
     with pytest.raises(errors.ClientError, match=text) as ended:
         connection.call(lambda stub: stub.CreateNetwork, CreateNetworkRequest(request_id=new_id()))
     assert type(ended.value) is kind

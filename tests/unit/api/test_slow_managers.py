@@ -1,0 +1,54 @@
+"""What the client concludes when a busy manager is too slow for its probe."""
+
+import contextlib
+import select
+import socket
+import threading
+from collections.abc import Callable, Iterator
+
+import grpc
+import pytest
+from swarm_api.addresses import split_address
+from swarm_api.client.access import Endpoint
+from swarm_api.client.channel import ManagerConnection
+from swarm_api.client.errors import NOTHING_DONE, NoManagerError
+from swarm_api.control_pb2 import ListRequest
+from swarm_manager.rpc.status import StatusError
+
+from tests.unit.api.conftest import Start
+
+pytestmark = pytest.mark.long
+
+Endpoints = Callable[..., tuple[Endpoint, ...]]
+
+
+@contextlib.contextmanager
+def first_connection_only(address: str) -> Iterator[str]:
+    """Yield an address whose first connection leads to `address`; later ones get no answer."""
+
+    def relay() -> None:
+        with (
+            contextlib.suppress(OSError),
+            listener.accept()[0] as near,
+            socket.create_connection(split_address(address)) as far,
+        ):
+            while data := (ready := select.select([near, far], [], [])[0][0]).recv(65536):
+                (far if ready is near else near).sendall(data)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=relay, daemon=True).start()
+        yield f"127.0.0.1:{listener.getsockname()[1]}"
+
+
+def test_what_a_manager_said_counts_more_than_a_probe_that_timed_out(start: Start, endpoints: Endpoints) -> None:
+    manager = start()
+    manager.cluster.fails_next = [StatusError(grpc.StatusCode.UNAVAILABLE, "A quorum is 2.", (NOTHING_DONE,))]
+    with first_connection_only(manager.address) as address, pytest.raises(NoManagerError, match="says: A quorum is 2"):
+        ManagerConnection(endpoints(address)).call(lambda stub: stub.ListNodes, ListRequest())
+
+
+def test_a_manager_that_accepts_connections_is_not_called_unreachable(endpoints: Endpoints) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as slow:
+        connection = ManagerConnection(endpoints(f"127.0.0.1:{slow.getsockname()[1]}"), budget_s=0.3)
+        with pytest.raises(NoManagerError, match=r"^No manager answers in time: .*overloaded.*quorum"):
+            connection.call(lambda stub: stub.ListNodes, ListRequest())
