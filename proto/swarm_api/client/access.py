@@ -49,6 +49,8 @@ class Endpoint:
 
     address: str
     credentials: Credentials | None = field(default=None, repr=False)
+    #: With a node's credentials: `unix:/path` of that node's manager, for the calls that need a user (root_channel.py).
+    own_manager: str = ""
 
     @property
     def is_local(self) -> bool:
@@ -219,7 +221,8 @@ def _node_access(paths: NodePaths, addresses: tuple[str, ...], *, may_be_worker:
             "with a context that 'swarm-cli context create' made there."
         )
     credentials = _read_credentials(paths.node_dir, "node", "This node")
-    return Access((*endpoints, *(Endpoint(address, credentials) for address in known)))
+    own_manager = f"unix:{paths.manager_socket}" if addresses else ""
+    return Access((*endpoints, *(Endpoint(address, credentials, own_manager) for address in known)))
 
 
 def _read_credentials(folder: Path, stem: str, whose: str) -> Credentials:

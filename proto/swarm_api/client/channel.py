@@ -18,7 +18,7 @@ Theory of operation
 import contextlib
 import time
 from collections.abc import Callable, Generator
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import grpc
 from google.protobuf.message import Message
@@ -47,6 +47,7 @@ from swarm_api.client.manager_channel import (
     tls_credentials,
 )
 from swarm_api.client.probe import STALLED, ProbeOutcome, ProbeResult, first_reachable, probe
+from swarm_api.client.root_channel import OWN_MANAGER_IS_DOWN, RootChannel
 from swarm_api.control_pb2 import GetAccessRequest, GetClusterRequest
 from swarm_api.control_pb2_grpc import ControlStub
 from swarm_api.features import feature_refusal, new_feature
@@ -209,6 +210,8 @@ class ManagerConnection:
             for index in self._order(attempts):
                 try:
                     response, call = method(index).with_call(request, timeout=attempts.timeout_s())
+                except NoManagerError as error:  # of a RootChannel
+                    raise attempts.ended_by(error) from None
                 except grpc.RpcError as error:
                     if attempts.needs_this_nodes_manager(index, error):
                         continue
@@ -234,7 +237,12 @@ class ManagerConnection:
         """The channel to one endpoint."""
         channel = self._channels.get(index)
         if channel is None:
-            channel = self._channels[index] = open_channel(self.endpoints[index])
+            endpoint = self.endpoints[index]
+            channel = open_channel(endpoint)
+            if endpoint.own_manager:
+                own = open_channel(Endpoint(endpoint.own_manager))
+                channel = cast("grpc.Channel", RootChannel(endpoint, channel, own))
+            self._channels[index] = channel
         return channel
 
     def current(self) -> int:
@@ -372,7 +380,10 @@ class _Attempts:
         return self.deadline - time.monotonic() >= min(_MIN_ATTEMPT_S, self._budget_s / 2)
 
     def _conclusion(self) -> ClientError:
-        reason = self._reason()
+        return self.ended_by(self._reason())
+
+    def ended_by(self, reason: ClientError) -> ClientError:
+        """The error of a call that is given up, which says so if an attempt may have been applied."""
         return _unknown(reason) if self._in_doubt else reason
 
     def _reason(self) -> ClientError:
@@ -381,10 +392,7 @@ class _Attempts:
                 self._probes[index] = probe(self._endpoints[index], 0.1)
         own = self._probes.get(0)
         if self._needs_user and (own is None or own.outcome is not ProbeOutcome.ANSWERS):
-            return NoManagerError(
-                "This node's own manager does not answer, and the others take this request from people only: run it on "
-                "another manager, or with a context ('swarm-cli context')."
-            )
+            return NoManagerError(OWN_MANAGER_IS_DOWN)
         for index, said in self._answers.items():
             if self._probes[index].outcome in (ProbeOutcome.ANSWERS, ProbeOutcome.SILENT):
                 return NoManagerError(self._no_quorum_sentence(index, said))
