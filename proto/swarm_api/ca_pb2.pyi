@@ -571,3 +571,65 @@ class RevokeUserCertificateResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RevokeUserCertificateResponse: _TypeAlias = RevokeUserCertificateResponse  # noqa: Y015
+
+@_typing.final
+class IssueAdminCertificateRequest(_message.Message):
+    """Asks for the certificate of a context, as clients of 0.1 do."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CSR_PEM_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    csr_pem: _builtins.bytes
+    """a certificate request, signed with the context's key"""
+    name: _builtins.str
+    """of the context"""
+    request_id: _builtins.str
+    """makes a retry safe"""
+    def __init__(
+        self,
+        *,
+        csr_pem: _builtins.bytes = ...,
+        name: _builtins.str = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr_pem", b"csr_pem", "name", b"name", "request_id", b"request_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IssueAdminCertificateRequest: _TypeAlias = IssueAdminCertificateRequest  # noqa: Y015
+
+@_typing.final
+class IssueAdminCertificateResponse(_message.Message):
+    """All that the context needs."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
+    CA_PEM_FIELD_NUMBER: _builtins.int
+    MANAGERS_FIELD_NUMBER: _builtins.int
+    certificate_pem: _builtins.bytes
+    """for the key of the request"""
+    ca_pem: _builtins.bytes
+    """the CA certificates to trust"""
+    @_builtins.property
+    def managers(self) -> _containers.RepeatedCompositeFieldContainer[_dispatcher_pb2.ManagerPeer]:
+        """where to connect"""
+
+    def __init__(
+        self,
+        *,
+        certificate_pem: _builtins.bytes = ...,
+        ca_pem: _builtins.bytes = ...,
+        managers: _abc.Iterable[_dispatcher_pb2.ManagerPeer] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pem", b"ca_pem", "certificate_pem", b"certificate_pem", "managers", b"managers"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IssueAdminCertificateResponse: _TypeAlias = IssueAdminCertificateResponse  # noqa: Y015

@@ -41,6 +41,8 @@ class CaStub:
     """
     IssueUserCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.IssueUserCertificateRequest, _ca_pb2.IssueUserCertificateResponse]
     """A user's certificate, for a context or a token. Only its digest is kept."""
+    IssueAdminCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.IssueAdminCertificateRequest, _ca_pb2.IssueAdminCertificateResponse]
+    """For clients of 0.1: IssueUserCertificate for the caller's own user."""
     RevokeUserCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.RevokeUserCertificateRequest, _ca_pb2.RevokeUserCertificateResponse]
     """From now on, no manager admits this certificate. Those of a user who is disabled or removed need no revocation."""
     RenewUserCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.RenewUserCertificateRequest, _ca_pb2.IssueUserCertificateResponse]
@@ -72,6 +74,8 @@ class CaAsyncStub(CaStub):
     """
     IssueUserCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.IssueUserCertificateRequest, _ca_pb2.IssueUserCertificateResponse]  # type: ignore[assignment]
     """A user's certificate, for a context or a token. Only its digest is kept."""
+    IssueAdminCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.IssueAdminCertificateRequest, _ca_pb2.IssueAdminCertificateResponse]  # type: ignore[assignment]
+    """For clients of 0.1: IssueUserCertificate for the caller's own user."""
     RevokeUserCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.RevokeUserCertificateRequest, _ca_pb2.RevokeUserCertificateResponse]  # type: ignore[assignment]
     """From now on, no manager admits this certificate. Those of a user who is disabled or removed need no revocation."""
     RenewUserCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.RenewUserCertificateRequest, _ca_pb2.IssueUserCertificateResponse]  # type: ignore[assignment]
@@ -124,6 +128,14 @@ class CaServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_ca_pb2.IssueUserCertificateResponse, _abc.Awaitable[_ca_pb2.IssueUserCertificateResponse]]:
         """A user's certificate, for a context or a token. Only its digest is kept."""
+
+    @_abc_1.abstractmethod
+    def IssueAdminCertificate(
+        self,
+        request: _ca_pb2.IssueAdminCertificateRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_ca_pb2.IssueAdminCertificateResponse, _abc.Awaitable[_ca_pb2.IssueAdminCertificateResponse]]:
+        """For clients of 0.1: IssueUserCertificate for the caller's own user."""
 
     @_abc_1.abstractmethod
     def RevokeUserCertificate(

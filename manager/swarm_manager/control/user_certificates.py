@@ -1,6 +1,8 @@
 """Certificates of people, for contexts and tokens; each is remembered with its user (`ca/user_certificates.py`)."""
 
 from swarm_api.ca_pb2 import (
+    IssueAdminCertificateRequest,
+    IssueAdminCertificateResponse,
     IssueUserCertificateRequest,
     IssueUserCertificateResponse,
     LoginRequest,
@@ -15,6 +17,7 @@ from swarm_api.specs_pb2 import UserSpec
 from swarm_api.types_pb2 import Annotations
 
 from swarm_manager.ca import rotation, user_certificates
+from swarm_manager.ca.early_contexts import keep_early_contexts
 from swarm_manager.ca.issue import issue
 from swarm_manager.ca.user_certificates import INITIAL_USER, user_to_certify
 from swarm_manager.control.join_tokens import refuse_without_time
@@ -30,7 +33,7 @@ from swarm_manager.store.managers import cluster_of, peers
 
 
 class UserCertificateRpcs(ServicerBase):
-    """IssueUserCertificate, RenewUserCertificate, RevokeUserCertificate."""
+    """IssueUserCertificate, IssueAdminCertificate, RenewUserCertificate, RevokeUserCertificate."""
 
     async def IssueUserCertificate(self, request: IssueUserCertificateRequest) -> IssueUserCertificateResponse:
         """Issue a certificate for a person."""
@@ -43,9 +46,21 @@ class UserCertificateRpcs(ServicerBase):
             valid_for_ns = duration_ns(request.valid_for)
             answer = self._issued_to(user, request, request.purpose, valid_for_ns, snapshot, changes)
             changes.update(user)
+            keep_early_contexts(snapshot, changes, name)
             return answer
 
         return await write(self._store, request, IssueUserCertificateResponse, decide)
+
+    async def IssueAdminCertificate(self, request: IssueAdminCertificateRequest) -> IssueAdminCertificateResponse:
+        """Issue a certificate for the caller's own user to a client of 0.1, which names a context instead."""
+        issued = await self.IssueUserCertificate(
+            IssueUserCertificateRequest(
+                csr_pem=request.csr_pem, purpose=f"context {request.name}", request_id=request.request_id
+            )
+        )
+        return IssueAdminCertificateResponse(
+            certificate_pem=issued.certificate_pem, ca_pem=issued.ca_pem, managers=issued.managers
+        )
 
     async def RenewUserCertificate(self, request: RenewUserCertificateRequest) -> IssueUserCertificateResponse:
         """Issue another certificate to the caller, of the present CA; it ends when the caller's own does."""

@@ -37,7 +37,8 @@ from swarm_api.objects_pb2 import Group, Role, User
 from swarm_api.specs_pb2 import GroupSpec, RoleSpec, UserSpec
 from swarm_api.types_pb2 import Annotations
 
-from swarm_manager.control.permitted import find
+from swarm_manager.ca.early_contexts import keep_early_contexts
+from swarm_manager.control.permitted import find, require
 from swarm_manager.control.references import refuse_in_use, refuse_taken_name
 from swarm_manager.control.resource import ResourceServicer, reply_with
 from swarm_manager.control.writes import check_spec, refuse_stale, write
@@ -88,7 +89,15 @@ class UserRpcs(ResourceServicer):
 
     async def CreateUser(self, request: CreateUserRequest) -> CreateUserResponse:
         """Create a user, who has no certificate yet."""
-        return await self._create(USER, request, CreateUserResponse, _new)
+
+        def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> CreateUserResponse:
+            require(snapshot, ["create"], USER.noun, request.spec.annotations.name)
+            user = _new(snapshot, request.spec)
+            changes.create(user)
+            keep_early_contexts(snapshot, changes, request.spec.annotations.name)
+            return reply_with(CreateUserResponse, user)
+
+        return await write(self._store, request, CreateUserResponse, decide)
 
     async def CreateGroup(self, request: CreateGroupRequest) -> CreateGroupResponse:
         """Create a group, which has no users yet."""

@@ -43,6 +43,7 @@ from swarm_api.security.identity import (
 )
 from swarm_api.types_pb2 import NodeRole
 
+from swarm_manager.ca.early_contexts import EARLY_USER, early_fingerprint, is_early
 from swarm_manager.ca.rotation import doubted
 from swarm_manager.ca.trust import Trust, TrustSource
 from swarm_manager.ca.user_certificates import refusal
@@ -234,6 +235,8 @@ class Authenticator:
     def _holder(self, pem: bytes, address: str, view: View, via: str = "") -> Caller:
         """The caller with this certificate, for whom the manager `via` calls."""
         known = self._identify(pem)
+        if known.identity.role == ROLE_ADMIN and (shared := early_fingerprint(view)) and is_early(pem):
+            known = _Certificate(replace(known.identity, node_id=EARLY_USER), shared)
         return Caller(
             self._role(known),
             known.identity.node_id,

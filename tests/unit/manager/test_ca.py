@@ -4,6 +4,7 @@ from collections.abc import Callable
 from datetime import timedelta
 
 import pytest
+from swarm_api import kinds
 from swarm_api.ca_pb2 import (
     IssueNodeCertificateRequest,
     IssueUserCertificateRequest,
@@ -86,11 +87,11 @@ async def test_a_repeated_request_issues_one_certificate_to_a_user(rpcs: CaRpcs,
     request = IssueUserCertificateRequest(csr_pem=csr(), name="ann", request_id="r1")
     first = await rpcs.IssueUserCertificate(request)
     assert await rpcs.IssueUserCertificate(request) == first
-    (ann,) = store.snapshot.users.values()
+    ann = store.snapshot.named(kinds.USER, "ann")
     set_caller(Caller(USER, "ann", fingerprint=ann.certificates[0].fingerprint, proof=first.certificate_pem))
     renewal = RenewUserCertificateRequest(csr_pem=csr(), request_id="r2")
     assert await rpcs.RenewUserCertificate(renewal) == await rpcs.RenewUserCertificate(renewal)
-    (ann,) = store.snapshot.users.values()
+    ann = store.snapshot.named(kinds.USER, "ann")
     assert len(ann.certificates) == 2
 
 
@@ -248,7 +249,7 @@ async def test_each_certificate_of_a_person_is_remembered_and_only_those_are_adm
     with pytest.raises(DeniedError, match="did not issue"):
         await authenticate(Peer(forged))
 
-    (alice,) = store.snapshot.users.values()
+    alice = store.snapshot.named(kinds.USER, "alice")
     changed = copy_of(alice)
     changed.certificates[0].revoked_at.GetCurrentTime()
     store.put(changed)
@@ -261,9 +262,9 @@ async def test_certificates_that_ended_are_forgotten(rpcs: CaRpcs, store: Memory
     set_caller(LOCAL_ADMIN)
     request = IssueUserCertificateRequest(csr_pem=csr(), name="alice")
     await rpcs.IssueUserCertificate(request)
-    changed = copy_of(next(iter(store.snapshot.users.values())))
+    changed = copy_of(store.snapshot.named(kinds.USER, "alice"))
     changed.certificates[0].ends_at.seconds = 1
     store.put(changed)
     await rpcs.IssueUserCertificate(request)
-    (alice,) = store.snapshot.users.values()
+    alice = store.snapshot.named(kinds.USER, "alice")
     assert len(alice.certificates) == 1

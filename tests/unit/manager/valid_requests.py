@@ -4,7 +4,12 @@ from collections.abc import Mapping, Sequence
 
 from google.protobuf.json_format import ParseDict
 from google.protobuf.message import Message
-from swarm_api.ca_pb2 import IssueNodeCertificateRequest, IssueUserCertificateRequest, RenewNodeCertificateRequest
+from swarm_api.ca_pb2 import (
+    IssueAdminCertificateRequest,
+    IssueNodeCertificateRequest,
+    IssueUserCertificateRequest,
+    RenewNodeCertificateRequest,
+)
 from swarm_api.control_pb2 import (
     ChangeServicesRequest,
     CreateConfigRequest,
@@ -167,6 +172,7 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         ],
         "IssueNodeCertificate": [IssueNodeCertificateRequest(csr_pem=CSR, hostname="h")],
         "RenewNodeCertificate": [RenewNodeCertificateRequest(csr_pem=CSR)],
+        "IssueAdminCertificate": [IssueAdminCertificateRequest(csr_pem=CSR, name="laptop")],
         "IssueUserCertificate": [IssueUserCertificateRequest(csr_pem=CSR, name="ann")],
         "Join": [RaftJoinRequest(node_id="m1", raft_address="10.0.0.1:2378", api_address="10.0.0.1:2377", csr_pem=CSR)],
     }
