@@ -13,7 +13,7 @@ ROOT = Path(__file__).resolve().parents[1]
 GLOSSARY = "docs/reference/glossary.md"
 HEADING = "## Words to avoid"
 CHECKED = ("*.py", "*.proto", "*.md", "*.toml", "scripts/*")
-EXEMPT = (GLOSSARY, "*_pb2*")
+EXEMPT = (GLOSSARY, "*_pb2*", "*/compat.py")
 #: A word in quotes, in a path or with a dot between it and another is a name: the user "nobody".
 NAME_BEFORE, NAME_AFTER = r"""(?<!["'`./\\])|(?<=\"\"\")""", r"""(?!['`/\\]|"(?!"")|\.\w)"""
 LINK_TARGET = re.compile(r"\]\([^)]*\)")

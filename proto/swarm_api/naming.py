@@ -87,7 +87,7 @@ def node_name(node: "Node") -> str:
     return node.spec.annotations.name or hostname_of(node) or node.id
 
 
-def task_name(task: "Task", node: str) -> str:
+def task_name(task: "Task", node: str = "") -> str:
     """What people call a task whose node has the name `node`: `web.3` if it is replicated, `web.NODE` if global."""
     return f"{task.service_annotations.name}.{task.slot or node or task.node_id}"
 

@@ -44,7 +44,7 @@ class Release(NamedTuple):
 
 
 RELEASE = Release.of(VERSION)
-#: The oldest release whose nodes work beside nodes of this one.
+#: The oldest release whose nodes work alongside nodes of this one.
 PREVIOUS_RELEASE = Release(0, 2)
 
 
@@ -83,7 +83,7 @@ def node_refusal(version: str, cluster: Release) -> str:
 def admission_refusal(version: str, cluster: Release) -> str:
     """`node_refusal` in a cluster that this release manages, whose state may be of any earlier one."""
     if cluster <= Release.of(version) < PREVIOUS_RELEASE:
-        return f"Raftswarm {version} is too old to work beside this cluster's managers: install {RELEASE}."
+        return f"Raftswarm {version} is too old to work alongside this cluster's managers: install {RELEASE}."
     return node_refusal(version, max(cluster, PREVIOUS_RELEASE))
 
 

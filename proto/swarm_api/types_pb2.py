@@ -124,3 +124,5 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_REMEDY']._serialized_start=3797
   _globals['_REMEDY']._serialized_end=3878
 # @@protoc_insertion_point(module_scope)
+from swarm_api import compat as _compat
+_compat.add_former_names(__name__)

@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 from datetime import datetime
+from typing import Any
 
 import click
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -11,6 +12,7 @@ from swarm_api.kinds import KIND_OF_NOUN
 from swarm_api.text.event_text import ACTIONS
 from swarm_api.text.similar_names import did_you_mean
 
+from swarm_cli import compat
 from swarm_cli.flags.common import check_filter, check_period, filter_option, reading_options
 from swarm_cli.flags.object_names import NODE, SERVICE, STACK
 from swarm_cli.flags.param_type import MOMENT, Number
@@ -24,13 +26,19 @@ _FILTERS = ("type", "event", "name", "service", "node", "stack")
 
 @click.command()
 @click.option(
-    "--since", type=MOMENT, help="Show events since a timestamp (2026-12-17T09:00, UTC) or a relative time (2h)."
+    "--since",
+    metavar="TIME",
+    callback=compat.time_or_version,
+    help="Show events since a timestamp (2026-12-17T09:00, UTC) or a relative time (2h).",
 )
 @click.option("--until", type=MOMENT, help="Stream events until this time; 0s is now.")
 @filter_option(_FILTERS)
 @click.option("--limit", type=Number(min=1), help="Exit after this many events.")
+@compat.kind_option
 @reading_options
-def events(since: datetime | None, until: datetime | None, filters: dict[str, list[str]], limit: int | None) -> None:
+def events(
+    since: Any, until: datetime | None, filters: dict[str, list[str]], limit: int | None, kinds: tuple[str, ...]
+) -> None:
     """Stream events from the cluster until interrupted.
 
     Use --since to include past events. To show only past events, add '--until 0s'.
@@ -38,6 +46,11 @@ def events(since: datetime | None, until: datetime | None, filters: dict[str, li
     A filter may hold several values: '--filter type=task,node'. With --format json, each event is one line; with
     --format yaml, it is one document.
     """
+    if kinds:
+        if until or filters:
+            raise click.UsageError("--kind goes with neither --until nor --filter; use '--filter type=KIND'")
+        compat.print_changes(kinds, since or 0, limit)
+        return
     check_period(since, until)
     session = current()
     wanted = _event_filter(filters)
@@ -48,7 +61,7 @@ def events(since: datetime | None, until: datetime | None, filters: dict[str, li
             line, color = event_line(event)
             echo(line, color=color)
         else:
-            echo(format_item(event_data(event), session.format), nl=False)
+            echo(format_item(compat.with_former_keys(event_data(event)), session.format), nl=False)
         if count == limit:
             return
 

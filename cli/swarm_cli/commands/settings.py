@@ -13,6 +13,7 @@ from swarm_api.states import has_left
 from swarm_api.syntax.quantities import parse_duration
 from swarm_api.text.enums import from_label
 
+from swarm_cli import compat
 from swarm_cli.commands import machines
 from swarm_cli.commands.unlocking import unlock_text
 from swarm_cli.errors import InputError
@@ -135,10 +136,13 @@ def inspect() -> None:
 )
 @click.option("--insecure-registry-rm", multiple=True, type=_REGISTRY, help="Remove an insecure registry.")
 @click.option("--strategy", type=click.Choice(STRATEGIES), help="Default placement strategy.")
+@compat.allow_privileged_option
 def update(**given: Any) -> None:
     """Update the cluster's settings."""
     if all(value in (None, ()) for value in given.values()):
         raise click.UsageError("Nothing to change: give a setting, such as --policy.")
+    if given["policy"] and given["allow_privileged"] is not None:
+        raise click.UsageError("give --policy or --allow-privileged, not both")
     if given["policy"] is None and (given["namespace"] or given["bind_roots"]):
         raise click.UsageError("--namespace and --bind-root go with --policy")
     if given["bind_roots"] and given["policy"] != "restricted":
@@ -155,6 +159,8 @@ def update(**given: Any) -> None:
 def _apply(spec: ClusterSpec, given: dict[str, Any]) -> None:
     if given["policy"] is not None:
         _set_policy(spec, given["policy"], given["namespace"], given["bind_roots"])
+    if given["allow_privileged"] is not None:
+        spec.allow_privileged = given["allow_privileged"]  # type: ignore[attr-defined]  # see swarm_api.compat
     if given["task_history_limit"] is not None:
         spec.task_history_limit = given["task_history_limit"]
     for flag, attribute in _DURATIONS:

@@ -32,6 +32,10 @@ def _message(message: Message, with_empty: bool) -> Any:
         if not message.HasField(field.name) if field.has_presence else not with_empty and not value:
             continue
         data[field.name] = field_data(field, value, with_empty=with_empty)
+    if with_empty and message.DESCRIPTOR.name == "ClusterSpec":  # keys of 0.1
+        data["allow_privileged"] = data["policy"] == "privileged"
+    elif with_empty and "epoch" in data and hasattr(message, "era"):
+        data["era"] = data["epoch"]
     return data
 
 

@@ -1,6 +1,6 @@
 """The Python client of a Raftswarm cluster: synchronous, typed, and tolerant of failing managers.
 
-    from swarm_api.client.client import Client, replicated
+    from swarm_api.client import Client, replicated
 
     with Client.connect(context="prod") as client:
         service = client.services.create(replicated("web", "nginx:1", replicas=3))
@@ -259,6 +259,10 @@ class Client:
         )
         return self.connection.call_on(lambda channel: CaStub(channel).IssueUserCertificate, request)
 
+    def admin_certificate(self, csr_pem: bytes, name: str) -> IssueUserCertificateResponse:
+        """Issue yourself a certificate for the context `name`; this is `user_certificate` as 0.1 has it."""
+        return self.user_certificate(csr_pem, "", f"context {name}")
+
     def set_password(self, user: str, password_hash: str) -> None:
         """Set a user's password by its hash (`swarm_api.security.password`); an empty one removes it."""
         request = SetPasswordRequest(user=user, password_hash=password_hash, request_id=new_id())
@@ -393,6 +397,7 @@ class Client:
         resume_from: int = 0,
         filter: Filter | None = None,  # noqa: A002 - the field's name in the API
         timeout_s: float = TIMEOUT_S,
+        patience_s: float | None = None,  # the name of `timeout_s` in 0.1
     ) -> "Watch":
         """Changes from now on, or after version `resume_from`, of these kinds (`service`, `task`, ...; none: all).
 
@@ -401,7 +406,9 @@ class Client:
         from swarm_api.client.watch import Watch
 
         connection = ManagerConnection(self._access.endpoints, budget_s=self._budget_s)
-        return Watch(connection, kinds, resume_from=resume_from, filter=filter, timeout_s=timeout_s)
+        return Watch(
+            connection, kinds, resume_from=resume_from, filter=filter, timeout_s=timeout_s, patience_s=patience_s
+        )
 
     def wait_converged(
         self,

@@ -4,6 +4,7 @@ The other one sees only this node's certificate, which may read and nothing else
 the socket of this node's own manager, where root is an admin; it forwards them to the leader.
 """
 
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -55,7 +56,7 @@ class _Method:
     """An RPC of a stub, which chooses its channel when it is called."""
 
     def __init__(self, channel: RootChannel, shape: str, path: str, *args: Any, **kwargs: Any) -> None:
-        self._routed = lambda: getattr(channel.route(path), shape)(path, *args, **kwargs)
+        self._routed: Callable[[], Any] = lambda: getattr(channel.route(path), shape)(path, *args, **kwargs)
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         return self._routed()(*args, **kwargs)
