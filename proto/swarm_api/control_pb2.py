@@ -430,3 +430,5 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CONTROL']._serialized_start=12051
   _globals['_CONTROL']._serialized_end=18921
 # @@protoc_insertion_point(module_scope)
+from swarm_api import compat as _compat
+_compat.add_former_names(__name__)

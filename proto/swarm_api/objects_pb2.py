@@ -164,3 +164,5 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_OBJECT']._serialized_start=10030
   _globals['_OBJECT']._serialized_end=10464
 # @@protoc_insertion_point(module_scope)
+from swarm_api import compat as _compat
+_compat.add_former_names(__name__)

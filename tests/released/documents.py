@@ -1,0 +1,66 @@
+"""Compares the JSON output of a release with today's. New keys are always fine."""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+_ID = re.compile(r"[0-9a-z]{25}")
+#: Scripts compare the values of these keys with fixed words.
+_WORDS = ("state", "desired_state", "role", "availability", "reachability")
+#: What follows the tasks, the machine, the clock or a restore, and is not what a user has stored.
+_VOLATILE = frozenset(
+    (
+        "version",
+        "updated_at",
+        "status",
+        "manager_status",
+        "description",
+        "progress",
+        "job_status",
+        "restoration",
+        "manager_keys",
+    )
+)
+
+
+def shape(document: Any, path: str) -> set[str]:
+    """What a script relies on: each path into the document, with the type of what is there."""
+    if isinstance(document, dict):
+        inner = (shape(value, f"{path}.{'ID' if _ID.fullmatch(key) else key}") for key, value in document.items())
+        return {f"{path} is an object"}.union(*inner)
+    if isinstance(document, list):
+        return {f"{path} is a list"}.union(*(shape(item, f"{path}.N") for item in document))
+    if path.rpartition(".")[2] in _WORDS:
+        return {f"{path} is {document!r}"}
+    return {f"{path} is {type(document).__name__}"}
+
+
+def losses(stored: Any, present: Any, path: str) -> Iterator[str]:
+    """Yield a line for each stored value that is missing or different. Objects in lists are matched by their ids."""
+    if isinstance(stored, dict) and isinstance(present, dict):
+        for key in sorted(stored.keys() - _VOLATILE):
+            yield from losses(stored[key], present.get(key), f"{path}.{key}")
+    elif isinstance(stored, list) and isinstance(present, list):
+        yield from losses(_keyed(stored), _keyed(present), path)
+    elif stored != present:
+        yield f"{path} was {stored!r:.100} and is {present!r:.100}"
+
+
+def in_present_form(command: str, document: Any) -> Any:
+    """Translate output of 0.1.0, where enum values are in capitals and `inspect` of one object prints no list."""
+    is_single = " inspect " in command
+    return _lowered([document] if is_single else document)
+
+
+def _lowered(document: Any) -> Any:
+    if isinstance(document, dict):
+        return {key: _lowered(value) for key, value in document.items()}
+    if isinstance(document, list):
+        return list(map(_lowered, document))
+    if isinstance(document, str) and re.fullmatch("[A-Z_]+", document):
+        return {"READY_STATE": "ready", "PAUSE_UPDATE": "pause"}.get(document, document.lower())
+    return document
+
+
+def _keyed(items: list[Any]) -> dict[str, Any]:
+    return {str(item.get("id", place) if isinstance(item, dict) else place): item for place, item in enumerate(items)}
