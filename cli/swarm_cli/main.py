@@ -83,7 +83,7 @@ ENTRIES = {
     "push": Entry(f"{_COMMANDS}.project_images:push", "Push the project's images to their registries.", _PROJECT),
     "images": Entry(f"{_COMMANDS}.project_images:images", "List the images of the project's services.", _PROJECT),
     "ls": Entry(f"{_COMMANDS}.project:ls", "List the projects in the cluster.", _PROJECT),
-    "down": Entry(f"{_COMMANDS}.project:down", "Remove the project from the cluster.", _PROJECT),
+    "down": Entry(f"{_COMMANDS}.down:down", "Remove the project from the cluster.", _PROJECT),
     "logs": Entry(f"{_COMMANDS}.project:logs", "Print the logs of services, tasks, or the project.", "Containers"),
     "exec": Entry(f"{_COMMANDS}.exec:exec_", "Run a command in a task's container.", "Containers"),
     "attach": Entry(f"{_COMMANDS}.exec:attach", "Attach to a task's main process.", "Containers"),

@@ -1855,6 +1855,109 @@ class CancelVolumeMoveResponse(_message.Message):
 Global___CancelVolumeMoveResponse: _TypeAlias = CancelVolumeMoveResponse  # noqa: Y015
 
 @_typing.final
+class DeleteVolumesRequest(_message.Message):
+    """Names the volumes to delete with their data."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    force: _builtins.bool
+    """forget the copies on nodes that are down; they stay on those disks"""
+    request_id: _builtins.str
+    """a repeated request with the same id is done once"""
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """ids or names"""
+
+    def __init__(
+        self,
+        *,
+        volumes: _abc.Iterable[_builtins.str] | None = ...,
+        force: _builtins.bool = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "request_id", b"request_id", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteVolumesRequest: _TypeAlias = DeleteVolumesRequest  # noqa: Y015
+
+@_typing.final
+class DeleteVolumesResponse(_message.Message):
+    """Says that the deletion is recorded."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """each is deleted when GetVolume no longer finds it"""
+
+    def __init__(
+        self,
+        *,
+        volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["volume_ids", b"volume_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteVolumesResponse: _TypeAlias = DeleteVolumesResponse  # noqa: Y015
+
+@_typing.final
+class PlaceVolumeRequest(_message.Message):
+    """Names a volume that is about to be restored."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """of the volume"""
+    node: _builtins.str
+    """id or name; needed unless a node has data of the volume"""
+    request_id: _builtins.str
+    """a repeated request with the same id is done once"""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        node: _builtins.str = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "node", b"node", "request_id", b"request_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PlaceVolumeRequest: _TypeAlias = PlaceVolumeRequest  # noqa: Y015
+
+@_typing.final
+class PlaceVolumeResponse(_message.Message):
+    """Says that the volume exists and has a node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PlaceVolumeResponse: _TypeAlias = PlaceVolumeResponse  # noqa: Y015
+
+@_typing.final
 class ListVolumesResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2879,6 +2982,7 @@ class DeployStackRequest(_message.Message):
     EXTERNAL_VOLUMES_FIELD_NUMBER: _builtins.int
     ALLOW_MOUNT_CHANGES_FIELD_NUMBER: _builtins.int
     NESTED_MOUNTS_FIELD_NUMBER: _builtins.int
+    SKIP_ABSENT_DEPENDENCIES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -2896,6 +3000,8 @@ class DeployStackRequest(_message.Message):
     as by clients before 0.3, a deploy of specs goes on, and one of a compose text does not.
     Such changes are in the `warnings`; a dry run is never refused for them.
     """
+    skip_absent_dependencies: _builtins.bool
+    """dependencies that neither the request nor the stack has become optional, as for `up --no-deps`"""
     @_builtins.property
     def compose(self) -> Global___ComposeInput:
         """what the manager needs to load `source`; not together with specs"""
@@ -2950,10 +3056,11 @@ class DeployStackRequest(_message.Message):
         external_volumes: _abc.Iterable[_builtins.str] | None = ...,
         allow_mount_changes: _builtins.bool | None = ...,
         nested_mounts: _abc.Iterable[Global___NestedMount] | None = ...,
+        skip_absent_dependencies: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
@@ -3027,9 +3134,20 @@ class RemoveStackRequest(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     KEEP_SERVICES_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    FILE_FIELD_NUMBER: _builtins.int
+    REMOVE_ORPHANS_FIELD_NUMBER: _builtins.int
+    REMOVE_VOLUMES_FIELD_NUMBER: _builtins.int
+    AS_PROJECT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """id, unique prefix of an id, or name"""
     request_id: _builtins.str
+    remove_orphans: _builtins.bool
+    """also remove the services that `file` lacks, but not their volumes"""
+    remove_volumes: _builtins.bool
+    """also delete the volumes that `docker compose down --volumes` would, as DeleteVolumes does"""
+    as_project: _builtins.bool
+    """as `down`: `id` is a name, the stack need not exist, and one-off commands count as orphans"""
     @_builtins.property
     def stop_grace_period(self) -> _duration_pb2.Duration:
         """unset: that of each service"""
@@ -3038,6 +3156,14 @@ class RemoveStackRequest(_message.Message):
     def keep_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """names of services that stay, with what they use and the stack itself"""
 
+    @_builtins.property
+    def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """full names: remove only these; without `file`, also those that depend on them"""
+
+    @_builtins.property
+    def file(self) -> Global___ComposeOutline:
+        """remove only what this file has in its active profiles; unset: the whole stack"""
+
     def __init__(
         self,
         *,
@@ -3045,14 +3171,73 @@ class RemoveStackRequest(_message.Message):
         request_id: _builtins.str = ...,
         stop_grace_period: _duration_pb2.Duration | None = ...,
         keep_services: _abc.Iterable[_builtins.str] | None = ...,
+        services: _abc.Iterable[_builtins.str] | None = ...,
+        file: Global___ComposeOutline | None = ...,
+        remove_orphans: _builtins.bool = ...,
+        remove_volumes: _builtins.bool = ...,
+        as_project: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["file", b"file", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "keep_services", b"keep_services", "request_id", b"request_id", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_project", b"as_project", "file", b"file", "id", b"id", "keep_services", b"keep_services", "remove_orphans", b"remove_orphans", "remove_volumes", b"remove_volumes", "request_id", b"request_id", "services", b"services", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RemoveStackRequest: _TypeAlias = RemoveStackRequest  # noqa: Y015
+
+@_typing.final
+class ComposeOutline(_message.Message):
+    """What a removal has to know of a compose file."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Entry(_message.Message):
+        """A service of the file."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAME_FIELD_NUMBER: _builtins.int
+        INACTIVE_FIELD_NUMBER: _builtins.int
+        VOLUMES_FIELD_NUMBER: _builtins.int
+        name: _builtins.str
+        """its full name"""
+        inactive: _builtins.bool
+        """none of its profiles is active"""
+        @_builtins.property
+        def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """the full names of the named volumes that it mounts, without external ones"""
+
+        def __init__(
+            self,
+            *,
+            name: _builtins.str = ...,
+            inactive: _builtins.bool = ...,
+            volumes: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["inactive", b"inactive", "name", b"name", "volumes", b"volumes"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    SERVICES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ComposeOutline.Entry]:
+        """all of them, whatever their profiles"""
+
+    def __init__(
+        self,
+        *,
+        services: _abc.Iterable[Global___ComposeOutline.Entry] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["services", b"services"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ComposeOutline: _TypeAlias = ComposeOutline  # noqa: Y015
 
 @_typing.final
 class TaskChange(_message.Message):
@@ -3220,16 +3405,32 @@ class RemoveStackResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CHANGES_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    WAS_MISSING_FIELD_NUMBER: _builtins.int
+    was_missing: _builtins.bool
+    """with `as_project`: there was no such stack"""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackChange]: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """sentences about services that stay"""
+
+    @_builtins.property
+    def errors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a sentence for each volume that cannot be deleted now; the rest of the request is done"""
+
     def __init__(
         self,
         *,
         changes: _abc.Iterable[Global___StackChange] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+        errors: _abc.Iterable[_builtins.str] | None = ...,
+        was_missing: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "errors", b"errors", "warnings", b"warnings", "was_missing", b"was_missing"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

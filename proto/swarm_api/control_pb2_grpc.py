@@ -195,6 +195,16 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.RemoveResponse.FromString,
                 _registered_method=True)
+        self.DeleteVolumes = channel.unary_unary(
+                '/swarm.v1.Control/DeleteVolumes',
+                request_serializer=swarm__api_dot_control__pb2.DeleteVolumesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.DeleteVolumesResponse.FromString,
+                _registered_method=True)
+        self.PlaceVolume = channel.unary_unary(
+                '/swarm.v1.Control/PlaceVolume',
+                request_serializer=swarm__api_dot_control__pb2.PlaceVolumeRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.PlaceVolumeResponse.FromString,
+                _registered_method=True)
         self.ListSecrets = channel.unary_unary(
                 '/swarm.v1.Control/ListSecrets',
                 request_serializer=swarm__api_dot_control__pb2.ListRequest.SerializeToString,
@@ -571,6 +581,21 @@ class ControlServicer:
 
     def RemoveVolume(self, request, context):
         """Forgets where the data are; it does not delete them (Containers.DeleteVolumeData). FAILED_PRECONDITION: tasks use the volume.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteVolumes(self, request, context):
+        """Deletes volumes with their data on all nodes. The leader finishes this once their containers are gone; Volume.removal shows how it goes.
+        FAILED_PRECONDITION, and nothing is deleted: one is in use, is being moved, or has data on a node that is down.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PlaceVolume(self, request, context):
+        """Prepares for Volumes.RestoreVolume: creates the volume if it is missing, and gives it the node if none has its data. It never copies.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -958,6 +983,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveVolume,
                     request_deserializer=swarm__api_dot_control__pb2.RemoveRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.RemoveResponse.SerializeToString,
+            ),
+            'DeleteVolumes': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteVolumes,
+                    request_deserializer=swarm__api_dot_control__pb2.DeleteVolumesRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.DeleteVolumesResponse.SerializeToString,
+            ),
+            'PlaceVolume': grpc.unary_unary_rpc_method_handler(
+                    servicer.PlaceVolume,
+                    request_deserializer=swarm__api_dot_control__pb2.PlaceVolumeRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.PlaceVolumeResponse.SerializeToString,
             ),
             'ListSecrets': grpc.unary_unary_rpc_method_handler(
                     servicer.ListSecrets,
@@ -1994,6 +2029,60 @@ class Control:
             '/swarm.v1.Control/RemoveVolume',
             swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
             swarm__api_dot_control__pb2.RemoveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteVolumes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/DeleteVolumes',
+            swarm__api_dot_control__pb2.DeleteVolumesRequest.SerializeToString,
+            swarm__api_dot_control__pb2.DeleteVolumesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PlaceVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/PlaceVolume',
+            swarm__api_dot_control__pb2.PlaceVolumeRequest.SerializeToString,
+            swarm__api_dot_control__pb2.PlaceVolumeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -87,6 +87,12 @@ class ControlStub:
     GetVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetVolumeResponse]
     RemoveVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]
     """Forgets where the data are; it does not delete them (Containers.DeleteVolumeData). FAILED_PRECONDITION: tasks use the volume."""
+    DeleteVolumes: _grpc.UnaryUnaryMultiCallable[_control_pb2.DeleteVolumesRequest, _control_pb2.DeleteVolumesResponse]
+    """Deletes volumes with their data on all nodes. The leader finishes this once their containers are gone; Volume.removal shows how it goes.
+    FAILED_PRECONDITION, and nothing is deleted: one is in use, is being moved, or has data on a node that is down.
+    """
+    PlaceVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.PlaceVolumeRequest, _control_pb2.PlaceVolumeResponse]
+    """Prepares for Volumes.RestoreVolume: creates the volume if it is missing, and gives it the node if none has its data. It never copies."""
     ListSecrets: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListSecretsResponse]
     GetSecret: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetSecretResponse]
     CreateSecret: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateSecretRequest, _control_pb2.CreateSecretResponse]
@@ -192,6 +198,12 @@ class ControlAsyncStub(ControlStub):
     GetVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetVolumeResponse]  # type: ignore[assignment]
     RemoveVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]  # type: ignore[assignment]
     """Forgets where the data are; it does not delete them (Containers.DeleteVolumeData). FAILED_PRECONDITION: tasks use the volume."""
+    DeleteVolumes: _aio.UnaryUnaryMultiCallable[_control_pb2.DeleteVolumesRequest, _control_pb2.DeleteVolumesResponse]  # type: ignore[assignment]
+    """Deletes volumes with their data on all nodes. The leader finishes this once their containers are gone; Volume.removal shows how it goes.
+    FAILED_PRECONDITION, and nothing is deleted: one is in use, is being moved, or has data on a node that is down.
+    """
+    PlaceVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.PlaceVolumeRequest, _control_pb2.PlaceVolumeResponse]  # type: ignore[assignment]
+    """Prepares for Volumes.RestoreVolume: creates the volume if it is missing, and gives it the node if none has its data. It never copies."""
     ListSecrets: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListSecretsResponse]  # type: ignore[assignment]
     GetSecret: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetSecretResponse]  # type: ignore[assignment]
     CreateSecret: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateSecretRequest, _control_pb2.CreateSecretResponse]  # type: ignore[assignment]
@@ -486,6 +498,24 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveResponse, _abc.Awaitable[_control_pb2.RemoveResponse]]:
         """Forgets where the data are; it does not delete them (Containers.DeleteVolumeData). FAILED_PRECONDITION: tasks use the volume."""
+
+    @_abc_1.abstractmethod
+    def DeleteVolumes(
+        self,
+        request: _control_pb2.DeleteVolumesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.DeleteVolumesResponse, _abc.Awaitable[_control_pb2.DeleteVolumesResponse]]:
+        """Deletes volumes with their data on all nodes. The leader finishes this once their containers are gone; Volume.removal shows how it goes.
+        FAILED_PRECONDITION, and nothing is deleted: one is in use, is being moved, or has data on a node that is down.
+        """
+
+    @_abc_1.abstractmethod
+    def PlaceVolume(
+        self,
+        request: _control_pb2.PlaceVolumeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.PlaceVolumeResponse, _abc.Awaitable[_control_pb2.PlaceVolumeResponse]]:
+        """Prepares for Volumes.RestoreVolume: creates the volume if it is missing, and gives it the node if none has its data. It never copies."""
 
     @_abc_1.abstractmethod
     def ListSecrets(

@@ -16,9 +16,17 @@ from swarm_api.releases import RELEASE, Release
 #: Requests, fields and enum values, and what people call them.
 NEW_FEATURES: dict[str, str] = {
     "ChangeServicesRequest": "Changing several services at once",
-    "WaitServicesRequest": "Waiting on the manager",
-    "UpdateConfig.allow_overlap": "Overlapping tasks on one volume",
+    "DeleteVolumesRequest": "Deleting volumes in the background",
     "DeployStackRequest.compose": "A compose file as text",
+    "DeployStackRequest.skip_absent_dependencies": "Skipping absent dependencies",
+    "PlaceVolumeRequest": "Placing a volume",
+    "RemoveStackRequest.as_project": "Taking a project down in one request",
+    "RemoveStackRequest.file": "Taking a project down in one request",
+    "RemoveStackRequest.remove_orphans": "Taking a project down in one request",
+    "RemoveStackRequest.remove_volumes": "Deleting volumes in the background",
+    "RemoveStackRequest.services": "Taking a project down in one request",
+    "UpdateConfig.allow_overlap": "Overlapping tasks on one volume",
+    "WaitServicesRequest": "Waiting on the manager",
 }
 
 

@@ -91,6 +91,11 @@ def name_of(obj: Stored) -> str:
     return obj.spec.annotations.name
 
 
+def is_removed(obj: Stored) -> bool:
+    """Whether a user removed the object. Unlike one that `is_leaving`, a volume keeps its name until it is gone."""
+    return is_leaving(obj) or (isinstance(obj, Volume) and obj.HasField("removal"))
+
+
 def is_leaving(obj: Stored) -> bool:
     """Whether a user removed the object, and it only waits for what depends on it to end."""
     return isinstance(obj, Service | Network) and obj.pending_delete

@@ -21,6 +21,54 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class EraseVolumeRequest(_message.Message):
+    """Names the volume to delete."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    KEEP_FOLDER_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    """its name"""
+    keep_folder: _builtins.bool
+    """the cluster has no data there, so only a volume with a driver or options is deleted"""
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+        keep_folder: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_folder", b"keep_folder", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EraseVolumeRequest: _TypeAlias = EraseVolumeRequest  # noqa: Y015
+
+@_typing.final
+class EraseVolumeResponse(_message.Message):
+    """Says whether the volume is gone."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HELD_BY_FIELD_NUMBER: _builtins.int
+    held_by: _builtins.str
+    """the id of a container that is not a task and has the volume; then nothing was deleted"""
+    def __init__(
+        self,
+        *,
+        held_by: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["held_by", b"held_by"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EraseVolumeResponse: _TypeAlias = EraseVolumeResponse  # noqa: Y015
+
+@_typing.final
 class VolumeCopy(_message.Message):
     """What one node has under a volume's name."""
 

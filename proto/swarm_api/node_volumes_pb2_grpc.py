@@ -70,6 +70,11 @@ class NodeVolumesStub:
                 request_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
                 response_deserializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
                 _registered_method=True)
+        self.EraseVolume = channel.unary_unary(
+                '/swarm.v1.NodeVolumes/EraseVolume',
+                request_serializer=swarm__api_dot_node__volumes__pb2.EraseVolumeRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_node__volumes__pb2.EraseVolumeResponse.FromString,
+                _registered_method=True)
 
 
 class NodeVolumesServicer:
@@ -125,6 +130,13 @@ class NodeVolumesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def EraseVolume(self, request, context):
+        """Deletes the volume, and the containers of ended tasks that have it. FAILED_PRECONDITION: a task still has it; call again.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NodeVolumesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -162,6 +174,11 @@ def add_NodeVolumesServicer_to_server(servicer, server):
                     servicer.DiscardVolume,
                     request_deserializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
                     response_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
+            ),
+            'EraseVolume': grpc.unary_unary_rpc_method_handler(
+                    servicer.EraseVolume,
+                    request_deserializer=swarm__api_dot_node__volumes__pb2.EraseVolumeRequest.FromString,
+                    response_serializer=swarm__api_dot_node__volumes__pb2.EraseVolumeResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -353,6 +370,33 @@ class NodeVolumes:
             '/swarm.v1.NodeVolumes/DiscardVolume',
             swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
             swarm__api_dot_node__volumes__pb2.VolumeCopy.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def EraseVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeVolumes/EraseVolume',
+            swarm__api_dot_node__volumes__pb2.EraseVolumeRequest.SerializeToString,
+            swarm__api_dot_node__volumes__pb2.EraseVolumeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -48,6 +48,8 @@ class NodeVolumesStub:
     """Deletes the copy, and the containers of ended tasks that have it. Another copy with the same name stays.
     FAILED_PRECONDITION: the request has a fingerprint, and the copy another one.
     """
+    EraseVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.EraseVolumeRequest, _node_volumes_pb2.EraseVolumeResponse]
+    """Deletes the volume, and the containers of ended tasks that have it. FAILED_PRECONDITION: a task still has it; call again."""
 
 @_typing.type_check_only
 class NodeVolumesAsyncStub(NodeVolumesStub):
@@ -68,6 +70,8 @@ class NodeVolumesAsyncStub(NodeVolumesStub):
     """Deletes the copy, and the containers of ended tasks that have it. Another copy with the same name stays.
     FAILED_PRECONDITION: the request has a fingerprint, and the copy another one.
     """
+    EraseVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.EraseVolumeRequest, _node_volumes_pb2.EraseVolumeResponse]  # type: ignore[assignment]
+    """Deletes the volume, and the containers of ended tasks that have it. FAILED_PRECONDITION: a task still has it; call again."""
 
 class NodeVolumesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -127,5 +131,13 @@ class NodeVolumesServicer(metaclass=_abc_1.ABCMeta):
         """Deletes the copy, and the containers of ended tasks that have it. Another copy with the same name stays.
         FAILED_PRECONDITION: the request has a fingerprint, and the copy another one.
         """
+
+    @_abc_1.abstractmethod
+    def EraseVolume(
+        self,
+        request: _node_volumes_pb2.EraseVolumeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_node_volumes_pb2.EraseVolumeResponse, _abc.Awaitable[_node_volumes_pb2.EraseVolumeResponse]]:
+        """Deletes the volume, and the containers of ended tasks that have it. FAILED_PRECONDITION: a task still has it; call again."""
 
 def add_NodeVolumesServicer_to_server(servicer: NodeVolumesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -1758,6 +1758,44 @@ class Volume(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Removal(_message.Message):
+        """A deletion that is under way. No task gets the volume meanwhile."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ID_FIELD_NUMBER: _builtins.int
+        NODE_IDS_FIELD_NUMBER: _builtins.int
+        FORCE_FIELD_NUMBER: _builtins.int
+        BEGUN_FIELD_NUMBER: _builtins.int
+        MESSAGE_FIELD_NUMBER: _builtins.int
+        id: _builtins.str
+        """tells it from an earlier one"""
+        force: _builtins.bool
+        """nodes that are down are not waited for"""
+        begun: _builtins.bool
+        """nodes may have been asked"""
+        message: _builtins.str
+        """what holds it up"""
+        @_builtins.property
+        def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """the nodes that have yet to delete their copy"""
+
+        def __init__(
+            self,
+            *,
+            id: _builtins.str = ...,
+            node_ids: _abc.Iterable[_builtins.str] | None = ...,
+            force: _builtins.bool = ...,
+            begun: _builtins.bool = ...,
+            message: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["begun", b"begun", "force", b"force", "id", b"id", "message", b"message", "node_ids", b"node_ids"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
@@ -1765,7 +1803,11 @@ class Volume(_message.Message):
     MOVE_FIELD_NUMBER: _builtins.int
     LEFTOVERS_FIELD_NUMBER: _builtins.int
     LEFT_BY_FIELD_NUMBER: _builtins.int
+    REMOVAL_FIELD_NUMBER: _builtins.int
+    REMOVAL_ERROR_FIELD_NUMBER: _builtins.int
     id: _builtins.str
+    removal_error: _builtins.str
+    """why the latest deletion was given up"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1782,6 +1824,10 @@ class Volume(_message.Message):
     def left_by(self) -> _containers.MessageMap[_builtins.str, Global___Volume.LastMounts]:
         """by the name of a removed service, until it is deployed again"""
 
+    @_builtins.property
+    def removal(self) -> Global___Volume.Removal:
+        """set while it is being deleted"""
+
     def __init__(
         self,
         *,
@@ -1792,10 +1838,12 @@ class Volume(_message.Message):
         move: Global___VolumeMove | None = ...,
         leftovers: _abc.Iterable[Global___Volume.Leftover] | None = ...,
         left_by: _abc.Mapping[_builtins.str, Global___Volume.LastMounts] | None = ...,
+        removal: Global___Volume.Removal | None = ...,
+        removal_error: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "move", b"move", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "move", b"move", "removal", b"removal", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,6 +9,7 @@ from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildSta
 from swarm_api.containers_pb2 import DeleteVolumeDataResponse, PauseTaskResponse, SignalTaskResponse
 from swarm_api.images.image_names import pinned_name
 from swarm_api.images_pb2 import Image, NodeImages
+from swarm_api.node_volumes_pb2 import EraseVolumeResponse
 from swarm_api.registries_pb2 import CheckLoginResponse, PublishImageResponse, ResolveImageRequest, ResolveImageResponse
 from swarm_manager.errors import RefusedError
 
@@ -44,6 +45,9 @@ class EnginesWithImages:
 
     async def DeleteVolumeData(self, _: object) -> Message:
         return DeleteVolumeDataResponse()
+
+    async def EraseVolume(self, _: object) -> Message:
+        return EraseVolumeResponse()
 
     async def SignalTask(self, _: object) -> Message:
         return SignalTaskResponse()

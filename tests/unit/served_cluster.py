@@ -32,6 +32,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.sessions import Sessions
+from swarm_manager.leader.volume_remover import VolumeRemover
 from swarm_manager.rpc.auth import Authenticate, local_admin
 from swarm_manager.rpc.gate import Gate
 from swarm_manager.rpc.skew import checking_versions
@@ -109,6 +110,7 @@ class ServedCluster:
         self.breaks_open: list[StatusError] = []  #: raised by streams that are open, in place of their next message
         self.when_watched: list[Callable[[], object]] = []  #: called once each, when a watch or events begin
         self.use_records: list[bytes] = []  #: for the audit log, of calls that change no state
+        self.removers: dict[str, Future[None]] = {}  #: the leader's work on each removal of a volume
         self.term = 3
         self.leader = MANAGER  #: as the manager says, empty for none; it serves all requests even so
         self.seconds_a_write = 30.0  #: how far the leader's clock advances with each write
@@ -266,6 +268,11 @@ class ServedCluster:
         change_set.proposed_at.CopyFrom(self.core.now)
         outcome = self.core.submit(change_set)
         self.core.run(self.seconds_a_write)
+        for volume in self.snapshot.volumes.values():
+            if volume.removal.id and volume.removal.id not in self.removers:
+                self.removers[volume.removal.id] = in_background(
+                    VolumeRemover(self, self.nodes, self.term, volume).run()
+                )
         return outcome
 
     def follow(self, after: int, idle_s: float | None = None) -> AsyncIterator[Sequence[Batch]]:

@@ -1,18 +1,17 @@
-"""Deploying and removing stacks, for `stack deploy|rm` and for `up` and `down`."""
+"""Deploying stacks, for `stack deploy` and `up`."""
 
 from collections.abc import Collection
 
 import click
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import Project
-from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, StackChange
-from swarm_api.kinds import name_of
+from swarm_api.control_pb2 import DeployStackResponse, StackChange
 from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import ObjectKind
 
 from swarm_cli.actions.build_images import Builder
 from swarm_cli.actions.provide_images import provide_images
-from swarm_cli.actions.wait import Wait, wait_for, wait_until_stopped
+from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo, warn
@@ -45,10 +44,6 @@ def deploy(
     request.folder = bytes(project.folder.resolve()).decode(errors="replace")
     request.allow_mount_changes = allow_mount_changes
     request.recreate.extend(name_in_stack(stack, short) for short in replace)
-    request.keep_services.extend(
-        name_in_stack(stack, short) for short in project.defined if short not in project.services
-    )
-    _make_absent_dependencies_optional(session, request)
     provide_images(session, conversion, Builder(local, quiet=wait.quiet), build=build)
     response = session.client.stacks.deploy(request)
     if response.previous_folder:
@@ -57,18 +52,6 @@ def deploy(
             "a name of its own with -p NAME."
         )
     conclude(session, response, wait, dry_run=dry_run)
-
-
-def _make_absent_dependencies_optional(session: Session, request: DeployStackRequest) -> None:
-    """Make those optional that neither the request nor the cluster has, as after `--no-deps`: they would never come."""
-    requested = {spec.annotations.name for spec in request.services}
-    left_out = [one for spec in request.services for one in spec.depends_on if one.service not in requested]
-    if not left_out:
-        return
-    members = session.client.services.of_stack(request.name)
-    deployed = {name_of(one) for one in members if not one.pending_delete}
-    for dependency in left_out:
-        dependency.optional |= dependency.service not in deployed
 
 
 def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool) -> None:
@@ -94,19 +77,3 @@ def running_services(response: DeployStackResponse) -> list[str]:
         for change in response.changes
         if change.kind == ObjectKind.OBJECT_KIND_SERVICE and change.action != StackChange.ACTION_REMOVED
     ]
-
-
-def remove(
-    session: Session,
-    stack: str,
-    *,
-    detach: bool,
-    timeout_s: float,
-    grace_s: int | None = None,
-    keep: Collection[str] = (),
-) -> None:
-    """Remove a stack as `Stacks.remove` does, print what is removed, and wait until its containers are gone."""
-    changes = session.client.stacks.remove(stack, grace_s=grace_s, keep=keep)
-    show_changes(changes)
-    ids = [change.id for change in changes if change.kind == ObjectKind.OBJECT_KIND_SERVICE]
-    wait_until_stopped(session, ids, Wait(detach, timeout_s=timeout_s))

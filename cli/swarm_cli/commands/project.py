@@ -1,49 +1,35 @@
-"""The commands of docker compose, such as `up`, `ps` and `down`: for the compose file of the working folder."""
+"""The commands of docker compose, such as `up` and `ps`: for the compose file of the working folder."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
 import click
-from swarm_api.client.errors import NotFoundError
 from swarm_api.client.resources import make_filter
 from swarm_api.compose import NoFileError
-from swarm_api.compose.load import Project
 from swarm_api.compose.selection import pulled, selected, with_settings
 from swarm_api.containers_pb2 import LogSelection
-from swarm_api.control_pb2 import StackChange
-from swarm_api.kinds import name_of
-from swarm_api.naming import STACK_LABEL, name_in_file, name_in_stack
-from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Service, Volume
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import UnknownServiceError, can_stop, in_stack
-from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_over, is_wanted
-from swarm_api.text.similar_names import did_you_mean
 
-from swarm_cli.actions.deploy import deploy, remove
+from swarm_cli.actions.deploy import deploy
 from swarm_cli.actions.process import names_in_project
-from swarm_cli.actions.remove_images import pinned_images, remove_images
 from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import project_task_options, show_tasks
-from swarm_cli.actions.volumes import remove_volume
 from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.stack import show_stacks, stack_services
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import (
-    each,
     format_option,
     list_options,
-    object_filter,
-    removal_options,
     wait_limits,
 )
 from swarm_cli.flags.mount_changes import mount_changes_option
-from swarm_cli.flags.project import ProjectChoice, grace_option, project_log_options, project_options
-from swarm_cli.render.output import echo, warn
-from swarm_cli.render.stacks import show_changes
-from swarm_cli.render.volumes import volume_users
+from swarm_cli.flags.project import ProjectChoice, project_log_options, project_options
 from swarm_cli.session import current
 
 local_option = click.option("--local", is_flag=True, help="Build with this machine's Docker instead of on a node.")
@@ -187,111 +173,3 @@ def deployed_services(project: ProjectChoice, names: Sequence[str]) -> list[Serv
         return in_stack(stack, stack_services(stack), names)
     except UnknownServiceError as error:
         raise CliError(str(error)) from None
-
-
-def _require(names: Sequence[str], known: Collection[str], stack: str) -> None:
-    for name in names:
-        if name not in known:
-            short = name_in_file(stack, name)
-            hint = did_you_mean(name_in_file(stack, short), (name_in_file(stack, one) for one in known))
-            raise CliError(f"There is no service {short!r}{hint or f' in the stack {stack}.'}")
-
-
-@click.command()
-@some_services
-@project_options
-@click.option("--volumes", "-v", "with_volumes", is_flag=True, help="Also delete the project's volumes and their data.")
-@click.option(
-    "--rmi",
-    type=click.Choice(["local", "all"]),
-    help="Also remove images; 'local' removes only built images without a custom name.",
-)
-@click.option("--remove-orphans", is_flag=True, help="Also remove services that are no longer in the compose file.")
-@grace_option
-@partial(removal_options, timeout_flag="--wait-timeout")
-def down(
-    services: tuple[str, ...],
-    project: ProjectChoice,
-    with_volumes: bool,
-    rmi: str | None,
-    remove_orphans: bool,
-    grace_s: int | None,
-    detach: bool,
-    timeout_s: float,
-) -> None:
-    """Remove everything that 'up' created, except volumes and images.
-
-    With SERVICE, remove only that service, its dependents, and the objects that no other service uses. With
-    --project-name and without --file, all services of the stack are removed.
-    """
-    if detach and (with_volumes or rmi):
-        flag = "--volumes" if with_volumes else "--rmi"
-        raise click.UsageError(f"{flag} waits until the containers have stopped; leave out --detach")
-    has_file = bool(project.files or not project.name)
-    loaded = project.load(services) if has_file or rmi else None
-    stack = loaded.name if loaded else project.stack()
-    members = current().client.services.of_stack(stack)
-    deployed = {name_of(one): one.spec for one in members if not one.pending_delete}
-    orphans = _orphans(loaded, deployed) if loaded and has_file else set()
-    keep = (
-        set(deployed) - _with_dependents(_full_names(stack, services, loaded, deployed), deployed)
-        if services
-        else orphans
-    )
-    if remove_orphans:
-        keep -= orphans
-    elif left := sorted(orphans & keep):
-        warn(f"Not in the compose file, so not removed: {', '.join(left)}; 'down --remove-orphans' removes them.")
-    pinned = pinned_images(current(), stack) if rmi else {}
-    try:
-        limit_s = timeout_s and timeout_s + (grace_s or 0)
-        remove(current(), stack, detach=detach, timeout_s=limit_s, grace_s=grace_s, keep=keep)
-    except NotFoundError:  # scripts begin with 'down'; and volumes may be left from before
-        echo(f"The project {stack} is not deployed.", err=True)
-    gone = {name_in_stack(stack, short) for short in services} | (set(deployed) - keep)
-    if with_volumes:
-        own = current().client.volumes.list(object_filter({"label": [f"{STACK_LABEL}={stack}"]}))
-        staying = [deployed[name] for name in keep]
-        chosen = [one for one in own if not services or _is_only_of(one, gone, staying)]
-        each(list(map(name_of, chosen)), "removal", _remove_volume)
-    if loaded and rmi:
-        shorts = [short for short in loaded.services if not services or name_in_stack(stack, short) in gone]
-        remove_images(current(), selected(loaded, shorts, with_dependencies=False), pinned, only_unnamed=rmi == "local")
-
-
-def _orphans(project: Project, deployed: Mapping[str, ServiceSpec]) -> set[str]:
-    """The names of the stack's services that the compose file does not have."""
-    defined = {name_in_stack(project.name, short) for short in project.defined}
-    return {name for name, spec in deployed.items() if not spec.task.one_off} - defined
-
-
-def _full_names(stack: str, shorts: Sequence[str], project: Project | None, deployed: Collection[str]) -> set[str]:
-    """The full names of services that the file or the cluster has; CliError for another."""
-    known = {*deployed, *(name_in_stack(stack, short) for short in (project.defined if project else ()))}
-    names = [name_in_stack(stack, short) for short in shorts]
-    _require(names, known, stack)
-    return set(names)
-
-
-def _with_dependents(names: Collection[str], deployed: Mapping[str, ServiceSpec]) -> set[str]:
-    """These services, and those that cannot start without one of them."""
-    found = set(names)
-    while more := {
-        name
-        for name, spec in deployed.items()
-        if name not in found and any(one.service in found and not one.optional for one in spec.depends_on)
-    }:
-        found |= more
-    return found
-
-
-def _is_only_of(volume: Volume, services: Collection[str], staying: Sequence[ServiceSpec]) -> bool:
-    """Whether these services have written the volume, and no other has, or mounts it."""
-    users = volume_users(volume)
-    is_mounted = any(mount.source == name_of(volume) for spec in staying for mount in spec.task.container.mounts)
-    return bool(users) and users.issubset(services) and not is_mounted
-
-
-def _remove_volume(name: str) -> None:
-    remove_volume(current(), name)
-    show_changes([StackChange(kind=OBJECT_KIND_VOLUME, name=name, action=StackChange.ACTION_REMOVED)])

@@ -13,8 +13,9 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.text.similar_names import did_you_mean
 
-from swarm_cli.actions.deploy import conclude, remove
+from swarm_cli.actions.deploy import conclude
 from swarm_cli.actions.deploy import deploy as deploy_project
+from swarm_cli.actions.removal import follow_removal
 from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.actions.show_tasks import show_tasks, task_options
 from swarm_cli.actions.wait import Wait
@@ -260,4 +261,8 @@ def rm(names: tuple[str, ...], detach: bool, timeout_s: float) -> None:
 
     Removes services, networks, secrets and configs. Volumes are kept.
     """
-    each(names, "removal", lambda name: remove(current(), name, detach=detach, timeout_s=timeout_s))
+    each(
+        names,
+        "removal",
+        lambda name: follow_removal(current(), current().client.stacks.remove(name), Wait(detach, timeout_s=timeout_s)),
+    )

@@ -8,15 +8,15 @@ from typing import IO
 
 import click
 from swarm_api.client.errors import DeniedError, StreamBrokenError
-from swarm_api.client.resources import make_filter
 from swarm_api.control_pb2 import ListVolumesResponse
 from swarm_api.kinds import name_of
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS, node_name
 from swarm_api.specs_pb2 import VolumeSpec
+from swarm_api.streams.volume_file import DamagedArchiveError, read_archive, write_archive
 from swarm_api.types_pb2 import Annotations
 from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest
 
-from swarm_cli.actions.volumes import follow_move, remove_volume, services_of
+from swarm_cli.actions.volumes import follow_move, services_of
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import (
@@ -32,13 +32,13 @@ from swarm_cli.flags.object_names import NODE, VOLUME
 from swarm_cli.flags.param_type import PAIR
 from swarm_cli.local.consent import ask
 from swarm_cli.local.new_file import new_file
-from swarm_cli.local.volume_file import read_archive, write_archive
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.volumes import size_table, volume_table
 from swarm_cli.session import current
 
 _Pairs = tuple[tuple[str, str], ...]
+_HELD_UP_TIMEOUT_S = 60.0
 
 
 @click.group()
@@ -118,7 +118,7 @@ def prune(filters: dict[str, list[str]], yes: bool, named: bool) -> None:
     """Remove unused volumes and their data.
 
     A volume is unused if no service references it. As with docker, named volumes need --all. Anonymous volumes are
-    deleted with their containers.
+    deleted with their containers. Volumes that stand for a folder, such as ./data, are kept.
     """
 
     def unused() -> list[str]:
@@ -135,7 +135,10 @@ def prune(filters: dict[str, list[str]], yes: bool, named: bool) -> None:
 
 def _remove_all(names: list[str], *, force: bool) -> None:
     def act(name: str) -> None:
-        remove_volume(current(), name, force=force)
+        removals = current().client.removals
+        for volume_id in removals.delete_volumes([name], force=force):
+            with goes_on_when_interrupted():
+                removals.wait_for_volume(volume_id, _HELD_UP_TIMEOUT_S)
         echo(name)
 
     each(names, "removal", act)
@@ -209,17 +212,12 @@ def restore(name: str, file: IO[bytes], node: str, force: bool) -> None:
     The volume is created if it is missing. The restore is atomic. FILE may be - for standard input.
     """
     client, chunks = current().client, read_archive(file)
-    first = next(chunks)  # a file that is not a backup creates no volume
-    found = client.volumes.list(make_filter(names=[name]))
-    if {one.id for one in client.nodes.list()}.isdisjoint(data.node_id for one in found for data in one.data):
-        if not node:
-            raise CliError(f"No node has data of the volume {name} yet; choose one with --node.")
-        node = client.nodes.get(node).id
-        if not found:
-            client.volumes.create(VolumeSpec(annotations=Annotations(name=name)))
-        client.volumes.move([name], node, source=node)  # gives it its place, and never copies
     try:
+        first = next(chunks)  # a file that is not a backup creates no volume
+        client.volumes.place(name, node)
         client.volumes.restore(RestoreVolumeRequest(volume=name, node=node, replace=force), chain([first], chunks))
+    except DamagedArchiveError as error:
+        raise CliError(str(error)) from error
     except StreamBrokenError as error:
         raise CliError(
             f"The restore was interrupted, and {name} has all old files or all new ones; run the command again. {error}"

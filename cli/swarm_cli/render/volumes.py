@@ -49,6 +49,8 @@ def _places(volume: Volume, nodes: Mapping[str, str]) -> str:
     text = ", ".join(sorted(nodes.get(data.node_id, data.node_id) for data in volume.data))
     if is_moving(volume):
         text += f" (to {nodes.get(volume.move.target_node_id, 'a removed node')}: {move_text(volume.move)})"
+    if volume.HasField("removal"):
+        text += f" (being deleted{volume.removal.message and ': '}{volume.removal.message})"
     for one in volume.leftovers:
         text += f" (leftover on {nodes.get(one.node_id, one.node_id)}{one.message and ': '}{one.message})"
     return text

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import EnumDescriptor, FieldDescriptor
 from google.protobuf.message import Message
-from swarm_api.kinds import KINDS, Stored, is_leaving, kind_of
+from swarm_api.kinds import KINDS, Stored, is_removed, kind_of
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.field_diff import differences
 from swarm_api.store_pb2 import Change, ChangeSet
@@ -134,7 +134,7 @@ def _object(change: Change, view: View) -> str:
     old = view.get(kind.number, change.id)
     new: Stored | None = old if change.delete else getattr(change.object, kind.noun)
     name = "" if new is None else shown_name(new)
-    if new is None or change.delete or is_leaving(new):
+    if new is None or change.delete or is_removed(new):
         verb, changed = "remove", []
     else:
         verb, changed = "create" if old is None else "update", _changed(old, new)

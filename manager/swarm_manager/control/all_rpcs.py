@@ -13,6 +13,7 @@ from swarm_manager.control.node_certificates import NodeCertificateRpcs
 from swarm_manager.control.nodes import NodeRpcs
 from swarm_manager.control.passwords import PasswordRpcs
 from swarm_manager.control.rebalance import RebalanceRpcs
+from swarm_manager.control.removal import RemovalRpcs
 from swarm_manager.control.service_changes import ServiceChangeRpcs
 from swarm_manager.control.service_waits import ServiceWaitRpcs
 from swarm_manager.control.services import ServiceRpcs
@@ -36,6 +37,7 @@ class ControlRpcs(
     VolumeRpcs,
     DataObjectRpcs,
     StackRpcs,
+    RemovalRpcs,
     UserRpcs,
     AccessRpcs,
     WatchRpcs,

@@ -5,7 +5,6 @@ whole request is decided in one transaction, in which services already see its n
 is accepted or refused as a whole.
 """
 
-from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Any, cast
 
@@ -16,8 +15,6 @@ from swarm_api.control_pb2 import (
     GetStackHistoryResponse,
     ListRequest,
     ListStacksResponse,
-    RemoveStackRequest,
-    RemoveStackResponse,
     RollbackStackRequest,
     StackChange,
     StackSummary,
@@ -29,6 +26,7 @@ from swarm_api.objects_pb2 import Network, Service, Stack
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.field_diff import changed_fields
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.stack_parts import orphan_warnings, orphans_of, skip_absent_dependencies
 from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 
@@ -42,7 +40,7 @@ from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.references import members_of, references, refuse_in_use, users_of
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
-from swarm_manager.control.service_updates import restarted, returned_to, run_again_if_due, with_grace, with_spec
+from swarm_manager.control.service_updates import restarted, returned_to, run_again_if_due, with_spec
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_plan import add_details
 from swarm_manager.control.versions import plan_update
@@ -58,11 +56,10 @@ from swarm_manager.core.state.transaction import Transaction
 from swarm_manager.errors import AlreadyExistsError, RefusedError
 from swarm_manager.rpc.auth import caller_name
 from swarm_manager.store.change_sets import ChangeSetBuilder
-from swarm_manager.store.lookup import first_few
 
 
 class StackRpcs(PreparingServicer):
-    """ListStacks, DeployStack, GetStackHistory, RollbackStack, RemoveStack."""
+    """ListStacks, DeployStack, GetStackHistory, RollbackStack."""
 
     @cached_property
     def _compose(self) -> ComposeLoader:
@@ -111,14 +108,6 @@ class StackRpcs(PreparingServicer):
 
         return await self._deploy(request, decide)
 
-    async def RemoveStack(self, request: RemoveStackRequest) -> RemoveStackResponse:
-        """Remove a stack's services, networks, secrets and configs, except what other services use."""
-
-        def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> RemoveStackResponse:
-            return RemoveStackResponse(changes=_remove_members(snapshot, changes, request))
-
-        return await write(self._store, request, RemoveStackResponse, decide)
-
     async def _deploy(
         self, request: DeployStackRequest | RollbackStackRequest, decide: Decide[DeployStackResponse]
     ) -> DeployStackResponse:
@@ -164,8 +153,8 @@ class Deployment:
         for config in request.configs:
             self._deploy_data_object(CONFIG, self._labelled(config))
         self._release_ports()
-        for service in request.services:
-            self._deploy_service(self._labelled(service))
+        for service in self._service_specs():
+            self._deploy_service(service)
         if request.prune:
             self._prune()
         for old in replaced:
@@ -181,6 +170,7 @@ class Deployment:
         response = DeployStackResponse(
             stack_id=stack_id, changes=self._summary, previous_folder=self._previous_folder()
         )
+        response.warnings.extend(orphan_warnings(request, filter(sees(self._txn), members)))
         self._mounts.conclude(self._txn, self._changes, response)
         return response
 
@@ -215,6 +205,13 @@ class Deployment:
         # The audit log names only the first objects of a large change.
         changes.change_set.changes.sort(key=lambda change: change.kind != STACK.number)
         return stack.id
+
+    def _service_specs(self) -> list[ServiceSpec]:
+        request = self._request
+        specs = list(map(self._labelled, request.services))
+        if request.skip_absent_dependencies:
+            skip_absent_dependencies(specs, map(name_of, members_of(self._before.services.values(), request.name)))
+        return specs
 
     def _labelled(self, spec: Any) -> Any:
         copy = copy_of(spec)
@@ -347,14 +344,12 @@ class Deployment:
         return changed
 
     def _prune(self) -> None:
-        kept = {spec.annotations.name for spec in self._request.services} | set(self._request.keep_services)
-        for service in members_of(self._txn.services.values(), self._request.name):
-            if service.spec.annotations.name not in kept and not service.spec.task.one_off:
-                self._followers.pop(service.id, None)
-                removed = leaving(self._before.services[service.id])
-                self._changes.update(removed)
-                self._txn.put(SERVICE.number, removed)
-                self._note(service, StackChange.ACTION_REMOVED)
+        for service in orphans_of(self._request, members_of(self._txn.services.values(), self._request.name)):
+            self._followers.pop(service.id, None)
+            removed = leaving(self._before.services[service.id])
+            self._changes.update(removed)
+            self._txn.put(SERVICE.number, removed)
+            self._note(service, StackChange.ACTION_REMOVED)
 
     def _create(self, obj: Stored) -> None:
         self._changes.create(obj)
@@ -382,40 +377,3 @@ def _without_ports(service: Service, keys: set[str]) -> Service:
 
 def _change(obj: Stored, action: "StackChange.Action.ValueType", changed: str = "") -> StackChange:
     return StackChange(kind=kind_of(obj).number, id=obj.id, name=name_of(obj), action=action, changed=changed)
-
-
-def _remove_members(snapshot: Snapshot, changes: ChangeSetBuilder, request: RemoveStackRequest) -> list[StackChange]:
-    stack = find(snapshot, STACK, request.id)
-    name = stack.annotations.name
-    permitted.require(snapshot, ["remove"], STACK.noun, name)
-    members = members_of(snapshot.services.values(), name)
-    services = [service for service in members if name_of(service) not in request.keep_services]
-    own_ids = {service.id for service in services}
-
-    def unused(objects: Iterable[Any]) -> list[Any]:
-        """The stack's objects that no other service uses."""
-        return [o for o in members_of(objects, name) if all(user.id in own_ids for user in users_of(snapshot, o.id))]
-
-    networks = unused(snapshot.networks.values())
-    data_objects = [*unused(snapshot.secrets.values()), *unused(snapshot.configs.values())]
-    for obj in (*services, *networks):
-        removed = leaving(obj)
-        if isinstance(removed, Service) and request.HasField("stop_grace_period"):
-            removed = with_grace(removed, request.stop_grace_period)
-        changes.update(removed)
-    for obj in data_objects:
-        changes.delete(obj)
-    if len(services) == len(members):
-        changes.delete(stack)
-    gone = [_change(obj, StackChange.ACTION_REMOVED) for obj in (*services, *networks, *data_objects)]
-    return [*gone, *_used_by_others(snapshot, name)]
-
-
-def _used_by_others(snapshot: Snapshot, stack: str) -> Iterator[StackChange]:
-    """What outlives a stack, because a service outside it uses it."""
-    for kind in (NETWORK, SECRET, CONFIG):
-        for obj in members_of(visible(snapshot, kind), stack):
-            users = users_of(snapshot, obj.id)
-            others = (one for one in users if one.spec.annotations.labels.get(STACK_LABEL) != stack)
-            if names := sorted({permitted.described(snapshot, one) for one in others}):
-                yield _change(obj, StackChange.ACTION_UNCHANGED, f"used by {first_few(names)}")

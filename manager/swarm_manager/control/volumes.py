@@ -1,7 +1,6 @@
 """Volumes: which nodes have the data of which name.  The scheduler records them (`core/schedule/volumes.py`)."""
 
-from collections.abc import Callable, Iterable
-from fnmatch import fnmatchcase
+from collections.abc import Callable, Collection
 
 from swarm_api.control_pb2 import (
     CancelVolumeMoveRequest,
@@ -14,26 +13,28 @@ from swarm_api.control_pb2 import (
     ListVolumesResponse,
     MoveVolumesRequest,
     MoveVolumesResponse,
+    PlaceVolumeRequest,
+    PlaceVolumeResponse,
     RemoveRequest,
     RemoveResponse,
 )
 from swarm_api.ids import new_id
-from swarm_api.kinds import NODE, VOLUME, name_of
-from swarm_api.objects_pb2 import Node, Volume, VolumeMove
+from swarm_api.kinds import NODE, VOLUME, is_removed, name_of
+from swarm_api.objects_pb2 import Task, Volume, VolumeMove
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.stack_parts import mounted_by, stands_for_folder
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import ServiceSpec, VolumeSpec
 from swarm_api.states import has_options, is_folder, is_moving
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import Annotations, Mount, Remedy
 
 from swarm_manager.control.permitted import described, find, require, sees
 from swarm_manager.control.references import refuse_taken_name
 from swarm_manager.control.resource import ResourceServicer
 from swarm_manager.control.writes import check_spec, write
-from swarm_manager.core.access.changes import volume_patterns
 from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move
-from swarm_manager.core.schedule.volumes import local_volumes
-from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
+from swarm_manager.core.orchestrate.volume_removal import holders
+from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, RefusedError
 from swarm_manager.rpc.authorization import grants
@@ -42,7 +43,7 @@ from swarm_manager.store.lookup import first_few, name_in
 
 
 class VolumeRpcs(ResourceServicer):
-    """CreateVolume, ListVolumes, GetVolume, MoveVolumes, CancelVolumeMove, RemoveVolume."""
+    """CreateVolume, ListVolumes, GetVolume, PlaceVolume, MoveVolumes, CancelVolumeMove, RemoveVolume."""
 
     async def CreateVolume(self, request: CreateVolumeRequest) -> CreateVolumeResponse:
         """A volume without data: an engine makes it for the first task that mounts it."""
@@ -52,13 +53,23 @@ class VolumeRpcs(ResourceServicer):
         """All volumes that pass the filter."""
         listed = await self._list(VOLUME, request, ListVolumesResponse)
         is_named = _named_by_services(self._store.snapshot)
-        at_rest = (volume for volume in listed.volumes if not is_moving(volume) and not is_folder(volume))
+        at_rest = (
+            volume
+            for volume in listed.volumes
+            if not is_moving(volume) and not is_folder(volume) and not stands_for_folder(volume)
+        )
         listed.unused_ids.extend(volume.id for volume in at_rest if not is_named(name_of(volume)))
         return listed
 
     async def GetVolume(self, request: GetRequest) -> GetVolumeResponse:
         """One volume."""
         return GetVolumeResponse(volume=await self._get(VOLUME, request))
+
+    async def PlaceVolume(self, request: PlaceVolumeRequest) -> PlaceVolumeResponse:
+        """Create the volume if it is missing, and give it a node if none has its data."""
+        return await write(
+            self._store, request, PlaceVolumeResponse, lambda view, changes: _place(view, changes, request)
+        )
 
     async def MoveVolumes(self, request: MoveVolumesRequest) -> MoveVolumesResponse:
         """Start a move, which the leader carries out."""
@@ -101,16 +112,17 @@ def _new_volume(view: View, spec: VolumeSpec) -> Volume:
 
 def _named_by_services(view: View) -> Callable[[str], bool]:
     """A test for whether any service mounts the volume of a name, or has a template that may become that name."""
-    names = {name for service in view.services.values() for name in volume_patterns(service.spec.task)}
-    patterns = [name for name in names if "*" in name]
-    return lambda name: name in names or any(fnmatchcase(name, one) for one in patterns)
+    return mounted_by(service.spec for service in view.services.values())
 
 
-def require_known_volumes(view: View, names: Iterable[str]) -> None:
+def require_known_volumes(view: View, names: Collection[str]) -> None:
     """Refuse an external volume that is not recorded and that no service mounts: a node would make an empty one.
 
     The answer tells nothing about a volume that the caller may not use: its mount is refused elsewhere.
     """
+    for name in names:
+        if (volume := view.named(VOLUME, name)) is not None and sees(view)(volume):
+            _refuse_removed(volume)
     unrecorded = [name for name in names if view.named(VOLUME, name) is None and as_pattern(name) == name]
     if not unrecorded or cluster_version(view.cluster) < Release(0, 2):  # 0.1 has no `volume create`
         return
@@ -127,7 +139,7 @@ def take_volume_options(view: View, spec: ServiceSpec) -> None:
     """Give each mount the driver and the options of its volume, so that policies and nodes see them."""
     for mount in spec.task.container.mounts:
         volume = view.named(VOLUME, mount.source) if mount.type == Mount.TYPE_VOLUME else None
-        if volume is None or not has_options(volume):
+        if volume is None or is_removed(volume) or not has_options(volume):
             continue
         own = (mount.volume_driver or "local", dict(mount.volume_driver_opts))
         if own == (volume.spec.driver or "local", dict(volume.spec.driver_opts)):
@@ -139,16 +151,41 @@ def take_volume_options(view: View, spec: ServiceSpec) -> None:
         mount.volume_driver_opts.update(volume.spec.driver_opts)
 
 
-def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) -> MoveVolumesResponse:
-    named = {volume.id: copy_of(volume) for volume in (find(view, VOLUME, text) for text in request.volumes)}
-    target = find(view, NODE, request.target).id
+def _place(view: View, changes: ChangeSetBuilder, request: PlaceVolumeRequest) -> PlaceVolumeResponse:
+    name = request.name
+    require(view, ["update"], VOLUME.noun, name)
+    known = view.named(VOLUME, name)
+    if known is not None and _places(view, known):
+        return PlaceVolumeResponse()
+    if not request.node:
+        remedy = Remedy(
+            action="Choose a node.", cli="choose one with --node", rpc="PlaceVolume", target=name, field="node"
+        )
+        raise RefusedError(f"No node has data of the volume {name} yet", remedy)
+    if known is None:
+        volume = _new_volume(view, VolumeSpec(annotations=Annotations(name=name)))
+        volume.data.add(node_id=_target(view, request.node), created_at=changes.now)
+        changes.create(volume)
+    else:
+        _move(view, changes, MoveVolumesRequest(volumes=[known.id], target=request.node))
+    return PlaceVolumeResponse()
+
+
+def _target(view: View, node: str) -> str:
+    target = find(view, NODE, node).id
     if refusal := view.facts[target].refusal:
         raise RefusedError(f"Node {view.name_of_node(target)} is {refusal}; choose one that takes tasks.")
+    return target
+
+
+def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) -> MoveVolumesResponse:
+    named = {volume.id: copy_of(volume) for volume in (find(view, VOLUME, text) for text in request.volumes)}
+    target = _target(view, request.target)
     move, moving = VolumeMove(id=new_id(), phase=VolumeMove.PHASE_CHECKING, target_node_id=target), []
     for volume in named.values():
         require(view, ["update"], VOLUME.noun, name_of(volume))
         _refuse_folder(volume)
-        _refuse_moving(view, volume)
+        _refuse_busy(view, volume)
         if has_options(volume):
             raise RefusedError(f"Volume {name_of(volume)} has a driver or options; only plain volumes can be moved.")
         if not _places(view, volume):
@@ -187,7 +224,20 @@ def _refuse_taken_place(view: View, volume: Volume, node_id: str) -> None:
         raise RefusedError(f"Node {node} has yet to delete what an earlier move of {name} left there; try again later.")
 
 
-def _refuse_moving(view: View, volume: Volume) -> None:
+def _refuse_busy(view: View, volume: Volume) -> None:
+    refuse_moving(view, volume)
+    _refuse_removed(volume)
+
+
+def _refuse_removed(volume: Volume) -> None:
+    if is_removed(volume):
+        raise RefusedError(
+            f"Volume {name_of(volume)} is being deleted; wait until it is gone. {volume.removal.message}".strip()
+        )
+
+
+def refuse_moving(view: View, volume: Volume) -> None:
+    """Raise RefusedError while the volume is being moved."""
     if is_moving(volume):
         name, target = name_of(volume), view.name_of_node(volume.move.target_node_id)
         raise RefusedError(
@@ -202,6 +252,7 @@ def _places(view: View, volume: Volume) -> list[str]:
 def node_with_data(view: View, volume: Volume, node: str, flag: str) -> str:
     """The id of the node that `node` names, or of the only one with data; RefusedError unless it has them and is up."""
     _refuse_folder(volume)
+    _refuse_removed(volume)
     name, places = name_of(volume), _places(view, volume)
     if not places:
         raise RefusedError(f"No node has data of the volume {name}.")
@@ -221,14 +272,15 @@ def _remove_unused(snapshot: Snapshot, changes: ChangeSetBuilder, volume: Volume
 
 def refuse_used_volume(view: View, volume: Volume) -> None:
     """Raise RefusedError when a task has the volume, or is about to get it, or the volume is being moved."""
-    _refuse_moving(view, volume)
-    name = volume.spec.annotations.name
-    placed = (task for task in view.tasks.values() if is_live(task) and is_assigned(task))
-    users = [
-        task
-        for task in placed
-        if name in (*volume_patterns(task.spec), *local_volumes(task, view.nodes.get(task.node_id, Node())))
-    ]
+    _refuse_busy(view, volume)
+    refuse_users(
+        view, volume, [task for node_id in view.nodes for task in holders(view, volume, node_id) if is_live(task)]
+    )
+
+
+def refuse_users(view: View, volume: Volume, users: list[Task]) -> None:
+    """Raise RefusedError if there are any, with the names of those that the caller may see."""
+    name = name_of(volume)
     if users:
         seen = sorted({name_in(view, task) for task in filter(sees(view), users)})
         who = first_few(seen) or "tasks that you may not see"

@@ -24,6 +24,7 @@ from swarm_manager.core.orchestrate.volume_moves import fail, finish, obstacles,
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import ManagerError, NotFoundError, RefusedError, TooOldError, UnavailableError
+from swarm_manager.leader.volume_remover import VolumeRemover
 from swarm_manager.relay.transfers import located
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -65,7 +66,7 @@ class _Standstill:
 
 
 class VolumeMover:
-    """Has a task for each move and each leftover, and does nothing while there are none."""
+    """Has a task for each move, leftover and removal, and does nothing while there are none."""
 
     def __init__(self, store: Store, nodes: NodeCalls) -> None:
         self._store = store
@@ -89,6 +90,8 @@ class VolumeMover:
         for volume in self._store.snapshot.volumes.values():
             if is_moving(volume):
                 yield volume.move.id, partial(self._move, volume.move.id)
+            if volume.HasField("removal"):
+                yield volume.removal.id, VolumeRemover(self._store, self._nodes, self._term, volume).run
             for one in volume.leftovers:
                 yield (volume.id, one.node_id, one.copy_id), partial(self._discard, volume.id, one.node_id)
 

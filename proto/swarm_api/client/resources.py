@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from swarm_api import control_pb2 as api
 from swarm_api.client.channel import ManagerConnection
+from swarm_api.client.compat.dependencies import settle_dependencies
 from swarm_api.client.errors import ConflictError, InvalidRequestError
 from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, GROUP, NETWORK, ROLE, SECRET, SERVICE, USER, Kind, O
@@ -417,6 +418,8 @@ class Stacks(_Resource):
         stamped = api.DeployStackRequest()
         stamped.CopyFrom(request)
         stamped.request_id = stamped.request_id or new_id()
+        if stamped.skip_absent_dependencies and not self._connection.is_finalized():
+            settle_dependencies(stamped, Services(self._connection).of_stack(stamped.name))
         return self._connection.call(lambda stub: stub.DeployStack, stamped)
 
     def deploy_compose(

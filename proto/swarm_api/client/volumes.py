@@ -6,6 +6,7 @@ import grpc
 
 from swarm_api import control_pb2 as api
 from swarm_api.client.channel import answers_of, broken_stream
+from swarm_api.client.compat.volume_place import place_volume
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.client.resources import Collection
 from swarm_api.ids import new_id
@@ -23,7 +24,7 @@ from swarm_api.volumes_pb2_grpc import VolumesStub
 
 
 class Volumes(Collection[Volume, VolumeSpec]):
-    """Requests for volumes.  `remove` only forgets one: `Containers.delete_volume_data` deletes its data first."""
+    """Requests for volumes.  `remove` only forgets one: `Removals.delete_volumes` also deletes its data."""
 
     _kind = VOLUME
 
@@ -32,6 +33,13 @@ class Volumes(Collection[Volume, VolumeSpec]):
         response = self._call("ListVolumes", api.ListRequest(filter=wanted))
         unused = set(response.unused_ids)
         return [volume for volume in response.volumes if volume.id in unused]
+
+    def place(self, name: str, node: str = "") -> None:
+        """Prepare for `restore`: create the volume if it is missing, and give it `node` if no node has its data."""
+        if self._connection.is_finalized():
+            self._call("PlaceVolume", api.PlaceVolumeRequest(name=name, node=node, request_id=new_id()))
+        else:
+            place_volume(self._connection, name, node)
 
     def move(self, names: Iterable[str], target: str, source: str = "") -> str:
         """Start to move volumes to a node, and return the id in their `move`; empty if there is nothing to copy.

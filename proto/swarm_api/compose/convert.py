@@ -89,6 +89,8 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
     for kind, spec_of in (("secrets", secret_spec), ("configs", config_spec)):
         known = getattr(names, kind)
         add(kind, project.used(kind), lambda short, section: spec_of(project, known[short], section))  # noqa: B023 - called at once
+    request.keep_services.extend(names.service(short) for short in project.defined if short not in project.services)
+    request.skip_absent_dependencies = bool(request.keep_services)
     request.configs.extend(carried.configs.values())
     request.nested_mounts.extend(carried.nested)
     external = {names.volumes[short] for short, one in project.section("volumes").items() if _is_external(one)}

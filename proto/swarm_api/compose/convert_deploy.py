@@ -11,7 +11,6 @@ from swarm_api.spec.written_data import describe_data, prevents_start_first
 from swarm_api.specs_pb2 import CronSchedule, DeviceRequest, Placement, ServiceSpec, SpreadPreference, TaskSpec
 from swarm_api.syntax.placement import parse_platform
 from swarm_api.syntax.quantities import (
-    parse_bool,
     parse_duration,
     parse_nano_cpus,
     parse_share,
@@ -265,7 +264,7 @@ def _update(config: UpdateConfig, section: Section) -> None:
     if not 0 <= ratio <= 1:
         raise section.error("max_failure_ratio is between 0 and 1", (*section.position, "max_failure_ratio"))
     config.max_failure_ratio = ratio
-    config.allow_overlap = bool(section.parse("x-allow-overlap", lambda value: parse_bool(scalar_text(value) or "no")))
+    config.allow_overlap = bool(section.take("x-allow-overlap", False))
     canary = section.parse("x-canary", lambda value: parse_share(str(value)))
     if canary is not None:
         config.canary.CopyFrom(canary)

@@ -159,6 +159,8 @@ _BOOLEAN_PATHS = (
     "services.*.(init|privileged|read_only|stdin_open|tty|oom_kill_disable|attach|use_api_socket)",
     "services.*.build.(no_cache|pull|privileged)",
     "services.*.(post_start|pre_stop).*.privileged",
+    "services.*.deploy.rollback_config.x-allow-overlap",
+    "services.*.deploy.update_config.x-allow-overlap",
     "services.*.deploy.x-rebalance",
     "services.*.deploy.x-schedule.suspend",
     "services.*.ports.*.x-force-port",

@@ -187,7 +187,7 @@ def test_down_removes_the_services_that_are_named_and_their_dependents(cluster: 
     assert swarm("down", "side").code == swarm("down", "side").code == 0
     assert sorted(map(name_of, cluster.snapshot.services.values())) == ["shop_agent", "shop_db", "shop_web"]
     assert cluster.snapshot.secrets
-    assert swarm("down", "db").code == 0
+    assert swarm("down", "-p", "shop", "db").code == 0
     assert sorted(slots(cluster)) == ["shop_agent.n1", "shop_agent.n2"]
     assert not cluster.snapshot.secrets and cluster.snapshot.named(NETWORK, "shop_default")
 

@@ -9,9 +9,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
+from swarm_api.streams.volume_file import DamagedArchiveError, read_archive, write_archive
 from swarm_api.volumes_pb2 import FilePart, VolumeChunk
-from swarm_cli.errors import CliError
-from swarm_cli.local.volume_file import read_archive, write_archive
 from swarm_worker.volumes import copying
 from swarm_worker.volumes.copying import DamagedError, Receiver, frames
 from swarm_worker.volumes.reader import ChangedError, disk_usage, read_folder
@@ -168,5 +167,5 @@ def test_a_damaged_backup_has_no_last_chunk(source: Path) -> None:
     whole = archive_of(source)
     flipped = whole[:99_999] + bytes([whole[99_999] ^ 1]) + whole[100_000:]
     for damaged in (b"", b"text", whole[:-1], whole[:99_999], flipped, gzip.compress(gzip.decompress(whole)[:99_999])):
-        with pytest.raises(CliError, match="is damaged"):
+        with pytest.raises(DamagedArchiveError, match="is damaged"):
             any(chunk.is_last for chunk in read_archive(io.BytesIO(damaged)))

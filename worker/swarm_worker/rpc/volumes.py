@@ -19,7 +19,14 @@ from swarm_api.files.atomic_file import write_private
 from swarm_api.files.machine_files import on_machine
 from swarm_api.ids import new_id, short_id
 from swarm_api.naming import TASK_ID_LABEL, VOLUME_COPY_LABEL
-from swarm_api.node_volumes_pb2 import FetchProgress, FetchVolumeRequest, OfferVolumeRequest, VolumeCopy
+from swarm_api.node_volumes_pb2 import (
+    EraseVolumeRequest,
+    EraseVolumeResponse,
+    FetchProgress,
+    FetchVolumeRequest,
+    OfferVolumeRequest,
+    VolumeCopy,
+)
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest, RestoreVolumeResponse, VolumeChunk
 
@@ -64,6 +71,24 @@ class VolumeRpcs(ContainerRpcs):
                 f"Containers of ended tasks still have the volume {request.volume}; they go with their service."
             ) from error
         return DeleteVolumeDataResponse()
+
+    async def EraseVolume(self, request: EraseVolumeRequest) -> EraseVolumeResponse:
+        """Delete the volume with the containers of ended tasks, unless another program's container has it."""
+        name = request.volume
+        async with self._writing_now(name):
+            await self._wait_for_removals()
+            with suppress(NotFoundError):
+                if request.keep_folder and (await volumes.inspect(self._engine, name)).is_folder:
+                    return EraseVolumeResponse()
+                holders = await volumes.holders(self._engine, name)
+                if others := [holder.id for holder in holders if TASK_ID_LABEL not in holder.labels]:
+                    return EraseVolumeResponse(held_by=others[0])
+                if not self._live_containers().isdisjoint(holder.id for holder in holders):
+                    raise RefusedError(f"A task still has the volume {name}.")
+                for holder in holders:
+                    await containers.remove(self._engine, holder.id)  # the engine refuses if it runs
+                await volumes.remove(self._engine, name)
+        return EraseVolumeResponse()
 
     # Backups
 

@@ -16,7 +16,7 @@ from swarm_api.kinds import (
     USER,
     Kind,
     Stored,
-    is_leaving,
+    is_removed,
     kind_of,
     unwrap,
 )
@@ -69,7 +69,7 @@ def needs(view: View, change_set: ChangeSet, followers: Collection[str] = ()) ->
             continue
         exists = there.setdefault((kind.noun, permission_name(obj)), [False, False])
         exists[0] |= old is not None
-        exists[1] |= new is not None and not is_leaving(new)
+        exists[1] |= new is not None and not is_removed(new)
         yield from _beyond_its_own(view, change_set, old, new)
     for (noun, name), (before, after) in there.items():
         yield Need("create" if not before else "update" if after else "remove", noun, name)

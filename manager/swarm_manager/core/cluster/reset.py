@@ -8,11 +8,12 @@ would revoke their certificates and stop their tasks.)
 from dataclasses import dataclass
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.kinds import Stored
-from swarm_api.objects_pb2 import OBJECT_KIND_CLUSTER, OBJECT_KIND_NODE, Node, Restoration
+from swarm_api.kinds import Stored, is_removed
+from swarm_api.objects_pb2 import OBJECT_KIND_CLUSTER, OBJECT_KIND_NODE, OBJECT_KIND_VOLUME, Node, Restoration
 from swarm_api.types_pb2 import NodeRole, NodeState
 
 from swarm_manager.core.events.clusters import restored
+from swarm_manager.core.orchestrate.volume_removal import give_up
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import ns
@@ -38,6 +39,9 @@ def reset_cluster(before: Snapshot, reset: ClusterReset) -> Snapshot:
         former = _as_worker(node, reset)
         if node.id != reset.sole_manager.id and former != node:
             txn.put(OBJECT_KIND_NODE, _stamped(former, reset))
+    for volume in map(copy_of, filter(is_removed, before.volumes.values())):
+        give_up(volume, "The cluster went back to an earlier state, and the volume may have new data by now.")
+        txn.put(OBJECT_KIND_VOLUME, _stamped(volume, reset))
     manager = copy_of(reset.sole_manager)
     manager.spec.role = manager.role = NodeRole.NODE_ROLE_MANAGER
     txn.put(OBJECT_KIND_NODE, _stamped(manager, reset))

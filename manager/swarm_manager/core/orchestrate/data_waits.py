@@ -1,14 +1,17 @@
 """Holds back new tasks whose data are not free yet.
 
 A removed service runs on until its dependents have stopped.  Until then its node cannot tell it from a service that
-shares its volume on purpose (the worker's `core/one_writer.py`), so its successor waits here.
+shares its volume on purpose (the worker's `core/one_writer.py`), so its successor waits here.  So does a task whose
+volume is being deleted (`volume_removal`).
 """
 
 from functools import cached_property
 
+from swarm_api.kinds import VOLUME, is_removed
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.written_data import common_data, describe_data, written_data
 
+from swarm_manager.core.orchestrate.volume_removal import volumes_of
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 
@@ -23,6 +26,9 @@ class DataWaits:
         """Say what the task waits for, as a sentence; empty if it may be placed."""
         if not task.spec.container.mounts:
             return ""
+        for name in sorted(volumes_of(self._view, task)):
+            if (volume := self._view.named(VOLUME, name)) is not None and is_removed(volume):
+                return f"Waits until the old data of the volume {name} are deleted."
         if data := common_data(written_data(task.spec), self._written_by_removed_services):
             return f"Waits for a removed service to stop writing {describe_data(data)}."
         return ""

@@ -119,8 +119,8 @@ def _places_of_companions(view: View, names: set[str]) -> Iterator[tuple[str, fr
 
 
 def closed_nodes(volume: Volume) -> frozenset[str]:
-    """The nodes on which no task may have the volume: both ends of its move, and those with a leftover of one."""
-    closed = {leftover.node_id for leftover in volume.leftovers}
+    """The nodes on which no task may have the volume: both ends of its move, and those that must delete a copy."""
+    closed = {leftover.node_id for leftover in volume.leftovers} | set(volume.removal.node_ids)
     if is_moving(volume):
         closed.add(volume.move.target_node_id)
         if volume.move.phase != VolumeMove.PHASE_CHECKING:

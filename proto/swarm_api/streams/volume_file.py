@@ -17,8 +17,6 @@ from typing import IO, Any
 from swarm_api.streams.volume_chunks import PART_BYTES, chunks_of, parts_of
 from swarm_api.volumes_pb2 import FilePart, VolumeChunk
 
-from swarm_cli.errors import CliError
-
 _TYPES = {
     stat.S_IFREG: tarfile.REGTYPE,
     stat.S_IFDIR: tarfile.DIRTYPE,
@@ -31,6 +29,10 @@ _MODES = {kind: mode for mode, kind in _TYPES.items()}
 _ATTRIBUTE = "SCHILY.xattr."
 
 # Writing
+
+
+class DamagedArchiveError(Exception):
+    """A file is not a whole backup of a volume; the text is a sentence for the user."""
 
 
 def write_archive(chunks: Iterable[VolumeChunk], target: IO[bytes]) -> None:
@@ -102,11 +104,13 @@ def _text(raw: bytes) -> str:
 
 
 def read_archive(source: IO[bytes]) -> Iterator[VolumeChunk]:
-    """The files; CliError in place of the last chunk if the archive is damaged."""
+    """The files; DamagedArchiveError in place of the last chunk if the archive is damaged."""
     try:
         yield from chunks_of(_all_parts(source))
     except (OSError, EOFError, ValueError, ArithmeticError, zlib.error, tarfile.TarError) as error:
-        raise CliError(f"The backup is damaged, or not a .tar.gz file ({error}); nothing was restored.") from error
+        raise DamagedArchiveError(
+            f"The backup is damaged, or not a .tar.gz file ({error}); nothing was restored."
+        ) from error
 
 
 def _all_parts(source: IO[bytes]) -> Iterator[FilePart]:

@@ -1,0 +1,76 @@
+"""`swarm-cli down`: asks the manager to remove a compose project."""
+
+from functools import partial
+
+import click
+from swarm_api.compose.outline import outline_of
+from swarm_api.compose.selection import selected
+from swarm_api.control_pb2 import RemoveStackRequest
+from swarm_api.naming import name_in_stack
+
+from swarm_cli.actions.removal import follow_removal
+from swarm_cli.actions.remove_images import pinned_images, remove_images
+from swarm_cli.actions.wait import Wait
+from swarm_cli.commands.project import some_services
+from swarm_cli.errors import CliError
+from swarm_cli.flags.common import removal_options
+from swarm_cli.flags.project import ProjectChoice, grace_option, project_options
+from swarm_cli.render.output import echo, warn
+from swarm_cli.session import current
+
+
+@click.command()
+@some_services
+@project_options
+@click.option("--volumes", "-v", "with_volumes", is_flag=True, help="Also delete the project's volumes and their data.")
+@click.option(
+    "--rmi",
+    type=click.Choice(["local", "all"]),
+    help="Also remove images; 'local' removes only built images without a custom name.",
+)
+@click.option("--remove-orphans", is_flag=True, help="Also remove services that are no longer in the compose file.")
+@grace_option
+@partial(removal_options, timeout_flag="--wait-timeout")
+def down(
+    services: tuple[str, ...],
+    project: ProjectChoice,
+    with_volumes: bool,
+    rmi: str | None,
+    remove_orphans: bool,
+    grace_s: int | None,
+    detach: bool,
+    timeout_s: float,
+) -> None:
+    """Remove everything that 'up' created, except volumes and images.
+
+    Services of profiles that are not active stay. With SERVICE, remove only that service and the objects that no other
+    service uses. With --project-name and without --file, remove all services, or SERVICE and its dependents.
+    """
+    if detach and rmi:
+        raise click.UsageError("--rmi waits until the containers have stopped; leave out --detach")
+    session, has_file = current(), bool(project.files or not project.name)
+    loaded = project.load(services) if has_file or rmi else None
+    stack = loaded.name if loaded else project.stack()
+    if detach and with_volumes:
+        session.client.connection.refuse_new_feature(RemoveStackRequest(remove_volumes=True))
+    request = RemoveStackRequest(
+        id=stack,
+        services=(name_in_stack(stack, short) for short in services),
+        file=outline_of(loaded) if loaded and has_file else None,
+        remove_orphans=remove_orphans,
+        remove_volumes=with_volumes,
+    )
+    if grace_s is not None:
+        request.stop_grace_period.FromSeconds(grace_s)
+    pinned = pinned_images(session, stack) if rmi else {}
+    response = session.client.removals.take_down(request)
+    if response.was_missing:
+        echo(f"The project {stack} is not deployed.", err=True)
+    for warning in response.warnings:
+        warn(warning)
+    follow_removal(session, response.changes, Wait(detach, timeout_s=timeout_s and timeout_s + (grace_s or 0)))
+    if loaded and rmi:
+        shorts = [short for short in loaded.services if not services or short in services]
+        remove_images(session, selected(loaded, shorts, with_dependencies=False), pinned, only_unnamed=rmi == "local")
+    if response.errors:
+        raise CliError(" ".join(response.errors))

@@ -1,0 +1,53 @@
+"""The deletion of a volume on all its nodes, as changes to the state.  `leader/volume_remover.py` asks the nodes.
+
+Theory of operation
+    One commit sets `Volume.removal` with the nodes that have data.  From then on no task that mounts the volume is
+    placed (`data_waits`).  When its last tasks have ended, each node deletes its copy and leaves the list.  With the
+    last one the record goes, and only that frees the name: a service that is deployed meanwhile waits, and then
+    starts with a new volume.  It neither sees a part of the old data nor loses its own.
+
+    A container that is not a task would hold up the removal for an unknown time, and the data would vanish whenever
+    it goes.  So the removal is given up, as Docker refuses it.
+"""
+
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Node, Task, Volume
+from swarm_api.states import has_options
+
+from swarm_manager.core.access.changes import volume_patterns
+from swarm_manager.core.schedule.volumes import local_volumes
+from swarm_manager.core.state.objects import is_assigned
+from swarm_manager.core.state.snapshot import View
+
+
+def nodes_to_clear(view: View, volume: Volume) -> list[str]:
+    """Return the nodes that may have something under the volume's name."""
+    # Any engine may remember the options of a volume that all nodes reach, and would use them for the next of its name.
+    if has_options(volume) and not volume.data:
+        return sorted(view.nodes)
+    return [data.node_id for data in volume.data if data.node_id in view.nodes]
+
+
+def volumes_of(view: View, task: Task) -> set[str]:
+    """Return the names of the volumes that the task mounts, local or not."""
+    return {*volume_patterns(task.spec), *local_volumes(task, view.nodes.get(task.node_id, Node()))}
+
+
+def holders(view: View, volume: Volume, node_id: str) -> list[Task]:
+    """Return the node's tasks that mount the volume, ended ones too."""
+    placed = (task for task in view.tasks_on_node(node_id).values() if is_assigned(task) and task.spec.container.mounts)
+    return [task for task in placed if name_of(volume) in volumes_of(view, task)]
+
+
+def clear_node(volume: Volume, node_id: str) -> None:
+    """Note that a node's copy is deleted or forgotten."""
+    volume.removal.node_ids.remove(node_id)
+    volume.removal.message = ""
+    for data in [data for data in volume.data if data.node_id == node_id]:
+        volume.data.remove(data)
+
+
+def give_up(volume: Volume, why: str) -> None:
+    """End the removal, and keep the copies that are left."""
+    volume.ClearField("removal")
+    volume.removal_error = why

@@ -1,0 +1,76 @@
+"""Takes compose projects down, and deletes volumes with their data."""
+
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+
+from swarm_api.client.channel import ManagerConnection
+from swarm_api.client.compat import removal as compat
+from swarm_api.client.errors import NotConvergedError, NotFoundError, PreconditionError
+from swarm_api.control_pb2 import (
+    DeleteVolumesRequest,
+    GetRequest,
+    RemoveStackRequest,
+    RemoveStackResponse,
+    StackChange,
+)
+from swarm_api.ids import new_id
+from swarm_api.kinds import name_of
+
+_POLL_INTERVAL_S = 0.1
+
+
+class Removals:
+    """Removals that the cluster finishes by itself, whether the caller waits or not."""
+
+    def __init__(self, connection: ManagerConnection) -> None:
+        self._connection = connection
+        self._left_to_client: set[str] = set()  # ids of what a cluster at 0.2 may not delete by itself
+
+    def take_down(self, request: RemoveStackRequest) -> RemoveStackResponse:
+        """Remove what `down` removes of the project named `request.id`, which need not be deployed.
+
+        Until an upgrade from 0.2 is finalized, its volumes are deleted only by `wait_for_volume`.
+        """
+        stamped = RemoveStackRequest(request_id=new_id(), as_project=True)
+        stamped.MergeFrom(request)
+        if not self._connection.is_finalized():
+            response = compat.remove_stack(self._connection, stamped)
+            self._left_to_client.update(
+                change.id for change in response.changes if change.action == StackChange.ACTION_REMOVED
+            )
+            return response
+        return self._connection.call(lambda stub: stub.RemoveStack, stamped)
+
+    def delete_volumes(self, names: Iterable[str], *, force: bool = False) -> list[str]:
+        """Begin to delete volumes on all nodes, and return the ids to wait for.
+
+        Raises PreconditionError if one is in use, or, without `force`, has data on a node that is down.
+        """
+        if not self._connection.is_finalized():
+            for name in names:
+                compat.delete_volume(self._connection, name, force=force)
+            return []
+        request = DeleteVolumesRequest(volumes=names, force=force, request_id=new_id())
+        return list(self._connection.call(lambda stub: stub.DeleteVolumes, request).volume_ids)
+
+    def wait_for_volume(self, volume_id: str, timeout_s: float | None = None) -> None:
+        """Wait until a volume is deleted, however long its nodes work on that.
+
+        Raises NotConvergedError if something holds it up for `timeout_s`, and PreconditionError if it is kept.
+        """
+        if volume_id in self._left_to_client:
+            compat.delete_volume(self._connection, volume_id)
+            return
+        request, advanced_at = GetRequest(id=volume_id), time.monotonic()
+        with suppress(NotFoundError):
+            while (volume := self._connection.call(lambda stub: stub.GetVolume, request).volume).HasField("removal"):
+                if not volume.removal.message:
+                    advanced_at = time.monotonic()
+                elif timeout_s and time.monotonic() - advanced_at > timeout_s:
+                    raise NotConvergedError(
+                        f"Volume {name_of(volume)} is not deleted yet, and the cluster keeps trying. "
+                        f"{volume.removal.message}"
+                    )
+                time.sleep(_POLL_INTERVAL_S)
+            raise PreconditionError(f"Volume {name_of(volume)} is kept. {volume.removal_error}".strip())

@@ -1,0 +1,1 @@
+"""What each deleting command removes, compared with docker compose."""
