@@ -11,13 +11,14 @@ from swarm_api.kinds import SERVICE, VOLUME
 from swarm_api.node_volumes_pb2 import InspectMountSourcesRequest, MountSources
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.validation_container import VOLUME_NAME
+from swarm_api.spec.written_data import is_local
 
 from swarm_manager.control.permitted import require
 from swarm_manager.control.preparation import Prepared
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.folder_places import folders_to_place
 from swarm_manager.core.mounts.volume_settings import with_new_settings
-from swarm_manager.core.schedule.volumes import is_local, nodes_of_volume
+from swarm_manager.core.schedule.volumes import nodes_of_volume
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, why_lost
 from swarm_manager.errors import ManagerError, RefusedError

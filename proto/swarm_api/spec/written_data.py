@@ -1,16 +1,29 @@
 """The data on its node that a task writes: local volumes by their names, and folders by their absolute paths."""
 
-import posixpath
 import re
 from collections.abc import Collection, Iterator
 
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS
+from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import Mount, UpdateConfig
 
+#: Options by which the driver `local` mounts a filesystem that all nodes reach.
 _SHARED_TYPES = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs"})
+#: No later task finds the data of a volume with such a name.
 _OF_ONE_TASK = re.compile(r"\{\{\s*\.Task\.(ID|Name)\s*\}\}")
-_OF_THE_MACHINE = re.compile(r"/|/(dev|proc|sys|run|var/run|etc)(/.*)?|.*\.sock")
+
+
+def is_of_one_task(mount: Mount) -> bool:
+    """Say whether each task gets a volume of another name."""
+    return bool(_OF_ONE_TASK.search(mount.source))
+
+
+def is_local(mount: Mount) -> bool:
+    """Say whether the mount is a volume whose data later tasks find, and only on that node."""
+    if mount.type != Mount.TYPE_VOLUME or not mount.source or is_of_one_task(mount):
+        return False
+    return mount.volume_driver in LOCAL_VOLUME_DRIVERS and mount.volume_driver_opts.get("type", "") not in _SHARED_TYPES
 
 
 def written_data(spec: TaskSpec) -> frozenset[str]:
@@ -19,19 +32,14 @@ def written_data(spec: TaskSpec) -> frozenset[str]:
 
 
 def _written_through(mount: Mount) -> Iterator[str]:
-    if mount.read_only or not mount.source or _OF_ONE_TASK.search(mount.source):
+    if mount.read_only or is_of_one_task(mount):
         return
-    options = mount.volume_driver_opts
-    if mount.type == Mount.TYPE_BIND and not _OF_THE_MACHINE.fullmatch(mount.source):
-        yield posixpath.normpath(mount.source)
-    elif (
-        mount.type == Mount.TYPE_VOLUME
-        and mount.volume_driver in LOCAL_VOLUME_DRIVERS
-        and options.get("type", "") not in _SHARED_TYPES
-    ):
+    if folder := data_folder(mount):
+        yield folder
+    elif is_local(mount):
         yield mount.source
-        if options.get("device", "").startswith("/"):  # the volume is another name for this folder or disk
-            yield posixpath.normpath(options["device"])
+        if (device := mount.volume_driver_opts.get("device", "")).startswith("/"):  # another name for the same data
+            yield canonical(device)
 
 
 def common_data(ours: Collection[str], theirs: Collection[str]) -> str | None:

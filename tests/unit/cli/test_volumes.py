@@ -66,3 +66,18 @@ def test_prune_keeps_what_a_stopped_service_names(swarm: Run) -> None:
     assert "need --all" in swarm("volume", "prune", "-f").err
     assert "confirm it with --yes" in swarm("volume", "prune", "-a").err
     assert swarm("volume", "prune", "-af").out == "old\n"
+
+
+def test_start_first_on_a_volume_needs_an_explicit_word(cluster: ServedCluster, swarm: Run, tmp_path: Path) -> None:
+    def up(config: str) -> str:
+        (tmp_path / "compose.yaml").write_text(
+            FILE.replace("postgres,", f"postgres, deploy: {{update_config: {{{config}}}}},")
+        )
+        return swarm("up", "-d", "-p", "shop", "-f", str(tmp_path / "compose.yaml")).err
+
+    assert "would write the volume shop_data" in up("order: start-first, x-allow-overlap: 'false'")
+    assert "x-allow-overlap has no effect" in up("x-allow-overlap: true")
+    assert up("order: start-first, x-allow-overlap: true") == ""
+    for flag, expected in (("--update-delay=1s", True), ("--no-update-allow-overlap", False)):
+        assert swarm("service", "update", "-d", flag, "shop_db").code == 0
+        assert cluster.service("shop_db").spec.update.allow_overlap is expected

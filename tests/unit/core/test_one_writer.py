@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.mounts import parse_mount
-from swarm_api.types_pb2 import TASK_STATE_RUNNING, Share, UpdateConfig
+from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeAvailability, Share, UpdateConfig
 from swarm_manager.control.service_updates import restarted
 from swarm_manager.core.state.objects import copy_of, is_live
 
@@ -84,3 +84,37 @@ def test_the_status_says_why() -> None:
     cluster.plan()
     message = cluster.service("db").update_status.message
     assert message == "update in progress; tasks stop first, because they write the volume data"
+
+
+def test_a_drain_that_is_called_off_puts_no_second_writer_on_a_folder() -> None:
+    def drain_for_a_moment(cluster: SimulatedCluster) -> None:
+        cluster.set_availability("n1", NodeAvailability.NODE_AVAILABILITY_DRAIN)
+        cluster.plan()
+        cluster.set_availability("n1", NodeAvailability.NODE_AVAILABILITY_ACTIVE)
+
+    assert not overlaps(database("type=bind,source=/srv/db"), drain_for_a_moment)
+
+
+def test_scaling_down_and_up_at_once_keeps_the_slot_of_a_folder() -> None:
+    cluster = SimulatedCluster("n1")
+    cluster.create(database("type=bind,source=/srv/db-{{.Task.Slot}}"))
+    cluster.run(30)
+    for replicas in (1, 2):
+        cluster.update("db", replicas=replicas)
+        cluster.plan()
+    cluster.run(30)
+    assert sorted(task.slot for task in cluster.running("db")) == [1, 2]
+
+
+def test_each_slot_of_a_renamed_service_gets_its_own_data() -> None:
+    cluster = SimulatedCluster("n2")
+    spec = database("source=data")
+    spec.replicated.replicas = 1
+    cluster.create(spec)
+    cluster.run(30)
+    cluster.add_node("n1")
+    cluster.update("db", replicas=2)
+    cluster.run(30)
+    rename(cluster)
+    cluster.run(30)
+    assert {task.slot: task.node_id for task in cluster.running("new")} == {1: "n2", 2: "n1"}

@@ -23,6 +23,7 @@ from swarm_api.objects_pb2 import Service, Task, Volume
 from swarm_api.spec.host_paths import data_folder, is_below, with_parents
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
+from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_folder
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
@@ -33,7 +34,7 @@ from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.schedule.filters import admits, filters_for
 from swarm_manager.core.schedule.folders import folder_user, recorded_nodes
 from swarm_manager.core.schedule.nodes import NodeInfo, demand_of
-from swarm_manager.core.schedule.volumes import is_local, nodes_with_data
+from swarm_manager.core.schedule.volumes import nodes_with_data
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 

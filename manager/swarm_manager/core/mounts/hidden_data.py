@@ -11,10 +11,11 @@ from typing import NamedTuple
 
 from swarm_api.kinds import SERVICE
 from swarm_api.spec.host_paths import canonical, data_folder, with_parents
+from swarm_api.spec.written_data import is_local, is_of_one_task
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
 
-from swarm_manager.core.schedule.volumes import is_local, is_of_one_task, records_of
+from swarm_manager.core.schedule.volumes import records_of
 from swarm_manager.core.state.objects import is_assigned
 from swarm_manager.core.state.snapshot import View
 

@@ -4,12 +4,12 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import SERVICE
 from swarm_api.naming import STACK_LABEL
+from swarm_api.spec.written_data import is_local, is_of_one_task
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.hidden_data import has_data
-from swarm_manager.core.schedule.volumes import is_local, is_of_one_task
 from swarm_manager.core.state.snapshot import View
 
 

@@ -11,20 +11,19 @@ The record is made when a task is assigned, and outlives the service: a stack th
 its data.  Only `volume rm` or the removal of the node ends it.
 """
 
-import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from itertools import islice
 from typing import Any
 
-from swarm_api.kinds import VOLUME, name_of
-from swarm_api.naming import LOCAL_VOLUME_DRIVERS
+from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.templates import TemplateError, as_pattern, expand, expand_container, values_of
 from swarm_api.spec.validation_container import VOLUME_NAME
+from swarm_api.spec.written_data import is_local, written_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.states import is_moving
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
@@ -35,15 +34,16 @@ from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 
 MAX_USERS = 10_000  # slots that a volume remembers, beyond one for each node: it must fit into an entry of the log
-#: Options by which the driver `local` mounts a filesystem that all nodes reach.
-_SHARED_TYPES = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs"})
-#: No later task finds the data of a volume with such a name.
-_OF_ONE_TASK = re.compile(r"\{\{\s*\.Task\.(ID|Name)\s*\}\}")
 
 
 def has_local_volumes(spec: TaskSpec) -> bool:
     """Whether the task has volumes whose data are on its node alone."""
     return any(map(is_local, spec.container.mounts))
+
+
+def has_local_data(spec: TaskSpec) -> bool:
+    """Say whether the task has local volumes, or writes a folder of its node."""
+    return has_local_volumes(spec) or bool(written_data(spec))
 
 
 def node_with_folders(view: View, task: Task) -> str:
@@ -72,18 +72,6 @@ def _local_mounts(task: Task, node: Node) -> list[Mount]:
     return [mount for mount in mounts if VOLUME_NAME.fullmatch(mount.source)]
 
 
-def is_of_one_task(mount: Mount) -> bool:
-    """Say whether each task gets a volume of another name."""
-    return bool(_OF_ONE_TASK.search(mount.source))
-
-
-def is_local(mount: Mount) -> bool:
-    """Say whether the mount is a volume whose data later tasks find, and only on that node."""
-    if mount.type != Mount.TYPE_VOLUME or not mount.source or is_of_one_task(mount):
-        return False
-    return mount.volume_driver in LOCAL_VOLUME_DRIVERS and mount.volume_driver_opts.get("type", "") not in _SHARED_TYPES
-
-
 def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
     """Each volume that decides where the task may run, with the nodes that have its data."""
     mounts = list(filter(is_local, task.spec.container.mounts))
@@ -93,6 +81,7 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
         data = [one for name in names for one in _data_of(view, name)]
         is_new = is_new and not data
         own = [one for one in data if user_of(task) in one.users]
+        own = own or [copy for copy in data if _is_left_to(view, copy, task)]
         makes_its_own = any(
             user.startswith(f"{task.service_annotations.name}/") for one in data for user in one.users[:1]
         )
@@ -101,6 +90,12 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
             yield name, frozenset(one.node_id for one in own or data)
     if is_new and task.slot:
         yield from islice(_places_of_companions(view, {mount.source for mount in mounts}), 1)
+
+
+def _is_left_to(view: View, data: Volume.NodeData, task: Task) -> bool:
+    """Say whether a service that is removed made these data, for the slot that the task has now."""
+    maker = data.users[0].partition("/")[0] if data.users else ""
+    return f"{maker}/{task.slot}" in data.users and view.named(SERVICE, maker) is None
 
 
 def _places_of_companions(view: View, names: set[str]) -> Iterator[tuple[str, frozenset[str]]]:

@@ -1,0 +1,68 @@
+"""On real engines, a volume has one writer at a time, and its deletion outlives the client and the leader."""
+
+from pathlib import Path
+
+import pytest
+
+from testbed import faults
+from testbed.cluster import Testbed
+from testbed.host import Host
+from testbed.images.catalogue import TEST_IMAGES
+from testbed.swarm import Swarm
+
+#: After its stop signal, the container goes on writing until the test lets it end.
+FILE = """\
+services:
+  db:
+    image: busybox:local
+    volumes: ["data:/d"]
+    stop_grace_period: 5m
+    command:
+      - sh
+      - -c
+      - trap 'until rm /d/end; do sleep 0.1; done; echo stop >>/d/log; exit' TERM; echo start >>/d/log; sleep 1h & wait
+    deploy: {placement: {constraints: [node.hostname == n3]}}
+volumes: {data: {}}
+"""
+
+
+@pytest.fixture(scope="module")
+def hosts(testbed: Testbed) -> list[Host]:
+    return testbed.renew(3, TEST_IMAGES)
+
+
+class Project:
+    """The file, deployed under a name."""
+
+    def __init__(self, swarm: Swarm, name: str, folder: Path) -> None:
+        self._swarm, self._name, self._file = swarm, name, folder / "compose.yaml"
+        self._data = f"/var/lib/docker/volumes/{name}_data/_data"
+        self._file.write_text(FILE)
+        self.cli("up")
+
+    def cli(self, *words: str) -> str:
+        return self._swarm.cli("-p", self._name, "-f", self._file, *words).stdout
+
+    def log_after_handover(self, waiting: str) -> list[str]:
+        """Let the old container end once the new task says that it waits."""
+        swarm, node = self._swarm, self._swarm.hosts[2]
+        swarm.wait(lambda: waiting in self.cli("ps", "--format", "json"), "the new task to wait", 90)
+        node.run(["touch", f"{self._data}/end"])
+        self.cli("up")
+        return node.run(["cat", f"{self._data}/log"]).stdout.split()
+
+
+def test_a_node_that_returns_stops_the_old_task_first(swarm: Swarm, testbed: Testbed, tmp_path: Path) -> None:
+    project = Project(swarm, "outage", tmp_path)
+    faults.partition(testbed.switch, [swarm.hosts[:2], swarm.hosts[2:]])
+    swarm.wait(lambda: len(project.cli("ps", "--all", "--quiet").split()) == 2, "the task to be replaced", 90)
+    faults.heal(testbed.switch)
+    assert project.log_after_handover("waiting for an earlier task") == ["start", "stop", "start"]
+
+
+def test_up_after_an_unfinished_down_gets_a_new_volume(swarm: Swarm, tmp_path: Path) -> None:
+    project = Project(swarm, "again", tmp_path)
+    project.cli("down", "--volumes", "--detach")
+    assert swarm.leader().kill("swarm-manager")
+    project.cli("up", "--detach")
+    assert project.log_after_handover("old data of the volume again_data are deleted") == ["start"]
