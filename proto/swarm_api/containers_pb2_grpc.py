@@ -95,6 +95,11 @@ class ContainersStub:
                 request_serializer=swarm__api_dot_containers__pb2.PauseTaskRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_containers__pb2.PauseTaskResponse.FromString,
                 _registered_method=True)
+        self.SignalServices = channel.unary_stream(
+                '/swarm.v1.Containers/SignalServices',
+                request_serializer=swarm__api_dot_containers__pb2.SignalServicesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.SignaledTask.FromString,
+                _registered_method=True)
         self.ReadLogs = channel.stream_stream(
                 '/swarm.v1.Containers/ReadLogs',
                 request_serializer=swarm__api_dot_containers__pb2.ReadLogsRequest.SerializeToString,
@@ -206,6 +211,13 @@ class ContainersServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SignalServices(self, request, context):
+        """Signals, pauses or unpauses all running tasks of services, except on nodes that are down. There is one answer for each task.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ReadLogs(self, request_iterator, context):
         """What the containers of services or tasks print. The first request selects them, and the answers name their logs. Each log is then read
         with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream ends when the caller
@@ -299,6 +311,11 @@ def add_ContainersServicer_to_server(servicer, server):
                     servicer.PauseTask,
                     request_deserializer=swarm__api_dot_containers__pb2.PauseTaskRequest.FromString,
                     response_serializer=swarm__api_dot_containers__pb2.PauseTaskResponse.SerializeToString,
+            ),
+            'SignalServices': grpc.unary_stream_rpc_method_handler(
+                    servicer.SignalServices,
+                    request_deserializer=swarm__api_dot_containers__pb2.SignalServicesRequest.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.SignaledTask.SerializeToString,
             ),
             'ReadLogs': grpc.stream_stream_rpc_method_handler(
                     servicer.ReadLogs,
@@ -645,6 +662,33 @@ class Containers:
             '/swarm.v1.Containers/PauseTask',
             swarm__api_dot_containers__pb2.PauseTaskRequest.SerializeToString,
             swarm__api_dot_containers__pb2.PauseTaskResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SignalServices(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Containers/SignalServices',
+            swarm__api_dot_containers__pb2.SignalServicesRequest.SerializeToString,
+            swarm__api_dot_containers__pb2.SignaledTask.FromString,
             options,
             channel_credentials,
             insecure,

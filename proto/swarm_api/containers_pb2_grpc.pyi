@@ -65,6 +65,8 @@ class ContainersStub:
     """Sends a signal to the first process of a task's container."""
     PauseTask: _grpc.UnaryUnaryMultiCallable[_containers_pb2.PauseTaskRequest, _containers_pb2.PauseTaskResponse]
     """Freezes the processes of a task's container, or lets them continue. Repeating it has no further effect."""
+    SignalServices: _grpc.UnaryStreamMultiCallable[_containers_pb2.SignalServicesRequest, _containers_pb2.SignaledTask]
+    """Signals, pauses or unpauses all running tasks of services, except on nodes that are down. There is one answer for each task."""
     ReadLogs: _grpc.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]
     """What the containers of services or tasks print. The first request selects them, and the answers name their logs. Each log is then read
     with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream ends when the caller
@@ -110,6 +112,8 @@ class ContainersAsyncStub(ContainersStub):
     """Sends a signal to the first process of a task's container."""
     PauseTask: _aio.UnaryUnaryMultiCallable[_containers_pb2.PauseTaskRequest, _containers_pb2.PauseTaskResponse]  # type: ignore[assignment]
     """Freezes the processes of a task's container, or lets them continue. Repeating it has no further effect."""
+    SignalServices: _aio.UnaryStreamMultiCallable[_containers_pb2.SignalServicesRequest, _containers_pb2.SignaledTask]  # type: ignore[assignment]
+    """Signals, pauses or unpauses all running tasks of services, except on nodes that are down. There is one answer for each task."""
     ReadLogs: _aio.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]  # type: ignore[assignment]
     """What the containers of services or tasks print. The first request selects them, and the answers name their logs. Each log is then read
     with requests of its own, on the same stream: from any time on, and as fast as the caller takes it. The stream ends when the caller
@@ -224,6 +228,14 @@ class ContainersServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_containers_pb2.PauseTaskResponse, _abc.Awaitable[_containers_pb2.PauseTaskResponse]]:
         """Freezes the processes of a task's container, or lets them continue. Repeating it has no further effect."""
+
+    @_abc_1.abstractmethod
+    def SignalServices(
+        self,
+        request: _containers_pb2.SignalServicesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_containers_pb2.SignaledTask], _abc.AsyncIterator[_containers_pb2.SignaledTask]]:
+        """Signals, pauses or unpauses all running tasks of services, except on nodes that are down. There is one answer for each task."""
 
     @_abc_1.abstractmethod
     def ReadLogs(

@@ -63,6 +63,7 @@ class Filter(_message.Message):
     NAMES_FIELD_NUMBER: _builtins.int
     NAME_PREFIXES_FIELD_NUMBER: _builtins.int
     LABELS_FIELD_NUMBER: _builtins.int
+    MODES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -75,6 +76,10 @@ class Filter(_message.Message):
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """empty value: the label exists"""
 
+    @_builtins.property
+    def modes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """only services of these modes: replicated, global, replicated-job, global-job, cron"""
+
     def __init__(
         self,
         *,
@@ -83,10 +88,11 @@ class Filter(_message.Message):
         names: _abc.Iterable[_builtins.str] | None = ...,
         name_prefixes: _abc.Iterable[_builtins.str] | None = ...,
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        modes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id_prefixes", b"id_prefixes", "ids", b"ids", "labels", b"labels", "name_prefixes", b"name_prefixes", "names", b"names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id_prefixes", b"id_prefixes", "ids", b"ids", "labels", b"labels", "modes", b"modes", "name_prefixes", b"name_prefixes", "names", b"names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1087,6 +1093,84 @@ class WaitServicesResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___WaitServicesResponse: _TypeAlias = WaitServicesResponse  # noqa: Y015
+
+@_typing.final
+class ListServicePortsRequest(_message.Message):
+    """Whose ports to list."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    SLOT_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """or the name of a service"""
+    slot: _builtins.int
+    """only on the node of this task; 0: of any"""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        slot: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "slot", b"slot"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListServicePortsRequest: _TypeAlias = ListServicePortsRequest  # noqa: Y015
+
+@_typing.final
+class ListServicePortsResponse(_message.Message):
+    """Where a service answers; empty while none of its tasks runs."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PORTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___PortAddress]:
+        """each ingress port once, though every node has it, and each host port for every task"""
+
+    def __init__(
+        self,
+        *,
+        ports: _abc.Iterable[Global___PortAddress] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ports", b"ports"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListServicePortsResponse: _TypeAlias = ListServicePortsResponse  # noqa: Y015
+
+@_typing.final
+class PortAddress(_message.Message):
+    """A published port on one node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PORT_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    address: _builtins.str
+    """an IP address of the node"""
+    @_builtins.property
+    def port(self) -> _types_pb2.PortConfig:
+        """with the number that it is published under"""
+
+    def __init__(
+        self,
+        *,
+        port: _types_pb2.PortConfig | None = ...,
+        address: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["port", b"port"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "port", b"port"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PortAddress: _TypeAlias = PortAddress  # noqa: Y015
 
 @_typing.final
 class ChangeServicesRequest(_message.Message):

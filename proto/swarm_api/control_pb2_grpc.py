@@ -120,6 +120,11 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.RemoveResponse.FromString,
                 _registered_method=True)
+        self.ListServicePorts = channel.unary_unary(
+                '/swarm.v1.Control/ListServicePorts',
+                request_serializer=swarm__api_dot_control__pb2.ListServicePortsRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.ListServicePortsResponse.FromString,
+                _registered_method=True)
         self.ChangeServices = channel.unary_unary(
                 '/swarm.v1.Control/ChangeServices',
                 request_serializer=swarm__api_dot_control__pb2.ChangeServicesRequest.SerializeToString,
@@ -484,6 +489,13 @@ class ControlServicer:
 
     def RemoveService(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListServicePorts(self, request, context):
+        """Says where the published ports of a service answer, on the nodes that the caller may see.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -908,6 +920,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveService,
                     request_deserializer=swarm__api_dot_control__pb2.RemoveRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.RemoveResponse.SerializeToString,
+            ),
+            'ListServicePorts': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListServicePorts,
+                    request_deserializer=swarm__api_dot_control__pb2.ListServicePortsRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.ListServicePortsResponse.SerializeToString,
             ),
             'ChangeServices': grpc.unary_unary_rpc_method_handler(
                     servicer.ChangeServices,
@@ -1624,6 +1641,33 @@ class Control:
             '/swarm.v1.Control/RemoveService',
             swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
             swarm__api_dot_control__pb2.RemoveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListServicePorts(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/ListServicePorts',
+            swarm__api_dot_control__pb2.ListServicePortsRequest.SerializeToString,
+            swarm__api_dot_control__pb2.ListServicePortsResponse.FromString,
             options,
             channel_credentials,
             insecure,

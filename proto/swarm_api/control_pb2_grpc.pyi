@@ -63,6 +63,8 @@ class ControlStub:
     CreateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _control_pb2.CreateServiceResponse]
     UpdateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _control_pb2.UpdateServiceResponse]
     RemoveService: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]
+    ListServicePorts: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListServicePortsRequest, _control_pb2.ListServicePortsResponse]
+    """Says where the published ports of a service answer, on the nodes that the caller may see."""
     ChangeServices: _grpc.UnaryUnaryMultiCallable[_control_pb2.ChangeServicesRequest, _control_pb2.ChangeServicesResponse]
     """Scales, stops, starts or restarts several services in one commit: all of them, or none."""
     WaitServices: _grpc.UnaryUnaryMultiCallable[_control_pb2.WaitServicesRequest, _control_pb2.WaitServicesResponse]
@@ -174,6 +176,8 @@ class ControlAsyncStub(ControlStub):
     CreateService: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _control_pb2.CreateServiceResponse]  # type: ignore[assignment]
     UpdateService: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _control_pb2.UpdateServiceResponse]  # type: ignore[assignment]
     RemoveService: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]  # type: ignore[assignment]
+    ListServicePorts: _aio.UnaryUnaryMultiCallable[_control_pb2.ListServicePortsRequest, _control_pb2.ListServicePortsResponse]  # type: ignore[assignment]
+    """Says where the published ports of a service answer, on the nodes that the caller may see."""
     ChangeServices: _aio.UnaryUnaryMultiCallable[_control_pb2.ChangeServicesRequest, _control_pb2.ChangeServicesResponse]  # type: ignore[assignment]
     """Scales, stops, starts or restarts several services in one commit: all of them, or none."""
     WaitServices: _aio.UnaryUnaryMultiCallable[_control_pb2.WaitServicesRequest, _control_pb2.WaitServicesResponse]  # type: ignore[assignment]
@@ -384,6 +388,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RemoveRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveResponse, _abc.Awaitable[_control_pb2.RemoveResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ListServicePorts(
+        self,
+        request: _control_pb2.ListServicePortsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.ListServicePortsResponse, _abc.Awaitable[_control_pb2.ListServicePortsResponse]]:
+        """Says where the published ports of a service answer, on the nodes that the caller may see."""
 
     @_abc_1.abstractmethod
     def ChangeServices(

@@ -6,10 +6,7 @@ from dataclasses import dataclass
 
 import click
 from click.core import ParameterSource
-from swarm_api.client.errors import DeniedError, NotFoundError
-from swarm_api.naming import node_name
-from swarm_api.objects_pb2 import Node, Service
-from swarm_api.types_pb2 import NodeState
+from swarm_api.objects_pb2 import Service
 
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.progress import progress
@@ -64,12 +61,3 @@ def wait_until_stopped(session: Session, service_ids: Sequence[str], wait: Wait)
         down = session.client.wait_stopped(service_ids, timeout_s=wait.timeout_s or None, after_grace=is_default)
     for name in down:
         warn(f"Node {name} is down; containers that still run there are stopped when it returns.")
-
-
-def name_if_down(session: Session, node_id: str) -> str:
-    """The name of a node that is down; empty for any other, and for a user who may not see it."""
-    try:
-        node = session.client.nodes.get(node_id) if node_id else Node()
-    except (DeniedError, NotFoundError):
-        return ""
-    return node_name(node) if node.status.state == NodeState.NODE_STATE_DOWN else ""

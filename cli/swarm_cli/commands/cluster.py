@@ -255,8 +255,7 @@ def _ask_to_leave(session: Session, daemon: Daemon, *, is_manager: bool, yes: bo
         costs.append(f"This node has {tasks} task{'s' if tasks > 1 else ''}, which will stop.")
     if is_manager:
         from swarm_api.client.errors import ClientError
-
-        from swarm_cli.actions.quorum_warning import cost_of_demotion
+        from swarm_api.spec.quorum_warning import cost_of_demotion
 
         with contextlib.suppress(ClientError):  # without an answer from a manager the daemon reports the problem
             if cost := cost_of_demotion(session.client.info(), [local_node_id(session)]):

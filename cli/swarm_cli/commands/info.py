@@ -10,11 +10,11 @@ from swarm_api.epochs import election_of, epoch_of
 from swarm_api.ids import short_id
 from swarm_api.node_pb2 import StatusResponse
 from swarm_api.objects_pb2 import Reachability
+from swarm_api.spec.quorum_warning import count_voters
 from swarm_api.states import quorum_of
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeRole
 
-from swarm_cli.actions.quorum_warning import count_voters
 from swarm_cli.flags.common import format_option
 from swarm_cli.local.daemon import Daemon, local_node_id, node_paths
 from swarm_cli.render.document import print_document

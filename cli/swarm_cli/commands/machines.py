@@ -10,8 +10,8 @@ from swarm_api.addresses import complete_address, is_ip, split_address
 from swarm_api.client.access import CONTEXT_VARIABLE, current_context
 from swarm_api.naming import node_name
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.quorum_warning import cost_of_demotion, warning_of_promotion
 
-from swarm_cli.actions.quorum_warning import cost_of_demotion, warning_of_promotion
 from swarm_cli.commands.cluster import ignore_option
 from swarm_cli.errors import CliError, InputError, MachinesError
 from swarm_cli.flags.common import DEFAULT_TIMEOUT_S

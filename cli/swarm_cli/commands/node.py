@@ -6,11 +6,11 @@ import click
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import ListNodesResponse
 from swarm_api.objects_pb2 import Node
+from swarm_api.spec.quorum_warning import cost_of_demotion, warning_of_promotion
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.text.enums import choices, from_label, label
 from swarm_api.types_pb2 import NodeAvailability, NodeRole
 
-from swarm_cli.actions.quorum_warning import cost_of_demotion, warning_of_promotion
 from swarm_cli.actions.rebalance import rebalance as even_out
 from swarm_cli.actions.rebalance import wait_drained
 from swarm_cli.actions.show_logs import node_log_options, show_logs

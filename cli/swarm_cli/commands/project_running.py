@@ -1,19 +1,19 @@
 """The commands of docker compose for a project that is deployed: `scale`, `stop`, `start`, `kill`, `port` and more."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 import click
-from swarm_api.objects_pb2 import Service
+from swarm_api.containers_pb2 import SignaledTask
 from swarm_api.text.enums import from_label
-from swarm_api.types_pb2 import PortConfig, TaskState
+from swarm_api.types_pb2 import PortConfig
 
 from swarm_cli.actions.change_services import change_services
 from swarm_cli.actions.scale import parse_targets
-from swarm_cli.actions.show_tasks import task_names
-from swarm_cli.actions.wait import Wait, name_if_down
+from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.project import deployed_services, some_services
 from swarm_cli.commands.service_running import port_argument, show_ports
+from swarm_cli.errors import CliError
 from swarm_cli.flags.common import (
     each,
     format_option,
@@ -86,13 +86,7 @@ def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None
     A task that exits is replaced according to its restart policy, unless 'stop' was used. SERVICE is a name in the
     compose file. Default: all services.
     """
-    states = (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING)
-    _each_task(
-        deployed_services(project, services),
-        "signal",
-        partial(current().client.containers.signal, signal=signal),
-        states,
-    )
+    _show_results("signal", current().client.containers.signal_services(_ids(project, services), signal))
 
 
 @click.command()
@@ -103,7 +97,7 @@ def pause(services: tuple[str, ...], project: ProjectChoice) -> None:
 
     Paused tasks receive no traffic. SERVICE is a name in the compose file. Default: all services.
     """
-    _each_task(deployed_services(project, services), "pause", current().client.containers.pause)
+    _show_results("pause", current().client.containers.pause_services(_ids(project, services)))
 
 
 @click.command()
@@ -114,34 +108,24 @@ def unpause(services: tuple[str, ...], project: ProjectChoice) -> None:
 
     SERVICE is a name in the compose file. Default: all services.
     """
-    _each_task(
-        deployed_services(project, services), "unpause", partial(current().client.containers.pause, paused=False)
-    )
+    _show_results("unpause", current().client.containers.pause_services(_ids(project, services), paused=False))
 
 
-def _each_task(
-    services: Sequence[Service],
-    what: str,
-    act: Callable[[str], None],
-    states: Collection[int] = (TaskState.TASK_STATE_RUNNING,),
-) -> None:
-    """Call `act` with the id of each of the services' tasks in these states, except on nodes that are down."""
-    listed = current().client.tasks.list(service_ids=[one.id for one in services])
-    chosen = [task for task in listed if task.status.state in states]
-    lost = set(filter(partial(name_if_down, current()), {task.node_id for task in chosen}))
-    names = task_names(current(), [task for task in chosen if task.node_id not in lost])
-    ids: dict[str, list[str]] = {}  # during an update, two tasks may have the same name
-    for task_id, name in names.items():
-        ids.setdefault(name, []).append(task_id)
-    if not ids:
+def _ids(project: ProjectChoice, services: Sequence[str]) -> list[str]:
+    return [service.id for service in deployed_services(project, services)]
+
+
+def _show_results(what: str, tasks: Sequence[SignaledTask]) -> None:
+    if not tasks:
         echo("No task runs.", err=True)
+    errors = (task.error for task in tasks)  # by position: during an update, two tasks may have the same name
 
-    def act_on(name: str) -> None:
-        for task_id in ids[name]:
-            act(task_id)
-            echo(name)
+    def show(name: str) -> None:
+        if error := next(errors):
+            raise CliError(error)
+        echo(name)
 
-    each(list(ids), what, act_on)
+    each([task.name for task in tasks], what, show)
 
 
 @click.command()
@@ -149,7 +133,7 @@ def _each_task(
 @port_argument
 @project_options
 @click.option("--protocol", type=click.Choice(["tcp", "udp", "sctp"]), help="Protocol of the port. Default: tcp.")
-@click.option("--index", type=Number(min=1), help="Index of the task if the service has multiple replicas.")
+@click.option("--index", type=Number(1, 2**32), help="Index of the task if the service has multiple replicas.")
 @format_option
 def port(
     service: str, target: PortConfig | None, project: ProjectChoice, protocol: str | None, index: int | None

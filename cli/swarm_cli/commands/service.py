@@ -39,7 +39,7 @@ from swarm_cli.flags.service_spec import apply_flags
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
 from swarm_cli.render.runs import run_table
-from swarm_cli.render.services import mode_name, service_table
+from swarm_cli.render.services import service_table
 from swarm_cli.session import current
 
 _PORT = "[PORT:]TARGET[/PROTO]"
@@ -135,11 +135,9 @@ def list_(filters: dict[str, list[str]]) -> None:
     """List services."""
     check_filter(filters, "mode", (*MODES, "cron"))
     session = current()
-    listed = session.client.services.list_with_progress(object_filter(filters))
-    if modes := filters.get("mode"):
-        kept = [one for one in listed.services if mode_name(one).partition(" (")[0].replace(" ", "-") in modes]
-        del listed.services[:]
-        listed.services.extend(kept)
+    wanted = object_filter(filters)
+    wanted.modes.extend(filters.get("mode", ()))
+    listed = session.client.services.list_with_progress(wanted)
     session.show(listed, lambda: service_table(listed.services, listed.progress))
 
 

@@ -1,12 +1,10 @@
 """`swarm-cli service stop|start|restart|port`: a service's tasks, without a change of what they are."""
 
-from collections.abc import Iterator
-
 import click
 from swarm_api.addresses import join_address
 from swarm_api.objects_pb2 import Service
 from swarm_api.text.enums import from_label, label
-from swarm_api.types_pb2 import PortConfig, TaskState
+from swarm_api.types_pb2 import PortConfig
 
 from swarm_cli.actions.change_services import change_services
 from swarm_cli.actions.wait import Wait
@@ -79,7 +77,8 @@ def show_ports(service: Service, target: PortConfig | None, slot: int | None = N
     """Print where the service's ports answer, or only `target`, or only for one task; CliError when none does."""
     session = current()
     table = Table([Column("PORT"), Column("ADDRESS")])
-    for published, address in _addresses(service, slot):
+    for found in session.client.services.ports(service.id, slot or 0):
+        published, address = found.port, found.address
         if target is None or (published.target_port, published.protocol) == (target.target_port, target.protocol):
             protocol = label(PortConfig.Protocol, published.protocol)
             table.add(
@@ -92,19 +91,3 @@ def show_ports(service: Service, target: PortConfig | None, slot: int | None = N
         echo("\n".join(str(row[1]) for row in table.rows))
     else:
         session.show([{"port": row[0], "address": row[1]} for row in table.rows], lambda: table)
-
-
-def _addresses(service: Service, slot: int | None) -> Iterator[tuple[PortConfig, str]]:
-    """Each published port with the address of a node where it answers; those in mode `host` once for each task."""
-    client = current().client
-    addresses = {node.id: node.status.address for node in client.nodes.list()}
-    tasks = client.tasks.list(service_ids=[service.id], desired_states=[TaskState.TASK_STATE_RUNNING])
-    running = [
-        task for task in tasks if task.status.state == TaskState.TASK_STATE_RUNNING and slot in (None, task.slot)
-    ]
-    for published in service.endpoint.ports:
-        if running and published.publish_mode == PortConfig.PUBLISH_MODE_INGRESS:
-            yield published, published.host_ip or addresses.get(running[0].node_id, "")
-    for task in running:
-        for published in task.status.host_ports:
-            yield published, published.host_ip or addresses.get(task.node_id, "")

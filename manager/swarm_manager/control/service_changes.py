@@ -29,7 +29,7 @@ class ServiceChangeRpcs(ServicerBase):
             except UnknownServiceError as error:
                 raise NotFoundError(str(error)) from None
             except ActionError as error:
-                raise BadRequestError(str(error)) from None
+                raise BadRequestError(error.cause, error.remedy) from None
             for step in steps:
                 _record(snapshot, changes, step, request)
             return response

@@ -10,6 +10,8 @@ from swarm_api.control_pb2 import (
     GetRequest,
     GetServiceResponse,
     ListRequest,
+    ListServicePortsRequest,
+    ListServicePortsResponse,
     ListServicesResponse,
     RemoveRequest,
     RemoveResponse,
@@ -17,13 +19,14 @@ from swarm_api.control_pb2 import (
     UpdateServiceResponse,
 )
 from swarm_api.ids import new_id
-from swarm_api.kinds import SERVICE, TASK
+from swarm_api.kinds import NODE, SERVICE, TASK
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.field_diff import changed_fields
+from swarm_api.spec.service_tasks import port_addresses
 from swarm_api.specs_pb2 import ServiceSpec
 
 from swarm_manager.control.mounts import review_update
-from swarm_manager.control.permitted import find, require, select
+from swarm_manager.control.permitted import find, require, select, visible
 from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
@@ -55,7 +58,7 @@ _COMMANDS = {
 
 
 class ServiceRpcs(PreparingServicer):
-    """ListServices, GetService, CreateService, UpdateService, RemoveService."""
+    """ListServices, GetService, ListServicePorts, CreateService, UpdateService, RemoveService."""
 
     async def ListServices(self, request: ListRequest) -> ListServicesResponse:
         """All services that pass the filter, and the progress of each."""
@@ -72,6 +75,13 @@ class ServiceRpcs(PreparingServicer):
         return GetServiceResponse(
             service=service, progress=progress(view, service.id, ns(self._store.clock.read().now))
         )
+
+    async def ListServicePorts(self, request: ListServicePortsRequest) -> ListServicePortsResponse:
+        """Where the service's published ports answer."""
+        view = await self._view()
+        service, nodes = find(view, SERVICE, request.id), {node.id: node for node in visible(view, NODE)}
+        tasks = view.tasks_of_service(service.id).values()
+        return ListServicePortsResponse(ports=port_addresses(service, tasks, nodes, request.slot))
 
     async def CreateService(self, request: CreateServiceRequest) -> CreateServiceResponse:
         """Create a service; the planner creates its tasks."""

@@ -24,6 +24,8 @@ from swarm_api.containers_pb2 import (
     ReadLogsRequest,
     ReadLogsResponse,
     RunRequest,
+    SignaledTask,
+    SignalServicesRequest,
     SignalTaskRequest,
     StatPathRequest,
     WatchUsageRequest,
@@ -46,6 +48,7 @@ from swarm_manager.relay.entry import require_entry
 from swarm_manager.relay.log_selection import NodeLogs, Selection, TaskLogs
 from swarm_manager.relay.logs import LogCall
 from swarm_manager.relay.one_off import one_off_spec, wait_until_ready
+from swarm_manager.relay.signals import SignalCall
 from swarm_manager.relay.targets import find_service, find_task
 from swarm_manager.relay.trace.walk import Trace
 from swarm_manager.relay.usage import UsageCall
@@ -174,6 +177,11 @@ class ContainerRpcs:
         task = await self._task(request.task_id, "exec", "task")
         async with self._audit.recorded(task, verb="exec"):
             return await self._answer_of(task.node_id, PauseTaskRequest(task_id=task.id, paused=request.paused))
+
+    async def SignalServices(self, request: SignalServicesRequest) -> AsyncIterator[SignaledTask]:
+        """Signal, pause or unpause all running tasks of services."""
+        async for answer in SignalCall(self._store, self._nodes, self._audit, request).answers():
+            yield answer
 
     async def ReadLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse | bytes]:
         """What the containers of tasks print."""

@@ -7,7 +7,8 @@ from google.protobuf.message import Message
 from swarm_api.control_pb2 import Filter
 from swarm_api.kinds import SERVICE, TASK, Kind, O, is_leaving
 from swarm_api.naming import node_name, stable_task_name, task_name
-from swarm_api.objects_pb2 import Node, Stack, Task
+from swarm_api.objects_pb2 import Node, Service, Stack, Task
+from swarm_api.spec.modes import mode_of
 from swarm_api.states import is_wanted
 from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import Annotations
@@ -92,6 +93,7 @@ def matches(wanted: Filter, thing: Any) -> bool:
         not wanted.id_prefixes or thing.id.startswith(tuple(wanted.id_prefixes)),
         not wanted.names or shown_name(thing) in wanted.names,
         not wanted.name_prefixes or shown_name(thing).startswith(tuple(wanted.name_prefixes)),
+        not wanted.modes or (isinstance(thing, Service) and mode_of(thing.spec) in wanted.modes),
         all(key in labels and value in ("", labels[key]) for key, value in wanted.labels.items()),
     )
     return all(tests)

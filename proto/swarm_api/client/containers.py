@@ -31,6 +31,8 @@ from swarm_api.containers_pb2 import (
     PutArchiveStart,
     RunRequest,
     RunStart,
+    SignaledTask,
+    SignalServicesRequest,
     SignalTaskRequest,
     StatPathRequest,
     WatchUsageRequest,
@@ -69,6 +71,25 @@ class Containers:
     def pause(self, task_id: str, *, paused: bool = True) -> None:
         """Freeze the processes of a task's container, or let them continue. A paused task receives no traffic."""
         self._call(lambda stub: stub.PauseTask, PauseTaskRequest(task_id=task_id, paused=paused))
+
+    def signal_services(self, services: Iterable[str], signal: str) -> list[SignaledTask]:
+        """Send a signal to all running tasks of these services. Return the result for each task."""
+        request = SignalServicesRequest(services=services, signal=signal)
+        return self._signal_services(request, lambda task_id: self.signal(task_id, signal))
+
+    def pause_services(self, services: Iterable[str], *, paused: bool = True) -> list[SignaledTask]:
+        """Pause or unpause all running tasks of these services. Return the result for each task."""
+        request = SignalServicesRequest(services=services, paused=paused)
+        return self._signal_services(request, lambda task_id: self.pause(task_id, paused=paused))
+
+    def _signal_services(self, request: SignalServicesRequest, for_task: Callable[[str], None]) -> list[SignaledTask]:
+        if not request.services:
+            return []
+        if not self._connection.is_finalized():
+            from swarm_api.client.compat.service_tasks import signal_services
+
+            return list(signal_services(self._connection, request, for_task))
+        return list(answers_of(ContainersStub(self._connection.current_channel()).SignalServices(request)))
 
     def delete_volume_data(self, volume: str, node_id: str) -> None:
         """Delete what a node has under a volume's name; PreconditionError when a container there uses it."""

@@ -149,7 +149,20 @@ class Services(Collection[Service, ServiceSpec]):
 
     def list_with_progress(self, filter: api.Filter | None = None) -> api.ListServicesResponse:  # noqa: A002
         """The services, and their progress by service id."""
+        if filter is not None and filter.modes and not self._connection.is_finalized():
+            from swarm_api.client.compat.service_actions import list_by_mode
+
+            return list_by_mode(self, filter)
         return self._connection.call(lambda stub: stub.ListServices, api.ListRequest(filter=filter))
+
+    def ports(self, name: str, slot: int = 0) -> Sequence[api.PortAddress]:
+        """Where the service's published ports answer; with `slot`, on the node of that task."""
+        if not self._connection.is_finalized():
+            from swarm_api.client.compat.service_tasks import service_ports
+
+            return service_ports(self._connection, self.get(name), slot)
+        request = api.ListServicePortsRequest(id=name, slot=slot)
+        return self._connection.call(lambda stub: stub.ListServicePorts, request).ports
 
     def get_with_progress(self, name: str) -> api.GetServiceResponse:
         """A service and its progress."""

@@ -5,6 +5,11 @@ from swarm_api.specs_pb2 import ServiceSpec
 MODES = ("replicated", "global", "replicated-job", "global-job")
 
 
+def mode_of(spec: ServiceSpec) -> str:
+    """Return one of `MODES`, or `cron` for a job with a schedule."""
+    return "cron" if spec.HasField("schedule") else (spec.WhichOneof("mode") or "replicated").replace("_", "-")
+
+
 def is_job(spec: ServiceSpec) -> bool:
     """Whether the service's tasks run to completion."""
     return spec.WhichOneof("mode") in ("replicated_job", "global_job")

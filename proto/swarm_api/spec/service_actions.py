@@ -14,10 +14,15 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec import modes
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.text.similar_names import did_you_mean
+from swarm_api.types_pb2 import Remedy
 
 
 class ActionError(ValueError):
     """The action makes no sense for a service; the text says why."""
+
+    def __init__(self, cause: str, remedy: Remedy | None = None) -> None:
+        super().__init__(cause if remedy is None else f"{cause}; {remedy.cli}.")
+        self.cause, self.remedy = cause, remedy
 
 
 class UnknownServiceError(LookupError):
@@ -131,7 +136,12 @@ def _stop(spec: ServiceSpec) -> None:
     if spec.HasField("schedule"):
         spec.schedule.suspended = True
     elif modes.is_job(spec):
-        raise ActionError(f"Service {name} is a job, so it cannot be stopped; 'swarm-cli service rm' removes it.")
+        raise ActionError(
+            f"Service {name} is a job, so it cannot be stopped",
+            Remedy(
+                action="Remove it instead.", cli="'swarm-cli service rm' removes it", rpc="RemoveService", target=name
+            ),
+        )
     else:
         modes.stop(spec)
 
@@ -141,8 +151,14 @@ def _start(spec: ServiceSpec) -> None:
     if spec.HasField("schedule"):
         spec.schedule.suspended = False
     elif modes.is_job(spec):
-        raise ActionError(f"Service {name} is a job; 'swarm-cli service restart' runs it again.")
+        raise ActionError(
+            f"Service {name} is a job",
+            Remedy(action="Restart it to run it again.", cli="'swarm-cli service restart' runs it again", target=name),
+        )
     elif modes.is_scaled_to_zero(spec):
-        raise ActionError(f"Service {name} was never stopped, but scaled to 0: 'swarm-cli service scale {name}=N'.")
+        raise ActionError(
+            f"Service {name} was never stopped, but scaled to 0",
+            Remedy(action="Scale it up.", cli=f"use 'swarm-cli service scale {name}=N'", target=name),
+        )
     else:
         modes.start(spec)

@@ -4,7 +4,7 @@ import time
 
 import pytest
 from swarm_api.control_pb2 import GetInfoResponse, ManagerInfo
-from swarm_cli.actions.quorum_warning import warning_of_promotion
+from swarm_api.spec.quorum_warning import warning_of_promotion
 from swarm_cli.commands import info
 from swarm_cli.render.text import Cell
 from swarm_manager.store.interface import MemberStatus

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.long
 FILE = """name: shop
 services:
   db: {image: db}
-  web: {image: web, depends_on: [db]}
+  web: {image: web, depends_on: [db], ports: ['8080:80']}
   agent: {image: agent, deploy: {mode: global}}
 """
 
@@ -109,3 +109,19 @@ def test_a_stop_says_what_it_waits_for_and_keeps_a_chosen_timeout(cluster: Serve
     done = swarm("stop", "--wait-timeout", "0.1")
     assert (done.code, "3 containers still run after 0.1 s" in done.err) == (4, True)
     assert "the services that depend on it stop first" in swarm("service", "ls").out
+
+
+@pytest.mark.parametrize("is_finalized", [True, False])
+def test_signals_and_ports_leave_out_a_node_that_is_down(
+    cluster: ServedCluster, swarm: Run, is_finalized: bool
+) -> None:
+    if not is_finalized:
+        set_cluster_version(cluster)
+    assert swarm("service", "update", "--on-disconnect", "keep", "shop_web").code == 0
+    assert swarm("service", "ls", "--filter", "mode=global", "--format", "{{.Name}}").out == "shop_agent\n"
+    assert (swarm("kill").out, swarm("port", "web", "80").out) == (
+        "shop_agent.n1\nshop_db.1\nshop_web.1\n",
+        "192.168.0.1:8080\n",
+    )
+    cluster.lose_node("n1")
+    assert (swarm("kill").err, swarm("port", "web", "80").code) == ("No task runs.\n", 1)

@@ -1,9 +1,10 @@
-"""ChangeServices in a cluster of version 0.2: the same rules, and one commit for each service."""
+"""ChangeServices, with one commit for each service, and the filter by mode in a cluster of version 0.2."""
 
 from typing import Any
 
 from swarm_api.client.errors import InvalidRequestError, NotFoundError
-from swarm_api.control_pb2 import ChangeServicesRequest, ChangeServicesResponse
+from swarm_api.control_pb2 import ChangeServicesRequest, ChangeServicesResponse, Filter, ListServicesResponse
+from swarm_api.spec.modes import mode_of
 from swarm_api.spec.service_actions import ActionError, UnknownServiceError, plan_action
 
 
@@ -26,3 +27,13 @@ def change_services(services: Any, request: ChangeServicesRequest) -> ChangeServ
         else:
             services.update(service, spec, grace_s=grace_s)
     return response
+
+
+def list_by_mode(services: Any, wanted: Filter) -> ListServicesResponse:
+    """List through `services` without the filter's modes, and apply those here."""
+    others = Filter()
+    others.CopyFrom(wanted)
+    others.ClearField("modes")
+    listed = services.list_with_progress(others)
+    kept = (service for service in listed.services if mode_of(service.spec) in wanted.modes)
+    return ListServicesResponse(services=kept, progress=listed.progress, version=listed.version)
