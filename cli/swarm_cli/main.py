@@ -208,6 +208,7 @@ def main() -> NoReturn:
     note_start()
     gc.set_threshold(_OBJECTS_OF_IMPORTS)
     reuse_large_buffers()
+    sys.stdin = sys.stdin or os.fdopen(os.open(os.devnull, os.O_RDONLY))  # closed input (`<&-`) is empty
     sys.stdout, sys.stderr = _buffered(sys.stdout), _buffered(sys.stderr)
     code = run(sys.argv[1:])
     # A closed pipe (`| head`) is not an error.

@@ -9,7 +9,8 @@ from swarm_api.containers_pb2 import AttachStart, ExecStart, RunStart
 
 from swarm_cli.actions.process import check_terminal, choose_task, connect_streams, full_names, start_detached
 from swarm_cli.flags.param_type import ParamType
-from swarm_cli.local.terminal import terminal_size
+from swarm_cli.local.terminal import is_background_job, terminal_size
+from swarm_cli.render.output import echo
 from swarm_cli.session import current
 
 
@@ -43,9 +44,12 @@ _FOLDER, _VARIABLE = ParamType("dir", _folder), ParamType("key[=value]", _variab
 @click.command("exec", context_settings={"allow_interspersed_args": False})
 @click.argument("target", metavar="TASK|SERVICE[.SLOT]")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED, callback=_command, metavar="COMMAND...")
-@click.option("--interactive", "-i", is_flag=True, help="Pass standard input to the command.")
-@click.option("--tty", "-t", "terminal", is_flag=True, help="Allocate a pseudo-TTY.")
-@click.option("--no-tty", "-T", is_flag=True, help="Disable pseudo-TTY allocation and keep standard input open.")
+@click.option(
+    "--interactive", "-i", is_flag=True, help="Pass standard input, as by default; allocate no pseudo-TTY without -t."
+)
+@click.option("--no-stdin", is_flag=True, help="Do not read standard input.")
+@click.option("--tty", "-t", "terminal", is_flag=True, help="Allocate a pseudo-TTY. Default: auto-detected.")
+@click.option("--no-tty", "-T", is_flag=True, help="Disable pseudo-TTY allocation.")
 @click.option("--detach", "-d", is_flag=True, help="Run the command in the background.")
 @click.option("--user", "-u", default="", metavar="NAME|UID[:GROUP|GID]", help="User to run the command as.")
 @click.option("--workdir", "-w", default="", type=_FOLDER, help="Working directory in the container.")
@@ -61,6 +65,7 @@ def exec_(
     target: str,
     command: tuple[str, ...],
     interactive: bool,
+    no_stdin: bool,
     terminal: bool,
     no_tty: bool,
     detach: bool,
@@ -75,16 +80,24 @@ def exec_(
     Exits with the command's exit code. Ctrl-P Ctrl-Q detaches from the terminal without stopping the command.
 
     \b
-      swarm-cli exec -it web sh
-      tar c . | swarm-cli exec -i web.2 tar x -C /srv
+      swarm-cli exec web sh
+      swarm-cli exec db psql < dump.sql
+      tar c . | swarm-cli exec web.2 tar x -C /srv
     """
     if terminal and no_tty:
         raise click.UsageError("-t asks for a terminal and -T for none; give one of them.")
     if detach and (interactive or terminal):
         raise click.UsageError("A command that is started with -d has no input and no terminal; leave out -i and -t.")
-    interactive = interactive or (no_tty and not detach)
+    if interactive and no_stdin:
+        raise click.UsageError("-i passes standard input and --no-stdin does not; give one of them.")
+    stdin = interactive or not (no_stdin or detach or is_background_job())
     if terminal:
         check_terminal(interactive=interactive)
+        if stdin and not sys.stdin.isatty():  # the engine would take its end for the end of the output
+            echo("Warning: Standard input is no terminal and is not passed on; leave out -t to pass it.", err=True)
+            stdin = False
+    elif stdin and not (interactive or no_tty):
+        terminal = all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
     session = current()
     start = ExecStart(
         task_id=choose_task(session, target).id,
@@ -93,15 +106,13 @@ def exec_(
         user=user,
         working_dir=workdir,
         privileged=privileged,
-        stdin=interactive,
+        stdin=stdin,
         terminal=terminal_size() if terminal else None,
         detach=detach,
     )
     if detach:
         return start_detached(session.client.containers.exec(start))
-    return connect_streams(
-        lambda inputs: session.client.containers.exec(start, inputs), stdin=interactive, terminal=terminal
-    )
+    return connect_streams(lambda inputs: session.client.containers.exec(start, inputs), stdin=stdin, terminal=terminal)
 
 
 @click.command()
@@ -151,7 +162,8 @@ def run(
     \b
       swarm-cli run web ./manage.py migrate
     """
-    terminal = not (no_tty or detach) and sys.stdin.isatty() and sys.stdout.isatty()
+    stdin = not (detach or is_background_job())
+    terminal = stdin and not no_tty and sys.stdin.isatty() and sys.stdout.isatty()
     start = RunStart(
         services=full_names(current(), service),
         command=command,
@@ -159,7 +171,7 @@ def run(
         env=env,
         user=user,
         working_dir=workdir,
-        stdin=not detach,
+        stdin=stdin,
         detach=detach,
         terminal=terminal_size() if terminal else None,
     )
@@ -167,4 +179,4 @@ def run(
     client.access()  # finds a manager for the stream
     if detach:
         return start_detached(client.containers.run(start))
-    return connect_streams(lambda inputs: client.containers.run(start, inputs), stdin=True, terminal=terminal)
+    return connect_streams(lambda inputs: client.containers.run(start, inputs), stdin=stdin, terminal=terminal)

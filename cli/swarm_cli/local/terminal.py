@@ -22,6 +22,14 @@ def terminal_size() -> TerminalSize:
     return TerminalSize(rows=rows, columns=columns)
 
 
+def is_background_job() -> bool:
+    """Whether standard input is a terminal that another job has; reading it would stop this process."""
+    try:
+        return os.tcgetpgrp(sys.stdin.fileno()) != os.getpgrp()
+    except OSError:
+        return False
+
+
 @contextlib.contextmanager
 def raw_terminal() -> Iterator[None]:
     """Meanwhile every key goes to the process, also Ctrl-C and Ctrl-Z; afterwards the terminal is as it was."""
