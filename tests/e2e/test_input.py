@@ -34,7 +34,7 @@ def numbers(count: int) -> str:
 
 @both
 def test_a_large_file_arrives_whole(host: Host, command: str) -> None:
-    script = f"seq 2000000 >/run/dump; {command} cat </run/dump | sha256sum"
+    script = f"set -o pipefail; seq 2000000 >/run/dump; {command} cat </run/dump | sha256sum"
     assert shell(host, script) == (0, numbers(2_000_000), "")
 
 

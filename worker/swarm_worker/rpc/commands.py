@@ -23,7 +23,7 @@ from swarm_api.containers_pb2 import (
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker import procfs
-from swarm_worker.core.events import UserConnected
+from swarm_worker.core.events import Phase, UserConnected
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.engine.calls import containers, execs
 from swarm_worker.rpc.base import ContainerRpcs
@@ -182,7 +182,7 @@ class CommandRpcs(ContainerRpcs):
             while not answer.done():
                 await asyncio.wait({answer}, timeout=_POLL_INTERVAL_S)
                 if record.ended and not answer.done():
-                    return ProcessEnd(exit_code=_NOT_EXECUTABLE, error=record.err or record.message)
+                    return _recorded_end(record)
             end = _exited(answer.result())
             if end.exit_code in (_NOT_EXECUTABLE, _NOT_FOUND, _START_FAILED):
                 try:
@@ -225,6 +225,16 @@ def _exited(code: int) -> ProcessEnd:
     """The end of a process; one that is killed cannot say so itself."""
     why = f"The process ended with exit code {code}: it was killed, its container was removed, or it ran out of memory."
     return ProcessEnd(exit_code=code, error=why if code == _KILLED else "")
+
+
+def _recorded_end(record: TaskRecord) -> ProcessEnd:
+    """Return the end of a task as the worker saw it, which on a busy node is seconds before the engine reports it."""
+    container = record.container
+    if record.state == TaskState.TASK_STATE_COMPLETE:
+        return _exited(0)
+    if container and container.phase is Phase.EXITED and not container.error:
+        return _exited(container.exit_code)
+    return ProcessEnd(exit_code=_NOT_EXECUTABLE, error=record.err or record.message)
 
 
 def _refused(refusal: bytes, program: str) -> ProcessEnd:

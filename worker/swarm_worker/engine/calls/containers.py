@@ -74,7 +74,7 @@ async def send_signal(engine: EngineHttp, container_id: str, signal: str) -> Non
 
 
 async def set_paused(engine: EngineHttp, container_id: str, *, paused: bool) -> None:
-    """Freeze the processes, or let them continue; it is no error if they are in that state."""
+    """Freeze the processes, or let them continue, unless they are in that state already."""
     if (await inspect(engine, container_id)).is_paused != paused:
         await engine.post(f"/containers/{container_id}/{'pause' if paused else 'unpause'}")
 

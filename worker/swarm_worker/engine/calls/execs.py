@@ -1,4 +1,4 @@
-"""Commands that run beside the first process of a container."""
+"""Commands that run next to the first process of a container."""
 
 from contextlib import AbstractAsyncContextManager
 from typing import NamedTuple
