@@ -65,6 +65,7 @@ from swarm_manager.relay.builds import BuildRpcs
 from swarm_manager.relay.doctor import DoctorRpcs
 from swarm_manager.relay.images import ImageRpcs
 from swarm_manager.relay.mount_survey import MountSurveyor
+from swarm_manager.relay.pin_images import PinImages
 from swarm_manager.relay.registries import RegistryRpcs
 from swarm_manager.relay.service import ContainerRpcs
 from swarm_manager.relay.transfers import TransferRpcs
@@ -224,7 +225,7 @@ class Manager:
 
     def _make_door(self, rules: Mapping[str, Rule], again: Recheck) -> Door:
         servicers = {
-            "Control": ControlRpcs(self._store, [MountSurveyor(self._tunnels)]),
+            "Control": ControlRpcs(self._store, [MountSurveyor(self._tunnels), PinImages(self._store, self._tunnels)]),
             "Containers": ContainerRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "Images": ImageRpcs(self._store, self._tunnels, self._record_calls),
             "Transfers": TransferRpcs(self._store, self._tunnels),

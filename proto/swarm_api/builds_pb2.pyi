@@ -152,6 +152,8 @@ class BuildStart(_message.Message):
     SSH_AGENTS_FIELD_NUMBER: _builtins.int
     REGISTRIES_FIELD_NUMBER: _builtins.int
     TIMEOUT_FIELD_NUMBER: _builtins.int
+    CONTEXT_DIGEST_FIELD_NUMBER: _builtins.int
+    BASE_IMAGES_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """its name decides the policy and the logins; it need not exist"""
     image: _builtins.str
@@ -161,6 +163,10 @@ class BuildStart(_message.Message):
     """its path in the context"""
     remote_context: _builtins.str
     """a repository or an archive that the node fetches, in place of the requests' context"""
+    context_digest: _builtins.str
+    """A digest of the context's names, modes and contents. If it, the options and the base images are those of the noted build, that image
+    is the result, on any builder. Empty: always build.
+    """
     @_builtins.property
     def options(self) -> Global___BuildOptions: ...
     @_builtins.property
@@ -175,6 +181,10 @@ class BuildStart(_message.Message):
     def timeout(self) -> _duration_pb2.Duration:
         """more than the default needs the permission to update the node"""
 
+    @_builtins.property
+    def base_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The images that the Dockerfile reads, at most 100. The builder fetches those named REPOSITORY:sha256-HEX from other nodes."""
+
     def __init__(
         self,
         *,
@@ -188,10 +198,12 @@ class BuildStart(_message.Message):
         ssh_agents: _abc.Iterable[_builtins.str] | None = ...,
         registries: _abc.Iterable[_types_pb2.RegistrySource] | None = ...,
         timeout: _duration_pb2.Duration | None = ...,
+        context_digest: _builtins.str = ...,
+        base_images: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dockerfile", b"dockerfile", "image", b"image", "node", b"node", "options", b"options", "registries", b"registries", "remote_context", b"remote_context", "secrets", b"secrets", "service", b"service", "ssh_agents", b"ssh_agents", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_images", b"base_images", "context_digest", b"context_digest", "dockerfile", b"dockerfile", "image", b"image", "node", b"node", "options", b"options", "registries", b"registries", "remote_context", b"remote_context", "secrets", b"secrets", "service", b"service", "ssh_agents", b"ssh_agents", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -261,12 +273,15 @@ class BuildImageResponse(_message.Message):
     OUTPUT_FIELD_NUMBER: _builtins.int
     AGENT_REQUEST_FIELD_NUMBER: _builtins.int
     DIGEST_FIELD_NUMBER: _builtins.int
+    INPUTS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """the first answer: the name of the node that builds"""
     output: _builtins.str
     """lines for people"""
     digest: _builtins.str
     """the last answer: the image's id"""
+    inputs: _builtins.str
+    """In the first answer, for NoteImage: a digest of all that the image is built from. An image that is not built again has only one answer."""
     @_builtins.property
     def agent_request(self) -> Global___AgentRequest: ...
     def __init__(
@@ -276,13 +291,121 @@ class BuildImageResponse(_message.Message):
         output: _builtins.str = ...,
         agent_request: Global___AgentRequest | None = ...,
         digest: _builtins.str = ...,
+        inputs: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["agent_request", b"agent_request", "digest", b"digest", "node", b"node", "output", b"output", "part", b"part"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_request", b"agent_request", "digest", b"digest", "node", b"node", "output", b"output", "part", b"part"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_request", b"agent_request", "digest", b"digest", "inputs", b"inputs", "node", b"node", "output", b"output", "part", b"part"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_part: _TypeAlias = _typing.Literal["node", "output", "agent_request", "digest"]  # noqa: Y015
     _WhichOneofArgType_part: _TypeAlias = _typing.Literal["part", b"part"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_part) -> _WhichOneofReturnType_part | None: ...
 
 Global___BuildImageResponse: _TypeAlias = BuildImageResponse  # noqa: Y015
+
+@_typing.final
+class NoteImageRequest(_message.Message):
+    """The result of a build or a pull."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    INPUTS_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """its name; it need not exist"""
+    image: _builtins.str
+    """as the service's spec names it"""
+    digest: _builtins.str
+    """from BuildImage or ResolveImage"""
+    inputs: _builtins.str
+    """from BuildImage; may be empty"""
+    request_id: _builtins.str
+    """a request that is repeated with the same id is done once"""
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        image: _builtins.str = ...,
+        digest: _builtins.str = ...,
+        inputs: _builtins.str = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "image", b"image", "inputs", b"inputs", "request_id", b"request_id", "service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NoteImageRequest: _TypeAlias = NoteImageRequest  # noqa: Y015
+
+@_typing.final
+class NoteImageResponse(_message.Message):
+    """The digest is noted."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NoteImageResponse: _TypeAlias = NoteImageResponse  # noqa: Y015
+
+@_typing.final
+class LocateBuildRequest(_message.Message):
+    """Whose image is looked for."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """its name; it need not exist"""
+    image: _builtins.str
+    """as the service's spec names it"""
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        image: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LocateBuildRequest: _TypeAlias = LocateBuildRequest  # noqa: Y015
+
+@_typing.final
+class LocateBuildResponse(_message.Message):
+    """Where the image is."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DIGEST_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    digest: _builtins.str
+    """empty: none is noted, and the image was looked for by its name"""
+    node_id: _builtins.str
+    """a manager if possible, because PublishImage sends it a login; empty: no node has the image"""
+    def __init__(
+        self,
+        *,
+        digest: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LocateBuildResponse: _TypeAlias = LocateBuildResponse  # noqa: Y015

@@ -39,6 +39,16 @@ class BuildsStub:
                 request_serializer=swarm__api_dot_builds__pb2.BuildImageRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_builds__pb2.BuildImageResponse.FromString,
                 _registered_method=True)
+        self.NoteImage = channel.unary_unary(
+                '/swarm.v1.Builds/NoteImage',
+                request_serializer=swarm__api_dot_builds__pb2.NoteImageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_builds__pb2.NoteImageResponse.FromString,
+                _registered_method=True)
+        self.LocateBuild = channel.unary_unary(
+                '/swarm.v1.Builds/LocateBuild',
+                request_serializer=swarm__api_dot_builds__pb2.LocateBuildRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_builds__pb2.LocateBuildResponse.FromString,
+                _registered_method=True)
 
 
 class BuildsServicer:
@@ -52,6 +62,20 @@ class BuildsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def NoteImage(self, request, context):
+        """Leaves the digest of a build or a pull for the next deploy of a service, in the config SERVICE.image.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def LocateBuild(self, request, context):
+        """The noted image of a service, and a node that has it. The caller must be allowed to create or update the service.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_BuildsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -59,6 +83,16 @@ def add_BuildsServicer_to_server(servicer, server):
                     servicer.BuildImage,
                     request_deserializer=swarm__api_dot_builds__pb2.BuildImageRequest.FromString,
                     response_serializer=swarm__api_dot_builds__pb2.BuildImageResponse.SerializeToString,
+            ),
+            'NoteImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.NoteImage,
+                    request_deserializer=swarm__api_dot_builds__pb2.NoteImageRequest.FromString,
+                    response_serializer=swarm__api_dot_builds__pb2.NoteImageResponse.SerializeToString,
+            ),
+            'LocateBuild': grpc.unary_unary_rpc_method_handler(
+                    servicer.LocateBuild,
+                    request_deserializer=swarm__api_dot_builds__pb2.LocateBuildRequest.FromString,
+                    response_serializer=swarm__api_dot_builds__pb2.LocateBuildResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -88,6 +122,60 @@ class Builds:
             '/swarm.v1.Builds/BuildImage',
             swarm__api_dot_builds__pb2.BuildImageRequest.SerializeToString,
             swarm__api_dot_builds__pb2.BuildImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def NoteImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Builds/NoteImage',
+            swarm__api_dot_builds__pb2.NoteImageRequest.SerializeToString,
+            swarm__api_dot_builds__pb2.NoteImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def LocateBuild(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Builds/LocateBuild',
+            swarm__api_dot_builds__pb2.LocateBuildRequest.SerializeToString,
+            swarm__api_dot_builds__pb2.LocateBuildResponse.FromString,
             options,
             channel_credentials,
             insecure,

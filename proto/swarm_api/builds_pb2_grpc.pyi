@@ -35,6 +35,10 @@ class BuildsStub:
     """Builds the image of a service, which the caller must be allowed to create or update. The build ends when the caller leaves.
     FAILED_PRECONDITION: it failed.
     """
+    NoteImage: _grpc.UnaryUnaryMultiCallable[_builds_pb2.NoteImageRequest, _builds_pb2.NoteImageResponse]
+    """Leaves the digest of a build or a pull for the next deploy of a service, in the config SERVICE.image."""
+    LocateBuild: _grpc.UnaryUnaryMultiCallable[_builds_pb2.LocateBuildRequest, _builds_pb2.LocateBuildResponse]
+    """The noted image of a service, and a node that has it. The caller must be allowed to create or update the service."""
 
 @_typing.type_check_only
 class BuildsAsyncStub(BuildsStub):
@@ -43,6 +47,10 @@ class BuildsAsyncStub(BuildsStub):
     """Builds the image of a service, which the caller must be allowed to create or update. The build ends when the caller leaves.
     FAILED_PRECONDITION: it failed.
     """
+    NoteImage: _aio.UnaryUnaryMultiCallable[_builds_pb2.NoteImageRequest, _builds_pb2.NoteImageResponse]  # type: ignore[assignment]
+    """Leaves the digest of a build or a pull for the next deploy of a service, in the config SERVICE.image."""
+    LocateBuild: _aio.UnaryUnaryMultiCallable[_builds_pb2.LocateBuildRequest, _builds_pb2.LocateBuildResponse]  # type: ignore[assignment]
+    """The noted image of a service, and a node that has it. The caller must be allowed to create or update the service."""
 
 class BuildsServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -54,5 +62,21 @@ class BuildsServicer(metaclass=_abc_1.ABCMeta):
         """Builds the image of a service, which the caller must be allowed to create or update. The build ends when the caller leaves.
         FAILED_PRECONDITION: it failed.
         """
+
+    @_abc_1.abstractmethod
+    def NoteImage(
+        self,
+        request: _builds_pb2.NoteImageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_builds_pb2.NoteImageResponse, _abc.Awaitable[_builds_pb2.NoteImageResponse]]:
+        """Leaves the digest of a build or a pull for the next deploy of a service, in the config SERVICE.image."""
+
+    @_abc_1.abstractmethod
+    def LocateBuild(
+        self,
+        request: _builds_pb2.LocateBuildRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_builds_pb2.LocateBuildResponse, _abc.Awaitable[_builds_pb2.LocateBuildResponse]]:
+        """The noted image of a service, and a node that has it. The caller must be allowed to create or update the service."""
 
 def add_BuildsServicer_to_server(servicer: BuildsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

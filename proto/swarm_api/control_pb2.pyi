@@ -1359,7 +1359,10 @@ class CreateServiceRequest(_message.Message):
 
     SPEC_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    AWAIT_IMAGES_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
+    await_images: _builtins.bool
+    """as in DeployStackRequest"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     def __init__(
@@ -1367,10 +1370,11 @@ class CreateServiceRequest(_message.Message):
         *,
         spec: _specs_pb2.ServiceSpec | None = ...,
         request_id: _builtins.str = ...,
+        await_images: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["await_images", b"await_images", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1382,6 +1386,9 @@ class CreateServiceResponse(_message.Message):
 
     SERVICE_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    IMAGES_PENDING_FIELD_NUMBER: _builtins.int
+    images_pending: _builtins.bool
+    """only with `await_images`: nothing was done yet; repeat the request with the same id"""
     @_builtins.property
     def service(self) -> _objects_pb2.Service: ...
     @_builtins.property
@@ -1393,10 +1400,11 @@ class CreateServiceResponse(_message.Message):
         *,
         service: _objects_pb2.Service | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        images_pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["service", b"service", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images_pending", b"images_pending", "service", b"service", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1444,6 +1452,8 @@ class UpdateServiceRequest(_message.Message):
     TASK_IDS_FIELD_NUMBER: _builtins.int
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     ALLOW_MOUNT_CHANGES_FIELD_NUMBER: _builtins.int
+    AWAIT_IMAGES_FIELD_NUMBER: _builtins.int
+    REFRESH_IMAGE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     rollback: _builtins.bool
     """ignore `spec` and return to the previous one"""
@@ -1453,6 +1463,10 @@ class UpdateServiceRequest(_message.Message):
     command: Global___UpdateServiceRequest.Command.ValueType
     allow_mount_changes: _builtins.bool
     """as in DeployStackRequest"""
+    await_images: _builtins.bool
+    """as in DeployStackRequest"""
+    refresh_image: _builtins.bool
+    """pin the service to what its image's name stands for now, even if the name stays"""
     @_builtins.property
     def version(self) -> _types_pb2.Version:
         """meta.version of the service that the change is based on"""
@@ -1485,10 +1499,12 @@ class UpdateServiceRequest(_message.Message):
         task_ids: _abc.Iterable[_builtins.str] | None = ...,
         stop_grace_period: _duration_pb2.Duration | None = ...,
         allow_mount_changes: _builtins.bool | None = ...,
+        await_images: _builtins.bool = ...,
+        refresh_image: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "canary", b"canary", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "canary", b"canary", "command", b"command", "id", b"id", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "canary", b"canary", "command", b"command", "id", b"id", "refresh_image", b"refresh_image", "request_id", b"request_id", "rollback", b"rollback", "rollback_to", b"rollback_to", "spec", b"spec", "stop_grace_period", b"stop_grace_period", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
@@ -1502,6 +1518,9 @@ class UpdateServiceResponse(_message.Message):
 
     SERVICE_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    IMAGES_PENDING_FIELD_NUMBER: _builtins.int
+    images_pending: _builtins.bool
+    """only with `await_images`: nothing was done yet; repeat the request with the same id"""
     @_builtins.property
     def service(self) -> _objects_pb2.Service: ...
     @_builtins.property
@@ -1513,10 +1532,11 @@ class UpdateServiceResponse(_message.Message):
         *,
         service: _objects_pb2.Service | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        images_pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["service", b"service"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["service", b"service", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images_pending", b"images_pending", "service", b"service", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3067,6 +3087,8 @@ class DeployStackRequest(_message.Message):
     ALLOW_MOUNT_CHANGES_FIELD_NUMBER: _builtins.int
     NESTED_MOUNTS_FIELD_NUMBER: _builtins.int
     SKIP_ABSENT_DEPENDENCIES_FIELD_NUMBER: _builtins.int
+    AWAIT_IMAGES_FIELD_NUMBER: _builtins.int
+    BUILDS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -3086,6 +3108,10 @@ class DeployStackRequest(_message.Message):
     """
     skip_absent_dependencies: _builtins.bool
     """dependencies that neither the request nor the stack has become optional, as for `up --no-deps`"""
+    await_images: _builtins.bool
+    """Images are pinned to digests within half of the call's deadline, at most 15 s. Then a service whose registry is slow goes
+    without one, with a warning. With this field the answer is `images_pending` instead.
+    """
     @_builtins.property
     def compose(self) -> Global___ComposeInput:
         """what the manager needs to load `source`; not together with specs"""
@@ -3120,6 +3146,10 @@ class DeployStackRequest(_message.Message):
     def nested_mounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___NestedMount]:
         """mounts that the manager adds, unless the volumes have grown apart"""
 
+    @_builtins.property
+    def builds(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceBuild]:
+        """the services whose images the caller can build"""
+
     def __init__(
         self,
         *,
@@ -3141,10 +3171,12 @@ class DeployStackRequest(_message.Message):
         allow_mount_changes: _builtins.bool | None = ...,
         nested_mounts: _abc.Iterable[Global___NestedMount] | None = ...,
         skip_absent_dependencies: _builtins.bool = ...,
+        await_images: _builtins.bool = ...,
+        builds: _abc.Iterable[Global___ServiceBuild] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
@@ -3454,9 +3486,13 @@ class DeployStackResponse(_message.Message):
     PREVIOUS_FOLDER_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
+    IMAGES_PENDING_FIELD_NUMBER: _builtins.int
+    MISSING_IMAGES_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
     """set when the stack was last deployed from another folder than the request's"""
+    images_pending: _builtins.bool
+    """only with `await_images`: nothing was done yet; repeat the request with the same id"""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackChange]: ...
     @_builtins.property
@@ -3467,6 +3503,10 @@ class DeployStackResponse(_message.Message):
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """what the manager has decided for the user, each a whole sentence"""
 
+    @_builtins.property
+    def missing_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the services in `builds` whose images have to be built; ask with a dry run"""
+
     def __init__(
         self,
         *,
@@ -3475,10 +3515,12 @@ class DeployStackResponse(_message.Message):
         previous_folder: _builtins.str = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
+        images_pending: _builtins.bool = ...,
+        missing_images: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "notes", b"notes", "previous_folder", b"previous_folder", "stack_id", b"stack_id", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "notes", b"notes", "previous_folder", b"previous_folder", "stack_id", b"stack_id", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3697,3 +3739,29 @@ class NestedMount(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NestedMount: _TypeAlias = NestedMount  # noqa: Y015
+
+@_typing.final
+class ServiceBuild(_message.Message):
+    """A service whose image the caller can build. Other services of the request that name this image get the same digest."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    MAY_PULL_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """its name"""
+    may_pull: _builtins.bool
+    """a registry's copy will do"""
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        may_pull: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["may_pull", b"may_pull", "service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ServiceBuild: _TypeAlias = ServiceBuild  # noqa: Y015

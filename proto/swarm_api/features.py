@@ -15,6 +15,10 @@ from swarm_api.releases import RELEASE, Release
 
 #: Requests, fields and enum values, and what people call them.
 NEW_FEATURES: dict[str, str] = {
+    "DeployStackRequest.builds": "Asking which images have to be built",
+    "NoteImageRequest": "Noting an image for the next deploy",
+    "RemoveImagesRequest": "Removing images from all nodes at once",
+    "UpdateServiceRequest.refresh_image": "Having the managers pin an image again",
     "ChangeServicesRequest": "Changing several services at once",
     "DeleteVolumesRequest": "Deleting volumes in the background",
     "DeployStackRequest.compose": "A compose file as text",

@@ -213,7 +213,7 @@ class UploadImageRequest(_message.Message):
     """of one layer"""
     @_builtins.property
     def image(self) -> Global___ImageOnNode:
-        """in the first request, with the manifest"""
+        """in the first request, with the manifest; without a node, the manager chooses one"""
 
     @_builtins.property
     def manifest(self) -> Global___ImageManifest: ...
@@ -258,16 +258,20 @@ class UploadImageResponse(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     MISSING_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    """The name of the node that takes the image."""
     @_builtins.property
     def missing(self) -> _containers.RepeatedCompositeFieldContainer[Global___UploadImageResponse.Layer]: ...
     def __init__(
         self,
         *,
         missing: _abc.Iterable[Global___UploadImageResponse.Layer] | None = ...,
+        node: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["missing", b"missing"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["missing", b"missing", "node", b"node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -370,6 +374,157 @@ class RemoveImageResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RemoveImageResponse: _TypeAlias = RemoveImageResponse  # noqa: Y015
+
+@_typing.final
+class RemoveImagesRequest(_message.Message):
+    """Which images to remove: at most 1000 names and services. An image that a service or a running container uses always stays."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Prune:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _PruneEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[RemoveImagesRequest._Prune.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        PRUNE_NONE: RemoveImagesRequest._Prune.ValueType  # 0
+        """none"""
+        PRUNE_MANAGED: RemoveImagesRequest._Prune.ValueType  # 1
+        """those that the cluster brought to their nodes"""
+        PRUNE_ALL: RemoveImagesRequest._Prune.ValueType  # 2
+        """also those that people built or loaded there"""
+
+    class Prune(_Prune, metaclass=_PruneEnumTypeWrapper):
+        """Which of the images that no container and no kept version of a service needs."""
+
+    PRUNE_NONE: RemoveImagesRequest.Prune.ValueType  # 0
+    """none"""
+    PRUNE_MANAGED: RemoveImagesRequest.Prune.ValueType  # 1
+    """those that the cluster brought to their nodes"""
+    PRUNE_ALL: RemoveImagesRequest.Prune.ValueType  # 2
+    """also those that people built or loaded there"""
+
+    NAMES_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
+    PRUNE_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    force: _builtins.bool
+    """also if a rollback or a stopped container needs it"""
+    prune: Global___RemoveImagesRequest.Prune.ValueType
+    """unused images"""
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """names, ids or starts of ids; an image that has other tags only loses this one"""
+
+    @_builtins.property
+    def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceImage]:
+        """the images of services that have been removed, and their notes"""
+
+    def __init__(
+        self,
+        *,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+        force: _builtins.bool = ...,
+        prune: Global___RemoveImagesRequest.Prune.ValueType = ...,
+        services: _abc.Iterable[Global___ServiceImage] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "names", b"names", "prune", b"prune", "services", b"services"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RemoveImagesRequest: _TypeAlias = RemoveImagesRequest  # noqa: Y015
+
+@_typing.final
+class ServiceImage(_message.Message):
+    """The image of a service that has been removed."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    IS_BUILT_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """its name"""
+    image: _builtins.str
+    """as its spec named it"""
+    digest: _builtins.str
+    """that it was pinned to; may be empty"""
+    is_built: _builtins.bool
+    """also remove its earlier builds"""
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        image: _builtins.str = ...,
+        digest: _builtins.str = ...,
+        is_built: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "image", b"image", "is_built", b"is_built", "service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ServiceImage: _TypeAlias = ServiceImage  # noqa: Y015
+
+@_typing.final
+class ImageRemoval(_message.Message):
+    """What became of an image."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Node(_message.Message):
+        """What became of it on one node."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAME_FIELD_NUMBER: _builtins.int
+        PROBLEM_FIELD_NUMBER: _builtins.int
+        name: _builtins.str
+        """the node's"""
+        problem: _builtins.str
+        """why the image stays; empty: it was removed"""
+        def __init__(
+            self,
+            *,
+            name: _builtins.str = ...,
+            problem: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "problem", b"problem"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    IMAGE_FIELD_NUMBER: _builtins.int
+    REFUSAL_FIELD_NUMBER: _builtins.int
+    NODES_FIELD_NUMBER: _builtins.int
+    image: _builtins.str
+    """empty: this answer lists the nodes that could not be asked at all"""
+    refusal: _builtins.str
+    """why it was removed nowhere"""
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageRemoval.Node]:
+        """those that had it"""
+
+    def __init__(
+        self,
+        *,
+        image: _builtins.str = ...,
+        refusal: _builtins.str = ...,
+        nodes: _abc.Iterable[Global___ImageRemoval.Node] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "nodes", b"nodes", "refusal", b"refusal"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageRemoval: _TypeAlias = ImageRemoval  # noqa: Y015
 
 @_typing.final
 class FindImageRequest(_message.Message):

@@ -54,6 +54,11 @@ class ImagesStub:
                 request_serializer=swarm__api_dot_images__pb2.RemoveImageRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_images__pb2.RemoveImageResponse.FromString,
                 _registered_method=True)
+        self.RemoveImages = channel.unary_stream(
+                '/swarm.v1.Images/RemoveImages',
+                request_serializer=swarm__api_dot_images__pb2.RemoveImagesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.ImageRemoval.FromString,
+                _registered_method=True)
         self.FindImage = channel.unary_stream(
                 '/swarm.v1.Images/FindImage',
                 request_serializer=swarm__api_dot_images__pb2.FindImageRequest.SerializeToString,
@@ -98,6 +103,14 @@ class ImagesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RemoveImages(self, request, context):
+        """Removes images from all nodes, with one answer for each image. The work goes on when the caller leaves. After a change of the
+        leader, call it again.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def FindImage(self, request, context):
         """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
         so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
@@ -135,6 +148,11 @@ def add_ImagesServicer_to_server(servicer, server):
                     servicer.RemoveImage,
                     request_deserializer=swarm__api_dot_images__pb2.RemoveImageRequest.FromString,
                     response_serializer=swarm__api_dot_images__pb2.RemoveImageResponse.SerializeToString,
+            ),
+            'RemoveImages': grpc.unary_stream_rpc_method_handler(
+                    servicer.RemoveImages,
+                    request_deserializer=swarm__api_dot_images__pb2.RemoveImagesRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.ImageRemoval.SerializeToString,
             ),
             'FindImage': grpc.unary_stream_rpc_method_handler(
                     servicer.FindImage,
@@ -255,6 +273,33 @@ class Images:
             '/swarm.v1.Images/RemoveImage',
             swarm__api_dot_images__pb2.RemoveImageRequest.SerializeToString,
             swarm__api_dot_images__pb2.RemoveImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Images/RemoveImages',
+            swarm__api_dot_images__pb2.RemoveImagesRequest.SerializeToString,
+            swarm__api_dot_images__pb2.ImageRemoval.FromString,
             options,
             channel_credentials,
             insecure,

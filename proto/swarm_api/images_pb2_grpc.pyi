@@ -44,6 +44,10 @@ class ImagesStub:
     """Gives an image a name on all nodes that are ready; those that lack it fetch it from the others. NOT_FOUND: none has it."""
     RemoveImage: _grpc.UnaryUnaryMultiCallable[_images_pb2.RemoveImageRequest, _images_pb2.RemoveImageResponse]
     """Removes an image from a node's engine, if it is there. FAILED_PRECONDITION: a service or a container uses it."""
+    RemoveImages: _grpc.UnaryStreamMultiCallable[_images_pb2.RemoveImagesRequest, _images_pb2.ImageRemoval]
+    """Removes images from all nodes, with one answer for each image. The work goes on when the caller leaves. After a change of the
+    leader, call it again.
+    """
     FindImage: _grpc.UnaryStreamMultiCallable[_images_pb2.FindImageRequest, _images_pb2.FindImageResponse]
     """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
     so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
@@ -64,6 +68,10 @@ class ImagesAsyncStub(ImagesStub):
     """Gives an image a name on all nodes that are ready; those that lack it fetch it from the others. NOT_FOUND: none has it."""
     RemoveImage: _aio.UnaryUnaryMultiCallable[_images_pb2.RemoveImageRequest, _images_pb2.RemoveImageResponse]  # type: ignore[assignment]
     """Removes an image from a node's engine, if it is there. FAILED_PRECONDITION: a service or a container uses it."""
+    RemoveImages: _aio.UnaryStreamMultiCallable[_images_pb2.RemoveImagesRequest, _images_pb2.ImageRemoval]  # type: ignore[assignment]
+    """Removes images from all nodes, with one answer for each image. The work goes on when the caller leaves. After a change of the
+    leader, call it again.
+    """
     FindImage: _aio.UnaryStreamMultiCallable[_images_pb2.FindImageRequest, _images_pb2.FindImageResponse]  # type: ignore[assignment]
     """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
     so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
@@ -105,6 +113,16 @@ class ImagesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_images_pb2.RemoveImageResponse, _abc.Awaitable[_images_pb2.RemoveImageResponse]]:
         """Removes an image from a node's engine, if it is there. FAILED_PRECONDITION: a service or a container uses it."""
+
+    @_abc_1.abstractmethod
+    def RemoveImages(
+        self,
+        request: _images_pb2.RemoveImagesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_images_pb2.ImageRemoval], _abc.AsyncIterator[_images_pb2.ImageRemoval]]:
+        """Removes images from all nodes, with one answer for each image. The work goes on when the caller leaves. After a change of the
+        leader, call it again.
+        """
 
     @_abc_1.abstractmethod
     def FindImage(

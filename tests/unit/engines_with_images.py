@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 from google.protobuf.message import Message
 from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildStart
 from swarm_api.containers_pb2 import DeleteVolumeDataResponse, PauseTaskResponse, SignalTaskResponse
-from swarm_api.images.image_names import pinned_name
-from swarm_api.images_pb2 import Image, NodeImages
+from swarm_api.images.image_names import digest_in, digest_of, pinned_name
+from swarm_api.images_pb2 import Image, ImageOnNode, ImageProgress, NodeImages
 from swarm_api.node_volumes_pb2 import EraseVolumeResponse
 from swarm_api.registries_pb2 import CheckLoginResponse, PublishImageResponse, ResolveImageRequest, ResolveImageResponse
 from swarm_manager.errors import RefusedError
@@ -42,6 +42,13 @@ class EnginesWithImages:
 
     async def ListImages(self, _: object) -> Message:
         return NodeImages(images=[Image(names=[name]) for name in self.names])
+
+    async def LookUpImage(self, requests: AsyncIterator[bytes]) -> Message:
+        name = ImageOnNode.FromString(await anext(requests)).name
+        return ImageOnNode(id=(digest_in(name) or digest_of(name.encode())) if name in self.names else "")
+
+    async def FetchImage(self, _: object) -> Message:
+        return ImageProgress()
 
     async def DeleteVolumeData(self, _: object) -> Message:
         return DeleteVolumeDataResponse()

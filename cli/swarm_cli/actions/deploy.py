@@ -3,18 +3,17 @@
 from collections.abc import Collection
 
 import click
-from swarm_api.compose.convert import convert
 from swarm_api.compose.load import Project
 from swarm_api.control_pb2 import DeployStackResponse, StackChange
-from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import ObjectKind
+from swarm_api.project import Builder
+from swarm_api.project import deploy as deploy_project
 
-from swarm_cli.actions.build_images import Builder
-from swarm_cli.actions.provide_images import provide_images
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo, warn
+from swarm_cli.render.project_events import show_event
 from swarm_cli.render.stacks import show_changes, show_plan
 from swarm_cli.session import Session
 
@@ -37,15 +36,18 @@ def deploy(
     `build`: whether the images of services that have a build are made; None: those that are missing.  The tasks of the
     services in `replace` are replaced also if nothing changes.  Ends as `conclude` does.
     """
-    conversion = convert(project, stack, prune=prune, dry_run=dry_run)
-    for warning in conversion.warnings:
-        warn(warning)
-    request = conversion.request
-    request.folder = bytes(project.folder.resolve()).decode(errors="replace")
-    request.allow_mount_changes = allow_mount_changes
-    request.recreate.extend(name_in_stack(stack, short) for short in replace)
-    provide_images(session, conversion, Builder(local, quiet=wait.quiet), build=build)
-    response = session.client.stacks.deploy(request)
+    response = deploy_project(
+        session.client,
+        project,
+        stack=stack,
+        prune=prune,
+        dry_run=dry_run,
+        build=build,
+        recreate=replace,
+        allow_mount_changes=allow_mount_changes,
+        builder=Builder(local, quiet=wait.quiet),
+        progress=show_event,
+    )
     if response.previous_folder:
         warn(
             f"The stack {stack} was last deployed from {response.previous_folder}; if this is another project, give it "

@@ -1,6 +1,6 @@
 """The images on the nodes, for the commands that show or remove them."""
 
-from swarm_api.images_pb2 import Image, NodeImages
+from swarm_api.images_pb2 import NodeImages
 
 from swarm_cli.render.output import warn
 from swarm_cli.session import Session
@@ -13,8 +13,3 @@ def list_images(session: Session) -> list[NodeImages]:
         if node.problem:
             warn(f"The images of {node.node} are left out: {node.problem}")
     return [node for node in nodes if not node.problem]
-
-
-def is_unused(image: Image) -> bool:
-    """Whether no container and no kept version of a service needs it."""
-    return not (image.has_containers or image.is_kept)

@@ -1,25 +1,36 @@
-"""Removing the images of a project, for `down --rmi`."""
+"""Removing images from all nodes, for `image rm`, `image prune` and `down --rmi`."""
 
 from collections.abc import Mapping
 
-from swarm_api.client.errors import NoManagerError, PreconditionError
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import built_image
-from swarm_api.images.image_names import local_name, pinned_name
-from swarm_api.images_pb2 import ImageOnNode
+from swarm_api.images.image_names import pinned_digest
+from swarm_api.images_pb2 import ImageRemoval, RemoveImagesRequest
 from swarm_api.kinds import name_of
-from swarm_api.naming import name_in_stack, node_name
+from swarm_api.naming import name_in_stack
+from swarm_api.project import docker
 
-from swarm_cli.actions.pin_images import Pins
-from swarm_cli.local import docker
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
 
 
+def remove_everywhere(session: Session, request: RemoveImagesRequest) -> list[ImageRemoval]:
+    """Return what became of each image, after a warning for each node that keeps one or was not asked."""
+    removals = session.client.images.remove_everywhere(request)
+    for removal in removals:
+        for node in removal.nodes:
+            if not removal.image:
+                warn(f"The images of {node.name} are left out: {node.problem}")
+            elif node.problem:
+                warn(f"The image {removal.image} stays on {node.name}: {node.problem}")
+    return [removal for removal in removals if removal.image]
+
+
 def pinned_images(session: Session, stack: str) -> dict[str, str]:
-    """What nodes call the images of a stack's services, by service."""
-    services = session.client.services.of_stack(stack)
-    return {name_of(one): local_name(one.spec.task.container) for one in services if one.spec.task.container.image_pin}
+    """The pins of a stack's services, by service."""
+    return {
+        name_of(service): service.spec.task.container.image_pin for service in session.client.services.of_stack(stack)
+    }
 
 
 def remove_images(session: Session, project: Project, pinned: Mapping[str, str], *, only_unnamed: bool) -> None:
@@ -27,31 +38,24 @@ def remove_images(session: Session, project: Project, pinned: Mapping[str, str],
 
     As in compose, an image that cannot be removed is a warning.  `pinned`: see `pinned_images`.
     """
-    pins, built = Pins(session), set()
-    images: dict[str, set[str]] = {}  # the names that each has on nodes
+    request = RemoveImagesRequest()
     for short, service in project.services.items():
-        if not only_unnamed if service.get("image") else service.get("build"):
-            name, full = (
-                str(service.get("image") or built_image(project.name, short)),
+        is_named, is_built = bool(service.get("image")), bool(service.get("build"))
+        if (is_named and not only_unnamed) or (is_built and not is_named):
+            name, image = (
                 name_in_stack(project.name, short),
+                str(service.get("image") or built_image(project.name, short)),
             )
-            images.setdefault(name, {name}).update((pinned.get(full, name), pinned_name(name, pins.noted(full, name))))
-            pins.forget(full)
-            if service.get("build"):
-                built.add(name)
-                images[name] |= pins.unneeded_pins(name)  # earlier builds
-    nodes = session.client.nodes.list()
-    for name in sorted(images):
-        kept: dict[str, list[str]] = {}  # why -> where
-        for node in nodes:
-            try:
-                for local in sorted(images[name]):
-                    session.client.images.remove(ImageOnNode(node_id=node.id, name=local))
-            except (PreconditionError, NoManagerError) as error:
-                kept.setdefault(str(error), []).append(node_name(node))
-        if not kept and name in built and docker.has_image(name) and (refusal := docker.remove_image(name)):
-            kept[refusal] = ["this machine"]
-        for why, places in kept.items():
-            warn(f"The image {name} stays on {', '.join(places)}: {why}")
-        if not kept:
-            echo(f"Removed   image   {name}")
+            digest = pinned_digest(image, pinned.get(name, ""))
+            request.services.add(service=name, image=image, digest=digest, is_built=is_built)
+    if not request.services:
+        return
+    built = {user.image for user in request.services if user.is_built}
+    for removal in remove_everywhere(session, request):
+        image = removal.image
+        if any(node.problem for node in removal.nodes):
+            continue
+        if image in built and docker.has_image(image) and (refusal := docker.remove_image(image)):
+            warn(f"The image {image} stays on this machine: {refusal}")
+        else:
+            echo(f"Removed   image   {image}")

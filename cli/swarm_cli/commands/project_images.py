@@ -2,29 +2,31 @@
 
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 import click
 from google.protobuf.duration_pb2 import Duration
-from swarm_api.client.errors import PreconditionError
+from swarm_api.client.errors import DeniedError, PreconditionError
 from swarm_api.compose import DEFAULT_FILES, ComposeError
 from swarm_api.compose.convert import Conversion, convert
+from swarm_api.compose.load import Project
 from swarm_api.compose.selection import selected
 from swarm_api.defaults import BUILD_TIMEOUT_S
-from swarm_api.images.image_names import local_name, pinned_digest, pinned_name
+from swarm_api.images.image_names import all_names, listed_name, local_name, pinned_digest
 from swarm_api.kinds import name_of
+from swarm_api.project.build_order import build_steps
+from swarm_api.project.builds import Builder, run_builds
 from swarm_api.specs_pb2 import ContainerSpec
-from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 
-from swarm_cli.actions.build_images import Builder, build_all
-from swarm_cli.actions.pin_images import Pins
 from swarm_cli.commands.project import deployed_services, local_option, some_services
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import each, reading_options, wide_option
 from swarm_cli.flags.param_type import DURATION
 from swarm_cli.flags.project import ProjectChoice, project_options
 from swarm_cli.render.output import echo, warn
+from swarm_cli.render.project_events import show_event
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
 
@@ -60,19 +62,22 @@ def build(
     """
     if local and (node or timeout):
         raise click.UsageError("--node and --timeout are for builds on nodes; leave out --local")
-    conversion = _converted(project, services)
+    loaded = _loaded(project, services)
+    conversion = convert(loaded, loaded.name)
     agents = {name: path for name, _, path in (text.partition("=") for text in ssh)}
-    builds = [replace(one, ssh={**one.ssh, **agents}) for one in conversion.builds]
-    if not builds:
+    steps = build_steps(loaded, loaded.name, conversion.builds)
+    steps = [replace(step, build=replace(step.build, ssh={**step.build.ssh, **agents})) for step in steps]
+    if not steps:
         warn(f"{_none_of(services)} has a 'build' key, so nothing is built.")
-    for one in builds:
-        one.options.no_cache |= no_cache
-        one.options.pull |= fresh
+    for step in steps:
+        step.build.options.no_cache |= no_cache
+        step.build.options.pull |= fresh
         for name, is_given, value in (text.partition("=") for text in args):
             if is_given or name in os.environ:
-                one.options.args[name] = value if is_given else os.environ[name]
-    for one, digest in build_all(current(), builds, Builder(local, node, timeout, quiet)):
-        echo(f"Built {one.image} {digest}")
+                step.build.options.args[name] = value if is_given else os.environ[name]
+    builder = Builder(local, node, timeout.ToMilliseconds() / 1000 if timeout else 0, quiet)
+    for built, digest in run_builds(current().client, steps, builder, show_event):
+        echo(f"Built {built.image} {digest}")
     if then_push:
         _push(conversion, services)
 
@@ -91,7 +96,7 @@ def pull(
     Run 'up' to update the services. SERVICE is a name in the compose file. Default: all services.
     """
     _refuse_images(services, "A node pulls an image when a task needs it")
-    conversion, pins = _converted(project, services), Pins(current())
+    conversion = _converted(project, services)
     buildable = {one.image for one in conversion.builds}
     left_out = {one.image for one in conversion.builds if ignore_buildable or one.is_forced or not one.is_named}
     wanted = {
@@ -110,7 +115,7 @@ def pull(
                 raise
             warn(str(error))
             return
-        pins.note(service, image, digest)
+        current().client.images.note(service, image, digest)
         if not quiet:
             echo(f"Pulled {image} {digest}")
 
@@ -131,19 +136,16 @@ def push(services: tuple[str, ...], project: ProjectChoice) -> None:
 
 
 def _push(conversion: Conversion, services: Sequence[str]) -> None:
-    pins, wanted = Pins(current()), {one.service: one.image for one in conversion.builds if one.is_named}
+    wanted = {one.service: one.image for one in conversion.builds if one.is_named}
     if not wanted:
         warn(f"{_none_of(services)} has both 'build' and 'image', so nothing is pushed.")
 
     def push_one(service: str) -> None:
         image = wanted[service]
-        digest = pins.noted(service, image)
-        holders = pins.holders(pinned_name(image, digest))
-        if not holders:
+        located = current().client.images.locate_build(service, image)
+        if not located.node_id:
             raise CliError(f"No node has the image {image}; 'swarm-cli build' builds it.")
-        managers = {one.id for one in current().client.nodes.list() if one.role == NODE_ROLE_MANAGER}
-        node = max(holders, key=lambda one: one.node_id in managers)  # it is sent the login
-        current().client.registries.publish(service, image, digest, node.node_id)
+        current().client.registries.publish(service, image, located.digest, located.node_id)
         echo(f"Pushed {image}")
 
     each(list(wanted), "push", push_one)
@@ -162,12 +164,15 @@ def images(services: tuple[str, ...], project: ProjectChoice) -> None:
         if project.files or any(Path(name).exists() for name in DEFAULT_FILES):
             raise
         raise CliError(f"{error} 'swarm-cli image ls' lists all images of the nodes.") from error
-    pins, rows = Pins(current()), []
+    listed, rows = [], []
+    with suppress(DeniedError):  # then the column of nodes stays empty
+        listed = current().client.images.list()
     table = Table([Column("SERVICE"), Column("IMAGE"), Column("DIGEST"), Column("NODES", may_wrap=True)])
     for service in deployed:
         container = service.spec.task.container
         digest = pinned_digest(container.image, container.image_pin)
-        nodes = [one.node for one in pins.holders(local_name(container))]
+        names = {listed_name(local_name(container)), digest} - {""}
+        nodes = [node.node for node in listed if any(names.intersection(all_names(copy)) for copy in node.images)]
         rows.append({"service": name_of(service), "image": container.image, "digest": digest, "nodes": nodes})
         table.add(name_of(service), container.image, digest.partition(":")[2][:12], ", ".join(nodes))
     current().show({"images": rows}, lambda: table)
@@ -184,6 +189,11 @@ def _none_of(services: Sequence[str]) -> str:
     return "No service that you named" if services else "No service"
 
 
-def _converted(project: ProjectChoice, services: Sequence[str]) -> Conversion:
+def _loaded(project: ProjectChoice, services: Sequence[str]) -> Project:
     loaded = project.load(services, is_for_convert=True)
-    return convert(selected(loaded, services, with_dependencies=False) if services else loaded, loaded.name)
+    return selected(loaded, services, with_dependencies=False) if services else loaded
+
+
+def _converted(project: ProjectChoice, services: Sequence[str]) -> Conversion:
+    loaded = _loaded(project, services)
+    return convert(loaded, loaded.name)

@@ -7,11 +7,10 @@ from swarm_api.containers_pb2 import LogSelection
 from swarm_api.objects_pb2 import UpdateStatus
 from swarm_api.spec.modes import MODES
 from swarm_api.spec.networks import is_network
-from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Share
 
 from swarm_cli.actions.change_services import change_services
-from swarm_cli.actions.pin_images import Pins
 from swarm_cli.actions.rebalance import rebalance as even_out
 from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.show_logs import log_options, show_logs
@@ -37,7 +36,7 @@ from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import PAIR, Number
 from swarm_cli.flags.service_spec import apply_flags
 from swarm_cli.render.inspect import show_objects
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.render.runs import run_table
 from swarm_cli.render.services import service_table
 from swarm_cli.session import current
@@ -111,8 +110,7 @@ def create(image: str, args: tuple[str, ...], detach: bool, quiet: bool, timeout
     spec = ServiceSpec()
     spec.annotations.name = given.pop("name") or name_from_image(image)
     _apply(spec, {**given, "image": image, "args": args})
-    Pins(session).pin(spec)
-    created = session.client.services.create(spec)
+    created = session.client.services.create(spec, on_warning=warn)
     echo(created.id)
     wait_for(session, [created.id], Wait(detach, quiet, timeout_s))
 
@@ -274,14 +272,17 @@ def update(
 
         def change(spec: ServiceSpec) -> None:
             _apply(spec, given)
-            is_pulled = spec.task.container.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS
-            if given["image"] or given["pull"] or (force and is_pulled):
-                Pins(session).pin(spec)
             if force:
                 spec.task.force_update += 1
 
         updated = session.client.services.edit(
-            name, change, if_version=if_version or 0, canary=canary, allow_mount_changes=allow_mount_changes
+            name,
+            change,
+            if_version=if_version or 0,
+            canary=canary,
+            refresh_image=bool(given["image"] or given["pull"]),
+            on_warning=warn,
+            allow_mount_changes=allow_mount_changes,
         )
         if updated.spec_version == before.spec_version:
             echo("Nothing changed: the service is already as asked. --force replaces its tasks all the same.", err=True)

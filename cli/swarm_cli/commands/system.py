@@ -1,8 +1,9 @@
 """`swarm-cli system`: the disks of the nodes."""
 
 import click
+from swarm_api.images.listing import is_unused
 
-from swarm_cli.actions.list_images import is_unused, list_images
+from swarm_cli.actions.list_images import list_images
 from swarm_cli.flags.common import format_option, wide_option
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import size

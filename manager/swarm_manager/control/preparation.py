@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, UpdateServiceRequest
+from swarm_api.objects_pb2 import SeenImages
 from swarm_api.specs_pb2 import ServiceSpec
 
 from swarm_manager.control.resource import ResourceServicer
@@ -27,6 +28,9 @@ class Prepared(Generic[R]):
 
     request: R
     warnings: list[str] = field(default_factory=list)  # for the reply
+    are_images_pending: bool = False  # the request is not decided; its caller repeats it
+    seen_images: dict[str, SeenImages] = field(default_factory=dict)  # by the service's name
+    missing_images: list[str] = field(default_factory=list)  # names of services, for the reply
     mount_survey: Survey | None = None  # what the nodes have of the folders and volumes of a deploy
 
     @property
@@ -56,4 +60,6 @@ class PreparingServicer(ResourceServicer):
         if is_dry_run or self._store.snapshot.requests.get(request.request_id) is None:
             for step in self._steps:
                 await step(self._store.snapshot, prepared)
+                if prepared.are_images_pending:
+                    break
         return prepared

@@ -25,6 +25,7 @@ from swarm_api.spec.field_diff import changed_fields
 from swarm_api.spec.service_tasks import port_addresses
 from swarm_api.specs_pb2 import ServiceSpec
 
+from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import review_update
 from swarm_manager.control.permitted import find, require, select, visible
 from swarm_manager.control.preparation import PreparingServicer
@@ -86,11 +87,14 @@ class ServiceRpcs(PreparingServicer):
     async def CreateService(self, request: CreateServiceRequest) -> CreateServiceResponse:
         """Create a service; the planner creates its tasks."""
         prepared = await self._prepare(request)
+        if prepared.are_images_pending:
+            return CreateServiceResponse(images_pending=True)
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> CreateServiceResponse:
             require(snapshot, ["create"], SERVICE.noun, request.spec.annotations.name)
             service = _new_acyclic_service(snapshot, prepared.request.spec)
             changes.create(service)
+            record_images(snapshot, changes, prepared.seen_images)
             return CreateServiceResponse(service=service, warnings=prepared.warnings)
 
         return await write(self._store, request, CreateServiceResponse, decide)
@@ -98,6 +102,8 @@ class ServiceRpcs(PreparingServicer):
     async def UpdateService(self, request: UpdateServiceRequest) -> UpdateServiceResponse:
         """Give a service another spec or an earlier one, or pause, resume or promote its update."""
         prepared = await self._prepare(request)
+        if prepared.are_images_pending:
+            return UpdateServiceResponse(images_pending=True)
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> UpdateServiceResponse:
             service = find(snapshot, SERVICE, request.id)
@@ -128,6 +134,7 @@ class ServiceRpcs(PreparingServicer):
                 changed = with_grace(changed, request.stop_grace_period)
             if changed != service:
                 changes.update(changed)
+            record_images(snapshot, changes, prepared.seen_images)
             return UpdateServiceResponse(service=changed, warnings=warnings)
 
         return await write(self._store, request, UpdateServiceResponse, decide)

@@ -33,6 +33,7 @@ from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.compose_text import ComposeLoader
 from swarm_manager.control.data_objects import new_data_object, require_comparison
+from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import MountReview
 from swarm_manager.control.networks import new_network
 from swarm_manager.control.permitted import find, sees, select, visible
@@ -78,11 +79,15 @@ class StackRpcs(PreparingServicer):
         check_spec(request)
         loaded, warnings = await self._compose.load(request)
         prepared = await self._prepare(loaded)
+        if prepared.are_images_pending:
+            return DeployStackResponse(images_pending=True)
         prepared.warnings[:0] = warnings
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
             response = Deployment(snapshot, changes, prepared.request, survey=prepared.mount_survey).run()
             response.warnings.extend(prepared.warnings)
+            response.missing_images.extend(prepared.missing_images)
+            record_images(snapshot, changes, prepared.seen_images)
             return response
 
         return await self._deploy(request, decide)
@@ -104,7 +109,9 @@ class StackRpcs(PreparingServicer):
             restoring = stack_history.restoring(snapshot, revision)
             if request.HasField("allow_mount_changes"):
                 restoring.allow_mount_changes, restoring.dry_run = request.allow_mount_changes, request.dry_run
-            return Deployment(snapshot, changes, restoring, revision.number).run()
+            response = Deployment(snapshot, changes, restoring, revision.number).run()
+            record_images(snapshot, changes, {})
+            return response
 
         return await self._deploy(request, decide)
 

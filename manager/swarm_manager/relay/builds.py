@@ -12,9 +12,18 @@ import hashlib
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 
-from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildStart
+from swarm_api.builds_pb2 import (
+    BuildImageRequest,
+    BuildImageResponse,
+    BuildStart,
+    LocateBuildRequest,
+    LocateBuildResponse,
+    NoteImageRequest,
+    NoteImageResponse,
+)
 from swarm_api.defaults import BUILD_TIMEOUT_S
-from swarm_api.images.image_names import digest_in, listed_name
+from swarm_api.images.image_names import digest_in, is_digest, listed_name, pinned_name
+from swarm_api.images.notes import note_spec, noted_digest
 from swarm_api.kinds import NODE
 from swarm_api.namespaces import namespace_of
 from swarm_api.naming import BUILDER_LABEL, node_name
@@ -22,19 +31,26 @@ from swarm_api.objects_pb2 import Node
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
 from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, Platform
 
+from swarm_manager.control.image_notes import leave_note, note_of
 from swarm_manager.control.permitted import find, may_be_privileged, may_change, require
+from swarm_manager.control.writes import write
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.access.registries import is_labelled_builder, login_of, source_of
 from swarm_manager.core.schedule.filters import platform_fits
-from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
+from swarm_manager.relay.build_inputs import bring_bases, earlier_result, inputs_of
+from swarm_manager.relay.image_sources import is_manager, search
 from swarm_manager.relay.registries import require_image_for, working_nodes
 from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.open_streams import open_stream
+from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
+
+_MAX_BASE_IMAGES = 100
 
 
 class BuildRpcs:
@@ -52,20 +68,48 @@ class BuildRpcs:
         node = admit(view, first.start)
         stream = open_stream()
         stream.checks.append(lambda: _require_build(self._store.snapshot, first.start))
+        inputs = await inputs_of(self._nodes, first.start, node)
+        if digest := await earlier_result(view, self._nodes, first.start, inputs):
+            yield BuildImageResponse(digest=digest, inputs=inputs).SerializeToString()
+            return
+        await bring_bases(view, self._nodes, first.start, node)
         async with (
             self._audit.recorded(node, verb="build image on", program=first.start.image, hides_error=True),
             aclosing(self._nodes.call(node.id, "BuildImage", serialized(first, requests), stream.over)) as answers,
         ):
-            yield BuildImageResponse(node=node_name(node)).SerializeToString()
+            yield BuildImageResponse(node=node_name(node), inputs=inputs).SerializeToString()
             for note in _withheld_logins(view, first.start):
                 yield BuildImageResponse(output=note).SerializeToString()
             async for answer in answers:
                 yield answer
 
+    async def NoteImage(self, request: NoteImageRequest) -> NoteImageResponse:
+        """Leave a digest for the next deploy of a service."""
+        if not is_digest(request.digest) or (request.inputs and not is_digest(request.inputs)):
+            raise BadRequestError("A digest is sha256: and 64 digits; pass on what the build or the pull answered.")
+
+        def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> NoteImageResponse:
+            require_image_for(snapshot, request.service, request.image)
+            leave_note(snapshot, changes, note_spec(request.service, request.image, request.digest, request.inputs))
+            return NoteImageResponse()
+
+        return await write(self._store, request, NoteImageResponse, decide)
+
+    async def LocateBuild(self, request: LocateBuildRequest) -> LocateBuildResponse:
+        """The noted image of a service, and a node that has it."""
+        view = await self._store.catch_up()
+        require_image_for(view, request.service, request.image)
+        digest = noted_digest(note_of(view, request.service), request.image)
+        claims = await search(view, self._nodes, pinned_name(request.image, digest))
+        holders = [view.nodes[node_id] for node_id in sorted(claims) if claims[node_id]]
+        return LocateBuildResponse(digest=digest, node_id=max(holders, key=is_manager, default=Node()).id)
+
 
 def admit(view: View, start: BuildStart) -> Node:
     """The node for the caller's build, which gets its tags and logins here; a ManagerError when it is refused."""
     _require_build(view, start)
+    if len(start.base_images) > _MAX_BASE_IMAGES:
+        raise BadRequestError(f"A build can read at most {_MAX_BASE_IMAGES} images; split the Dockerfile.")
     node = _builder(view, start)
     if start.options.tags:
         require(view, ["update"], "node", permission_name(node))

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 
 from google.protobuf.message import DecodeError
-from swarm_api.images.image_names import DOCKER_HUB, digest_in, is_digest, parse_image
+from swarm_api.images.image_names import DOCKER_HUB, digest_in, is_digest, listed_name, parse_image
 from swarm_api.images_pb2 import FindImageResponse, ImageOnNode
 from swarm_api.node_images_pb2 import OfferImageRequest
 from swarm_api.objects_pb2 import Node
@@ -31,6 +31,7 @@ READERS_OF_HOLDER = 4  # a sender has streams for so many
 TURN_TIMEOUT_S = 300.0
 ASKED_AT_ONCE = 32
 ANSWER_TIMEOUT_S = 30.0
+NO_ANSWER = "The node did not answer in time."
 #: How a call to a node fails.
 NODE_ERRORS = (ManagerError, StatusError, DecodeError, TimeoutError)
 _REMEDY = "'swarm-cli image push' puts yours on the nodes"
@@ -83,6 +84,17 @@ async def survey(nodes: NodeCalls, node_ids: Iterable[str], name: str) -> Claims
     return claims
 
 
+async def search(view: View, nodes: NodeCalls, image: str) -> Claims:
+    """Ask the managers and a few workers that have reported an image; if none of them has it, all other nodes."""
+    name, working = listed_name(image), [node for node in view.nodes.values() if has_engine(node)]
+    reporters = [node for node in working if name in view.facts[node.id].images]
+    likely = {*some_of([node.id for node in reporters]), *(node.id for node in reporters if is_manager(node))}
+    claims = await survey(nodes, likely, name)
+    if any(claims.values()):
+        return claims
+    return await survey(nodes, (node.id for node in working if node.id not in likely), name)
+
+
 def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> FindImageResponse:
     """The id that a name stands for, and how sure that is. `others` are all nodes that could have it."""
     ids = Counter(filter(None, claims.values()))
@@ -94,7 +106,7 @@ def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> Fin
             return FindImageResponse(id=digest_in(name), trust=FindImageResponse.TRUST_FULL)
     silent = [node_id for node_id in others if node_id not in claims]
     # A node that is down still contradicts: its loss must not leave a liar as the only witness.
-    said = {**{node_id: _reported_id(view, node_id, name) for node_id in silent}, **claims}
+    said = {**{node_id: reported_id(view, node_id, name) for node_id in silent}, **claims}
     holders = {node_id: found for node_id, found in said.items() if found}
     summary = _summary(view, holders, claims, silent)
     answer = FindImageResponse(id=max(ids, key=ids.__getitem__, default=""), summary=summary)
@@ -111,7 +123,7 @@ def require_manager_answers(view: View, name: str, claims: Claims, others: Itera
     A registry may have another image under the name of one that was pushed.
     """
     for node in () if digest_in(name) else (view.nodes.get(one.id, Node()) for one in others):
-        if is_manager(node) and has_engine(node) and node.id not in claims and _reported_id(view, node.id, name):
+        if is_manager(node) and has_engine(node) and node.id not in claims and reported_id(view, node.id, name):
             raise UnavailableError(f"Node {view.name_of_node(node.id)} has the image, and does not answer.")
 
 
@@ -144,7 +156,7 @@ async def offers(
         yield [source for task in tasks if (source := task.result())]
 
 
-def _reported_id(view: View, node_id: str, name: str) -> str:
+def reported_id(view: View, node_id: str, name: str) -> str:
     """The id that a node last reported for a name; empty: none."""
     images = view.nodes.get(node_id, Node()).description.images
     return next((f"sha256:{image.id.hex()}" for image in images if name in image.names), "")

@@ -1,25 +1,27 @@
 """The Images service: decides which node gets which image from where. The layers go from node to node."""
 
 import asyncio
-from collections.abc import AsyncIterator, Collection, Iterable
+from collections.abc import AsyncIterator, Collection
 from contextlib import aclosing, asynccontextmanager, nullcontext
 from math import inf
 from weakref import WeakValueDictionary
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.images.image_names import all_names, engine_name, is_digest, listed_name, needed_images
+from swarm_api.images.image_names import all_names, is_digest, listed_name, needed_images
 from swarm_api.images_pb2 import (
     FindImageRequest,
     FindImageResponse,
-    Image,
     ImageNames,
     ImageOnNode,
     ImageProgress,
+    ImageRemoval,
     ListImagesRequest,
     NodeImages,
     RemoveImageRequest,
+    RemoveImagesRequest,
     SpreadImageRequest,
     UploadImageRequest,
+    UploadImageResponse,
 )
 from swarm_api.kinds import NODE, SERVICE
 from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
@@ -29,7 +31,7 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NodeState
 
-from swarm_manager.control.permitted import described, find, require, visible
+from swarm_manager.control.permitted import find, may_change, require, visible
 from swarm_manager.control.stack_history import request_of
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.state.objects import is_assigned, is_live
@@ -38,18 +40,19 @@ from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.fan_out import FanOut
+from swarm_manager.relay.image_removal import named_by, refuse_in_use, remove_images
 from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.interface import Store
-from swarm_manager.store.lookup import shown_name
+from swarm_manager.store.lookup import first_few, shown_name
 
 _REPORT_DELAY_S = 5.0  # until the state says that a node has pulled an image
 MAX_OFFERS_TO_NODE = 32  # searches that keep offers of other nodes open; more wait
 FETCH_TIMEOUT_S = 600.0  # of each node in a push; the next push resumes
 _MIN_PROGRESS_INTERVAL_S = 0.5  # however often a node reports
 _POLL_INTERVAL_S = 5.0
-_NO_ANSWER = "The node did not answer in time."
+_MAX_REMOVALS = 1000
 
 
 class ImageRpcs:
@@ -62,12 +65,13 @@ class ImageRpcs:
         self._readers: WeakValueDictionary[str, sources.Readers] = WeakValueDictionary()  # by the image's name
         self._offered: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()  # by the node's id
         self._surveys: SharedTasks[sources.Claims] = SharedTasks()
+        self._removals: SharedTasks[list[ImageRemoval]] = SharedTasks()
 
     async def ListImages(self, request: ListImagesRequest) -> AsyncIterator[NodeImages]:
         """The images of each node."""
         view = await self._store.catch_up()
         kept, sees_all = _kept(view), grants(view).may_all("get", "service")
-        own = _named_by(spec for service in visible(view, SERVICE) for spec in _versions(service))
+        own = named_by(spec for service in visible(view, SERVICE) for spec in _versions(service))
         parts: FanOut[NodeImages] = FanOut(self._store, self._nodes)
         turns = asyncio.Semaphore(sources.ASKED_AT_ONCE)
 
@@ -81,7 +85,7 @@ class ImageRpcs:
                 ):
                     said = NodeImages.FromString(await anext(answers, b""))
             except sources.NODE_ERRORS as error:
-                answer.problem = str(error) or _NO_ANSWER
+                answer.problem = str(error) or sources.NO_ANSWER
             else:
                 answer.disk.CopyFrom(said.disk)
                 for image in said.images:
@@ -95,15 +99,16 @@ class ImageRpcs:
             async for one in listed:
                 yield one
 
-    async def UploadImage(self, requests: AsyncIterator[UploadImageRequest]) -> AsyncIterator[bytes]:
+    async def UploadImage(self, requests: AsyncIterator[UploadImageRequest]) -> AsyncIterator[UploadImageResponse]:
         """Put an image into a node's engine."""
         first = await anext(requests, UploadImageRequest())
+        first.image.node_id = first.image.node_id or _upload_node(await self._store.catch_up()).id
         async with (
             self._recorded_node(first.image, "load image into") as node,
             aclosing(self._nodes.call(node.id, "UploadImage", serialized(first, requests))) as answers,
         ):
             async for answer in answers:
-                yield answer
+                yield UploadImageResponse(missing=UploadImageResponse.FromString(answer).missing, node=shown_name(node))
 
     async def SpreadImage(self, request: SpreadImageRequest) -> AsyncIterator[ImageProgress]:
         """Have all nodes that are ready fetch an image, and name it."""
@@ -138,7 +143,7 @@ class ImageRpcs:
                     await _fetch(parts, node_id, last.node, FetchImageRequest(name=name, id=found.id, sources=at))
                 readers.add_holders([node_id])
             except sources.NODE_ERRORS as error:
-                last.error = str(error)[:MAX_PROBLEM_LENGTH] or _NO_ANSWER
+                last.error = str(error)[:MAX_PROBLEM_LENGTH] or sources.NO_ANSWER
             await parts.send(last)
 
         async with self._audit.recorded(*targets.values(), verb="load image into", program=name):
@@ -157,11 +162,29 @@ class ImageRpcs:
                     listed = await answer_of(self._nodes, node.id, "ListImages", ListImagesRequest())
             except TimeoutError:
                 raise UnavailableError(f"Node {shown_name(node)} did not list its images in time; try again.") from None
-            view, lost = self._store.snapshot, _lost_with(name, NodeImages.FromString(listed).images)
-            for service in view.services.values():
-                if not service.pending_delete and not lost.isdisjoint(_named_by([service.spec.task])):
-                    raise RefusedError(f"The image {name} is in use by {described(view, service)}.")
+            refuse_in_use(self._store.snapshot, [name], NodeImages.FromString(listed).images)
             return await answer_of(self._nodes, node.id, "RemoveImage", request)
+
+    async def RemoveImages(self, request: RemoveImagesRequest) -> AsyncIterator[ImageRemoval]:
+        """Remove images from all nodes, also if the caller leaves meanwhile."""
+        names = [*request.names, *(service.image for service in request.services)]
+        if not all(names) or not (names or request.prune):
+            raise BadRequestError("Name the images to remove, or set prune.")
+        if len(names) > _MAX_REMOVALS:
+            raise BadRequestError(f"At most {_MAX_REMOVALS} images can be named at once; split the request.")
+        view = await self._store.catch_up()
+        nodes = list(visible(view, NODE))
+        for node in nodes:
+            require(view, ["update"], "node", permission_name(node))
+
+        async def remove() -> list[ImageRemoval]:
+            what = first_few(names)[:MAX_PROBLEM_LENGTH] if names else "unused images"
+            async with self._audit.recorded(*nodes, verb="remove image from", program=what):
+                listed = sorted([node async for node in self.ListImages(ListImagesRequest())], key=lambda at: at.node)
+                return await remove_images(self._store, self._nodes, request, listed)
+
+        for removal in await self._removals.result((caller().id, request.SerializeToString()), remove):
+            yield removal
 
     async def FindImage(self, request: FindImageRequest) -> AsyncIterator[FindImageResponse]:
         """Where the calling node gets the image of one of its tasks, for as long as it has such a task."""
@@ -245,15 +268,12 @@ def _required(name: str) -> str:
     return listed_name(name)
 
 
-def _lost_with(name: str, images: Iterable[Image]) -> set[str]:
-    """The names and ids that a node no longer has when this one is removed. Engines also take the start of an id."""
-    listed, digits = listed_name(name), engine_name(name).removeprefix("sha256:")
-    lost = {listed}
-    for image in images:
-        is_id = any(one.removeprefix("sha256:").startswith(digits) for one in (image.id, image.engine_id))
-        if is_id or listed in image.digests or [listed] == image.names:
-            lost.update(all_names(image))
-    return lost
+def _upload_node(view: View) -> Node:
+    """The node that takes a user's image: one with room, and a manager if possible."""
+    nodes = [node for node in filter(may_change(view), view.nodes.values()) if has_engine(node)]
+    if not nodes:
+        raise RefusedError("No node is ready to take images.")
+    return min(nodes, key=lambda node: (node.description.disk.is_full, not sources.is_manager(node), shown_name(node)))
 
 
 def _needs(view: View, node_id: str, name: str) -> bool:
@@ -278,7 +298,7 @@ def _likely_holders(view: View, nodes: list[Node], name: str, recent: Collection
 def _kept(view: View) -> set[str]:
     """The images that services have, and that a rollback may need."""
     deploys = (request_of(revision) for stack in view.stacks.values() for revision in stack.history)
-    return _named_by(spec for service in view.services.values() for spec in _versions(service)) | _named_by(
+    return named_by(spec for service in view.services.values() for spec in _versions(service)) | named_by(
         spec.task for deploy in deploys for spec in deploy.services
     )
 
@@ -286,10 +306,3 @@ def _kept(view: View) -> set[str]:
 def _versions(service: Service) -> list[TaskSpec]:
     specs = (service.spec, service.previous_spec, service.canary.stable, *(one.spec for one in service.history))
     return [spec.task for spec in specs]
-
-
-def _named_by(specs: Iterable[TaskSpec]) -> set[str]:
-    names = set()
-    for container in (spec.container for spec in specs if spec.container.image):
-        names |= {container.image, *needed_images(container)}
-    return set(map(listed_name, names))

@@ -62,11 +62,15 @@ class RegistryRpcs:
             return await answer_of(self._nodes, node.id, method(), request)
 
     def _trusted_node(self, view: View) -> Node:
-        """A manager's node, at best this one: it has all logins already, and a worker could lie about a digest."""
-        found = [node for node in working_nodes(view) if node.role == NODE_ROLE_MANAGER]
-        if not found:
-            raise RefusedError("No manager has an engine that could ask the registry; 'swarm-cli node ls' says why.")
-        return min(found, key=lambda node: (node.id != self._store.raft.node_id, node.id))
+        return trusted_node(view, self._store.raft.node_id)
+
+
+def trusted_node(view: View, own_id: str) -> Node:
+    """A manager's node, at best this one: it has all logins already, and a worker could lie about a digest."""
+    found = [node for node in working_nodes(view) if node.role == NODE_ROLE_MANAGER]
+    if not found:
+        raise RefusedError("No manager has an engine that could ask the registry; 'swarm-cli node ls' says why.")
+    return min(found, key=lambda node: (node.id != own_id, node.id))
 
 
 def require_image_for(view: View, service: str, *images: str) -> None:

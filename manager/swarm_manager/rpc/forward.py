@@ -38,6 +38,7 @@ from swarm_manager.errors import (
 )
 from swarm_manager.rpc.auth import Caller
 from swarm_manager.rpc.caller_proof import CallerProofs
+from swarm_manager.rpc.deadline import call_deadline
 from swarm_manager.rpc.leadership import Leadership
 from swarm_manager.rpc.peer_channels import PeerChannels
 from swarm_manager.rpc.permissions import Rule
@@ -83,6 +84,7 @@ class Forwarder:
             margin_s = max(_DEADLINE_MARGIN_S, (deadline - clock()) * _DEADLINE_MARGIN_SHARE)
             give_up_at = min(give_up_at, deadline - margin_s)
         in_doubt = False
+        call_deadline.set(deadline)
         while True:
             try:
                 if self._leadership.leads():

@@ -16,6 +16,8 @@ ClientError                  any of the errors below; the text is one sentence: 
     DeniedError                the certificate's role does not permit it
     FullError                  the managers' disk is full
     OutdatedError              the version to resume a watch from is too old: list the objects again
+  ImageError                 an image could not be built, or copied from this machine
+    BuildInputError          a file, a key or a base image that the build needs is missing or invalid
   NotConvergedError          the change was accepted, but is not complete in time; the text says what is missing
   UpdateStoppedError         the update failed, and was paused or rolled back
   TasksFailedError           tasks of a service or a job failed, and are not started again
@@ -128,6 +130,14 @@ class OutdatedError(RequestError):
     """The version to resume a watch from is too old: list the objects again, then watch."""
 
     code = "OUT_OF_RANGE"
+
+
+class ImageError(ClientError):
+    """An image could not be built, or copied from this machine."""
+
+
+class BuildInputError(ImageError):
+    """A file, a key or a base image that a build needs is missing or invalid."""
 
 
 class NotConvergedError(ClientError):

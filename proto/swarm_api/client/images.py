@@ -1,16 +1,24 @@
 """The client's requests about images on the nodes."""
 
 import queue
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from swarm_api.client.channel import ManagerConnection, answers_of
+import grpc
+
+from swarm_api.builds_pb2 import LocateBuildRequest, LocateBuildResponse, NoteImageRequest
+from swarm_api.builds_pb2_grpc import BuildsStub
+from swarm_api.client.channel import ManagerConnection, answers_of, broken_stream
+from swarm_api.client.compat import images as compat
+from swarm_api.ids import new_id
 from swarm_api.images_pb2 import (
     ImageOnNode,
     ImageProgress,
+    ImageRemoval,
     ListImagesRequest,
     NodeImages,
     RemoveImageRequest,
+    RemoveImagesRequest,
     SpreadImageRequest,
     UploadImageRequest,
     UploadImageResponse,
@@ -31,8 +39,13 @@ class Images:
         """The images of each node, by its name; a node that cannot be asked has a `problem`."""
         return sorted(answers_of(self._stub().ListImages(ListImagesRequest())), key=lambda one: one.node)
 
-    def upload(self, image: ImageOnNode, saved: "SavedImage") -> int:
-        """Send a node the layers that it lacks; how many bytes these were. `spread` gives the image its name."""
+    def upload(self, image: ImageOnNode, saved: "SavedImage", *, on_node: Callable[[str], None] | None = None) -> int:
+        """Send a node the layers that it lacks; how many bytes these were. `spread` gives the image its name.
+
+        If `image` names no node, the managers choose one, and `on_node` gets its name.
+        """
+        if not image.node_id and not self._connection.is_finalized():
+            image = ImageOnNode(node_id=compat.upload_node(self._connection), name=image.name)
         answers: queue.Queue[UploadImageResponse] = queue.Queue()
         first, sent_bytes = UploadImageRequest(image=image, manifest=saved.manifest()), 0
 
@@ -47,6 +60,8 @@ class Images:
         try:
             for answer in answers_of(self._stub().UploadImage(requests())):
                 answers.put(answer)
+                if on_node is not None and answer.node:
+                    on_node(answer.node)
         finally:
             answers.put(UploadImageResponse())
         return sent_bytes
@@ -67,6 +82,30 @@ class Images:
         """
         request = RemoveImageRequest(image=image, force=force)
         self._connection.call_on(lambda channel: ImagesStub(channel).RemoveImage, request)
+
+    def remove_everywhere(self, request: RemoveImagesRequest) -> Sequence[ImageRemoval]:
+        """Remove images from all nodes, and return what became of each. The managers go on if this program ends."""
+        if not self._connection.is_finalized():
+            return list(compat.remove_images(self._connection, request))
+        return list(answers_of(self._stub().RemoveImages(request)))
+
+    def note(self, service: str, image: str, digest: str, inputs: str = "") -> None:
+        """Leave the digest of a build or a pull for the next deploy of a service."""
+        if not self._connection.is_finalized():
+            compat.note(self._connection, service, image, digest)
+            return
+        request = NoteImageRequest(service=service, image=image, digest=digest, inputs=inputs, request_id=new_id())
+        self._connection.call_on(lambda channel: BuildsStub(channel).NoteImage, request)
+
+    def locate_build(self, service: str, image: str) -> LocateBuildResponse:
+        """The digest that is noted for a service, and a node that has the image."""
+        if not self._connection.is_finalized():
+            return compat.locate_build(self._connection, service, image)
+        request = LocateBuildRequest(service=service, image=image)
+        try:  # without a deadline: the manager gives up on a silent node
+            return BuildsStub(self._connection.current_channel()).LocateBuild(request)
+        except grpc.RpcError as error:
+            raise broken_stream(error) from None
 
     def _stub(self) -> ImagesStub:
         return ImagesStub(self._connection.current_channel())

@@ -15,6 +15,7 @@ from swarm_api import control_pb2 as api
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.compat.dependencies import settle_dependencies
 from swarm_api.client.errors import ConflictError, InvalidRequestError
+from swarm_api.client.pinning import call_pinning
 from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, GROUP, NETWORK, ROLE, SECRET, SERVICE, USER, Kind, O
 from swarm_api.naming import STACK_LABEL
@@ -143,6 +144,17 @@ class Services(Collection[Service, ServiceSpec]):
 
     _kind = SERVICE
 
+    def create(self, spec: ServiceSpec, *, on_warning: Callable[[str], None] | None = None) -> Service:
+        """Create a service; AlreadyExistsError when the name is taken. `on_warning` gets the managers' warnings."""
+        return self._write("CreateService", api.CreateServiceRequest(spec=spec, request_id=new_id()), on_warning)
+
+    def _write(self, rpc: str, request: Any, on_warning: Callable[[str], None] | None) -> Service:
+        response = call_pinning(self._connection, rpc, request)
+        if on_warning is not None:
+            for warning in response.warnings:
+                on_warning(warning)
+        return self._object(response)
+
     def of_stack(self, stack: str) -> Listing[Service]:
         """The services of a stack, including those that are being removed."""
         return self.list(make_filter(labels={STACK_LABEL: stack}))
@@ -176,11 +188,14 @@ class Services(Collection[Service, ServiceSpec]):
         canary: Share | None = None,
         grace_s: int | None = None,
         allow_mount_changes: bool | None = None,
+        refresh_image: bool = False,
+        on_warning: Callable[[str], None] | None = None,
     ) -> Service:
         """Replace the spec of `service`; ConflictError when it changed since it was read.
 
         `canary`: update only these tasks until `promote`; None: as `spec.update.canary` says.
         `grace_s` replaces the time that the present containers have to stop.
+        `refresh_image` pins the service to what its image's name stands for now; `on_warning`: see `create`.
         `allow_mount_changes`: with False, a change that would hide data from the service is refused.
         """
         version = service.meta.version
@@ -189,11 +204,12 @@ class Services(Collection[Service, ServiceSpec]):
             version=version,
             spec=spec,
             canary=canary,
+            refresh_image=refresh_image,
             allow_mount_changes=allow_mount_changes,
             stop_grace_period=_duration(grace_s),
             request_id=new_id(),
         )
-        return self._connection.call(lambda stub: stub.UpdateService, request).service
+        return self._write("UpdateService", request, on_warning)
 
     def edit(
         self,
@@ -204,6 +220,8 @@ class Services(Collection[Service, ServiceSpec]):
         canary: Share | None = None,
         grace_s: int | None = None,
         allow_mount_changes: bool | None = None,
+        refresh_image: bool = False,
+        on_warning: Callable[[str], None] | None = None,
     ) -> Service:
         """Read, change and write a service; retried after a conflict, so `change` may run several times.
 
@@ -216,7 +234,15 @@ class Services(Collection[Service, ServiceSpec]):
             return service
 
         def write(service: Service, spec: ServiceSpec) -> Service:
-            return self.update(service, spec, canary=canary, grace_s=grace_s, allow_mount_changes=allow_mount_changes)
+            return self.update(
+                service,
+                spec,
+                canary=canary,
+                grace_s=grace_s,
+                refresh_image=refresh_image,
+                on_warning=on_warning,
+                allow_mount_changes=allow_mount_changes,
+            )
 
         return edit(read, change, write, attempts=1 if if_version else _EDIT_ATTEMPTS)
 
@@ -433,7 +459,8 @@ class Stacks(_Resource):
         stamped.request_id = stamped.request_id or new_id()
         if stamped.skip_absent_dependencies and not self._connection.is_finalized():
             settle_dependencies(stamped, Services(self._connection).of_stack(stamped.name))
-        return self._connection.call(lambda stub: stub.DeployStack, stamped)
+        response: api.DeployStackResponse = call_pinning(self._connection, "DeployStack", stamped)
+        return response
 
     def deploy_compose(
         self,

@@ -24,6 +24,11 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
+    "BuildStart.base_images",  # the build says which base it lacks
+    "BuildStart.context_digest",  # it is built again
+    "CreateServiceRequest.await_images",  # these three: an old manager waits for no registry
+    "DeployStackRequest.await_images",
+    "UpdateServiceRequest.await_images",
     "DeployStackRequest.allow_mount_changes",  # these three only ask for a check
     "RollbackStackRequest.allow_mount_changes",
     "UpdateServiceRequest.allow_mount_changes",

@@ -13,8 +13,8 @@ from swarm_api.builds_pb2 import AgentRequest
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
 from swarm_api.images.image_names import local_name
-from swarm_cli.local.build_context import BuildContext, Ignored
-from swarm_cli.local.ssh_agents import ssh_agents
+from swarm_api.project.build_context import BuildContext, Ignored
+from swarm_api.project.ssh_agents import ssh_agents
 from swarm_manager.core.state.objects import copy_of
 
 from testbed.process import run
@@ -92,6 +92,7 @@ def test_the_example_builds_what_no_node_has(engines: EnginesWithImages, swarm: 
 def test_services_share_a_build(cluster: ServedCluster, engines: EnginesWithImages, swarm: Run) -> None:
     write("job: {image: app}, web: {image: app, build: ., pull_policy: build}")
     swarm("up")
+    Path("new").touch()
     swarm("up")
     assert len(engines.builds) == 2
     assert runs(cluster) == runs(cluster, "shop_job") != "app"
@@ -127,7 +128,7 @@ def test_no_password_is_recorded(
     write("web: {image: base.example.com/web, build: .}")
     assert swarm("up").code == swarm("push").code == 0
     engines.build_error = "failed to fetch https://ann:hush@git.example/web.git"
-    assert "hush" in swarm("build").err
+    assert "hush" in swarm("build", "--no-cache").err
     for command in ("registry ls", "audit", "secret inspect registry.base.example.com"):
         done = swarm(*command.split(), "--format", "json")
         assert done.code == 0 and "base.example.com" in done.out, (command, done.err)

@@ -1,6 +1,5 @@
 """The commands of the manual run as they are written."""
 
-import re
 import shlex
 
 import pytest

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from google.protobuf.message import Message
 from swarm_api.containers_pb2 import DeleteVolumeDataResponse
-from swarm_api.images_pb2 import Image, ImageOnNode, ImageProgress, NodeImages, RemoveImageRequest, RemoveImageResponse
+from swarm_api.images_pb2 import Image, ImageOnNode, NodeImages, RemoveImageRequest, RemoveImageResponse
 from swarm_api.node_volumes_pb2 import VolumeCopy
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_api.volumes_pb2 import FilePart, RestoreVolumeRequest, RestoreVolumeResponse, VolumeChunk
@@ -49,14 +49,12 @@ class Engines(EnginesWithImages):
         self.images = {key: names for key, names in others.items() if names or not self.images[key]}
         return RemoveImageResponse()
 
-    async def LookUpImage(self, _: object) -> Message:
-        return ImageOnNode(id=WEB)
+    async def LookUpImage(self, requests: AsyncIterator[bytes]) -> Message:
+        name = ImageOnNode.FromString(await anext(requests)).name
+        return ImageOnNode(id=next((key for key, names in self.images.items() if name in (key, *names)), ""))
 
     async def OfferImage(self, _: object) -> Message:
         return TransferSource()
-
-    async def FetchImage(self, _: object) -> Message:
-        return ImageProgress()
 
     async def MeasureVolume(self, _: object) -> Message:
         return VolumeCopy(size_bytes=1)

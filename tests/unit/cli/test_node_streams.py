@@ -211,10 +211,10 @@ def test_a_transfer_loses_the_leader_at_each_step(
     cluster: ServedCluster, swarm: Run, leader: Leader, engines: dict[str, Engine], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each piece that arrives is a step, too. The registry, which may have another image, is never asked."""
-    engines["n1"].put(WEB, "web:1")
     (manager := cluster.node("n1")).description.images.add(names=["web:1"], id=id_bytes(WEB.id))
     cluster.put(manager)
     assert swarm("service", "create", "-d", "--constraint", "node.hostname==n2", "web:1").code == 0
+    engines["n1"].put(WEB, "web:1")  # only now, so that the service is not pinned
     leader.caller, reader = Caller(WORKER, "n2"), leader.nodes["n2"]
     read = reader.transfers.read
 

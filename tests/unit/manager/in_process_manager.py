@@ -32,6 +32,7 @@ from swarm_manager.relay.builds import BuildRpcs
 from swarm_manager.relay.doctor import DoctorRpcs
 from swarm_manager.relay.images import ImageRpcs
 from swarm_manager.relay.mount_survey import MountSurveyor
+from swarm_manager.relay.pin_images import PinImages
 from swarm_manager.relay.registries import RegistryRpcs
 from swarm_manager.relay.service import ContainerRpcs
 from swarm_manager.relay.transfers import TransferRpcs
@@ -107,7 +108,7 @@ def handlers_of(
 
     tunnels = Tunnels(dial, str)
     servicers = {
-        "Control": ControlRpcs(store, [MountSurveyor(nodes)] if nodes else []),
+        "Control": ControlRpcs(store, [MountSurveyor(nodes), PinImages(store, nodes)] if nodes else []),
         "Containers": ContainerRpcs(store, nodes or tunnels, record, _no_answer),
         "Ca": CaRpcs(store),
         "Doctor": DoctorRpcs(store, nodes or tunnels),

@@ -107,8 +107,8 @@ class ImageService:
         yield NodeImages(images=await in_thread(self.store.all), disk=disk)
 
     async def LookUpImage(self, request: ImageOnNode) -> ImageOnNode:
-        """The id of an image, if it is here."""
-        found = await in_thread(self.store.find, request.name)
+        """The id of an image, if it is here. An image that a service is pinned to may have only its plain name."""
+        found = await in_thread(self.store.find, request.name) or await in_thread(self.store.find_pinned, request.name)
         if found is None:
             return ImageOnNode()
         return ImageOnNode(id=await self._look_ups.result(found.engine_id, lambda: in_thread(self.store.id_of, found)))

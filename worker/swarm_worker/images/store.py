@@ -92,6 +92,10 @@ class ImageStore:
             raise NotFoundError(f"The node has no image {name}.")
         return found
 
+    def find_pinned(self, name: str) -> Inspected | None:
+        """The image whose id is in a name of the form `REPOSITORY:sha256-HEX`, whatever it is called here."""
+        return self.find(digest_in(name)) if "@" not in name and digest_in(name) not in ("", name) else None
+
     def id_of(self, image: Inspected) -> str:
         """What all nodes call the image."""
         if not self.engine.storage().is_containerd:

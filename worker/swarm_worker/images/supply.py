@@ -46,6 +46,9 @@ class Supply:
 
     async def run(self, pull: Callable[[], Awaitable[None]], *, trusts_workers: bool) -> None:
         """Have the image under its name; raises as `tasks.executor.ProvideImage` says."""
+        if here := await in_thread(self._images.store.find_pinned, self._name):
+            await in_thread(self._images.store.name, here.engine_id, self._name)
+            return
         try:
             await self._search(pull, trusts_workers=trusts_workers)
         finally:

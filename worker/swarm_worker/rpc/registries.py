@@ -53,6 +53,8 @@ class RegistryRpcs(ContainerRpcs):
     async def PublishImage(self, request: PublishImageRequest) -> PublishImageResponse:
         """Send an image to its registry."""
         local, run = pinned_name(request.image, request.digest), asyncio.get_running_loop().run_in_executor
+        if unnamed := await asyncio.to_thread(self._images.store.find_pinned, local):
+            local = unnamed.engine_id
         try:
             await run(_THREADS, registry.push, self._engine.api, local, request.image, request.registry)
         except RefusedError as error:

@@ -1,0 +1,72 @@
+"""What the state remembers about the images of services: their notes, and which images each has been offered."""
+
+from collections.abc import Mapping
+
+from swarm_api.images.image_names import pinned_digest
+from swarm_api.images.notes import NOTE_LABEL, note_name, note_spec, noted_digest, noted_pin
+from swarm_api.kinds import CONFIG, SERVICE, name_of
+from swarm_api.objects_pb2 import Config, SeenImages, Service
+from swarm_api.specs_pb2 import ConfigSpec
+
+from swarm_manager.control.data_objects import new_data_object
+from swarm_manager.control.permitted import require
+from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, users_of
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.store.change_sets import ChangeSetBuilder
+
+
+def note_of(view: View, service: str) -> Config | None:
+    """The note of the latest build or pull for a service."""
+    config = view.named(CONFIG, note_name(service))
+    return config if noted_pin(config) else None
+
+
+def leave_note(view: View, changes: ChangeSetBuilder, spec: ConfigSpec) -> None:
+    """Store a note, which the next deploy takes even if the service was rolled back from that digest."""
+    name = spec.annotations.labels[NOTE_LABEL]
+    require(view, ["update", "create"], CONFIG.noun, spec.annotations.name)
+    if (note := note_of(view, name)) is None:
+        changes.create(new_data_object(view, spec))
+    elif note.spec != spec:
+        refuse_in_use(view, note, users_of(view, note.id), CHANGE_SERVICES)
+        changes.update(_with_spec(note, spec))
+    if (service := view.named(SERVICE, name)) is not None and service.seen_images.noted:
+        changed = copy_of(service)
+        changed.seen_images.noted = ""
+        changes.follow(changed)
+
+
+def record_images(view: View, changes: ChangeSetBuilder, seen: Mapping[str, SeenImages]) -> None:
+    """Add to a decided write what its services have `seen`, by name, and have notes follow the pins that it sets.
+
+    Otherwise `down` and `up` would bring back an image that a rollback or a later pull has replaced.
+    """
+    written = (change.object.service for change in changes.change_set.changes if change.object.HasField("service"))
+    changed = {name_of(service): service for service in written if not service.pending_delete}
+    for name in sorted({*changed, *seen}):
+        before = view.named(SERVICE, name) or Service()
+        service = changed.get(name) or copy_of(before)
+        if name in seen:
+            service.seen_images.CopyFrom(seen[name])
+        _renew_note(view, changes, service, before)
+        if name not in changed and before.id and service.seen_images != before.seen_images:
+            changes.follow(service)
+
+
+def _renew_note(view: View, changes: ChangeSetBuilder, service: Service, before: Service) -> None:
+    container, note = service.spec.task.container, note_of(view, name_of(service))
+    digest, noted = pinned_digest(container.image, container.image_pin), noted_digest(note, container.image)
+    if note is None or not digest or noted in ("", digest) or users_of(view, note.id):
+        return
+    if container.image_pin != before.spec.task.container.image_pin or noted == service.seen_images.noted:
+        changes.follow(_with_spec(note, note_spec(name_of(service), container.image, digest)))
+        if service.HasField("seen_images"):
+            service.seen_images.noted = digest
+
+
+def _with_spec(note: Config, spec: ConfigSpec) -> Config:
+    """A changed copy. Unlike other configs it needs no new version, because no task reads it."""
+    changed = copy_of(note)
+    changed.spec.CopyFrom(spec)
+    return changed

@@ -1,0 +1,84 @@
+"""What a build is made from: whether that has been built before, and how its bases get to the builder."""
+
+import asyncio
+from contextlib import aclosing, suppress
+
+from swarm_api.builds_pb2 import BuildStart
+from swarm_api.images.image_names import digest_in, digest_of, listed_name, pinned_name
+from swarm_api.images.notes import INPUTS_LABEL, noted_digest
+from swarm_api.images_pb2 import FindImageResponse
+from swarm_api.naming import node_name
+from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
+from swarm_api.objects_pb2 import Node
+
+from swarm_manager.control.image_notes import note_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.errors import RefusedError
+from swarm_manager.relay import image_sources as sources
+from swarm_manager.relay.images import FETCH_TIMEOUT_S
+
+
+async def inputs_of(nodes: NodeCalls, start: BuildStart, builder: Node) -> str:
+    """The digest of the context, the options, the platform and the builder's base images; empty if one is unknown.
+
+    As in BuildKit's cache, secrets do not count.
+    """
+    if not start.context_digest:
+        return ""
+    recipe = BuildStart(context_digest=start.context_digest, dockerfile=start.dockerfile, options=start.options)
+    recipe.options.no_cache = recipe.options.pull = False
+    recipe.options.tags[:] = sorted({*start.options.tags, start.image})
+    recipe.options.platform = start.options.platform or builder.description.platform.architecture
+    for base in sorted(start.base_images):
+        if not digest_in(base):
+            claims = await sources.survey(nodes, [builder.id], listed_name(base))
+            if not claims:
+                return ""
+            recipe.base_images.append(f"{base}@{claims[builder.id]}")
+    return digest_of(recipe.SerializeToString(deterministic=True))
+
+
+async def earlier_result(view: View, nodes: NodeCalls, start: BuildStart, inputs: str) -> str:
+    """The digest of the service's latest build, if that had the same inputs and a node still has it; else empty."""
+    note = note_of(view, start.service)
+    if note is None or start.options.no_cache or start.options.pull:
+        return ""
+    digest = noted_digest(note, start.image)
+    if not digest or note.spec.annotations.labels.get(INPUTS_LABEL) != inputs:
+        return ""
+    name = pinned_name(start.image, digest)
+    for holder in sources.holders_of(await sources.search(view, nodes, name), digest):
+        with suppress(*sources.NODE_ERRORS):  # naming it again keeps it from becoming garbage before the deploy
+            async with asyncio.timeout(sources.ANSWER_TIMEOUT_S):
+                await _fetch(nodes, holder, FetchImageRequest(name=name, id=digest))
+            return digest
+    return ""
+
+
+async def bring_bases(view: View, nodes: NodeCalls, start: BuildStart, builder: Node) -> None:
+    """Have the builder fetch the bases that are named by a pin, such as the builds of other services."""
+    for name in map(listed_name, start.base_images):
+        if "@" in name or not digest_in(name):
+            continue
+        claims = await sources.search(view, nodes, name)
+        found = sources.judge(view, name, claims, ())
+        if found.trust != FindImageResponse.TRUST_FULL:
+            continue  # the build says what it lacks
+        holders = sources.holders_of(claims, found.id)
+        offer = OfferImageRequest(id=found.id, reader_id=builder.id)
+        try:
+            async with (
+                asyncio.timeout(FETCH_TIMEOUT_S),
+                sources.offers(view, nodes, () if builder.id in holders else holders, offer) as offered,
+            ):
+                await _fetch(nodes, builder.id, FetchImageRequest(name=name, id=found.id, sources=offered))
+        except sources.NODE_ERRORS as error:
+            why = str(error) or "it took too long"
+            raise RefusedError(f"Node {node_name(builder)} could not fetch the base image {name}: {why}") from error
+
+
+async def _fetch(nodes: NodeCalls, node_id: str, request: FetchImageRequest) -> None:
+    async with aclosing(nodes.call(node_id, "FetchImage", serialized(request))) as progress:
+        async for _ in progress:
+            pass

@@ -1,0 +1,151 @@
+"""What nodes and registries say about images, for the pure choice in `swarm_api.images.choice`."""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Hashable
+from contextlib import suppress
+from typing import Any, TypeVar, cast
+
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
+from swarm_api.images.choice import Copies, Resolved
+from swarm_api.images.image_names import is_digest, listed_name
+from swarm_api.images.notes import noted_digest
+from swarm_api.kinds import SERVICE
+from swarm_api.objects_pb2 import Node, Service
+from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
+
+from swarm_manager.control.image_notes import note_of
+from swarm_manager.core.access.registries import sources_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
+from swarm_manager.errors import sentence
+from swarm_manager.relay import image_sources as sources
+from swarm_manager.relay.registries import trusted_node, working_nodes
+from swarm_manager.store.interface import Store
+
+T = TypeVar("T")
+
+_REGISTRY_TIMEOUT_S = 45.0  # a mirror that is silent must leave time for the registry
+_NODE_TIMEOUT_S = 10.0
+_STRAGGLER_S = 0.3  # a manager that has just died still counts as ready, and must not hold up writes
+
+
+class UnansweredError(Exception):
+    """The fact has been asked for; choose again after `ImageFacts.wait`."""
+
+
+class ImageFacts:
+    """The `Facts` for one request. Each question is asked once, when the choice first needs its answer."""
+
+    def __init__(self, store: Store, nodes: NodeCalls) -> None:
+        self._store = store
+        self._nodes = nodes
+        self._questions: dict[Hashable, asyncio.Task[Any]] = {}
+        self._is_closed = False
+
+    async def wait(self, timeout_s: float) -> bool:
+        """Wait for the open questions. Return whether all have been answered."""
+        _, pending = await asyncio.wait(self._questions.values(), timeout=max(timeout_s, 0))
+        return not pending
+
+    def close(self) -> None:
+        """Stop asking: from now on, anyone who has not answered counts as silent."""
+        self._is_closed = True
+        for question in self._questions.values():
+            question.cancel()
+
+    def service(self, name: str) -> Service | None:
+        """The service with this name, unless it is being removed."""
+        service = self._store.snapshot.named(SERVICE, name)
+        return None if service is None or service.pending_delete else service
+
+    def has_started(self, service: Service) -> bool:
+        """Whether one of its tasks runs or has completed."""
+        tasks = self._store.snapshot.tasks_of_service(service.id).values()
+        return any(task.status.state in (TASK_STATE_RUNNING, TASK_STATE_COMPLETE) for task in tasks)
+
+    def noted(self, service: str, image: str) -> str:
+        """The digest of the latest build or pull for a service."""
+        return noted_digest(note_of(self._store.snapshot, service), image)
+
+    def copies(self, image: str) -> Copies | None:
+        """What nodes have under a name."""
+        name = listed_name(image)
+        return self._answer(("copies", name), lambda: self._ask_managers(name), None)
+
+    def is_reported(self, image: str) -> bool:
+        """Whether a node that works has reported this name."""
+        view, name = self._store.snapshot, listed_name(image)
+        return any(name in view.facts[node.id].images for node in working_nodes(view))
+
+    def is_on_nodes(self, image: str) -> bool:
+        """Whether a node has this name now."""
+        return self._answer(("anywhere", image), lambda: self._ask_all(image), self.is_reported(image))
+
+    def resolve(self, service: str, image: str) -> Resolved:
+        """What the registry names now. Services with the same logins share the answer."""
+        request = ResolveImageRequest(image=image, sources=sources_of(self._store.snapshot, service, image))
+        silent = Resolved(problem=f"The registry of {image} did not answer in time.")
+        return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, silent), silent)
+
+    def _answer(self, key: Hashable, ask: Callable[[], Coroutine[Any, Any, T]], silent: T) -> T:
+        question = self._questions.get(key)
+        if question is not None and question.done() and not question.cancelled():
+            return cast("T", question.result())
+        if self._is_closed:
+            return silent
+        if question is None:
+            self._questions[key] = asyncio.create_task(ask())
+        raise UnansweredError
+
+    async def _ask_registry(self, request: ResolveImageRequest, silent: Resolved) -> Resolved:
+        try:
+            node = trusted_node(self._store.snapshot, self._store.raft.node_id)
+            async with asyncio.timeout(_REGISTRY_TIMEOUT_S):
+                answer = await answer_of(self._nodes, node.id, "ResolveImage", request)
+            digest = ResolveImageResponse.FromString(answer).digest
+        except TimeoutError:
+            return silent
+        except sources.NODE_ERRORS as error:
+            return Resolved(problem=sentence(str(error)[:MAX_PROBLEM_LENGTH]))
+        return Resolved(digest if is_digest(digest) else "")
+
+    async def _ask_all(self, image: str) -> bool:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_NODE_TIMEOUT_S):
+                return any((await sources.search(self._store.snapshot, self._nodes, image)).values())
+        return self.is_reported(image)
+
+    async def _ask_managers(self, name: str) -> Copies | None:
+        view, claims = self._store.snapshot, dict[str, str]()
+        managers = [node.id for node in working_nodes(view) if sources.is_manager(node)]
+        expected = {node_id for node_id in managers if name in view.facts[node_id].images}
+
+        def is_enough() -> bool:
+            return any(claims.values()) or (bool(claims) and expected.issubset(claims))
+
+        async def ask(node_id: str) -> None:
+            claims.update(await sources.survey(self._nodes, [node_id], name))
+            if is_enough() and not limit.expired():
+                limit.reschedule(asyncio.get_running_loop().time() + _STRAGGLER_S)
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_NODE_TIMEOUT_S) as limit, asyncio.TaskGroup() as group:
+                for node_id in managers:
+                    group.create_task(ask(node_id))
+        return _copies(view, name, claims) if is_enough() else None
+
+
+def _copies(view: View, name: str, claims: sources.Claims) -> Copies:
+    """Complete the managers' answers with the reports of all other nodes."""
+    trusted = frozenset(filter(None, claims.values()))
+    ids = {node_id: sources.reported_id(view, node_id, name) for node_id in view.nodes} | dict(claims)
+    others = (node for node in view.nodes.values() if sources.is_manager(node) or not trusted)
+    claimed = frozenset(ids[node.id] for node in others) - trusted - {""}
+    served = {_platform(node) for node in view.nodes.values() if ids[node.id] in trusted}
+    described = (node for node in view.nodes.values() if node.description.platform.architecture)
+    return Copies(trusted, claimed, served.issuperset(map(_platform, described)))
+
+
+def _platform(node: Node) -> tuple[str, str]:
+    return node.description.platform.os, node.description.platform.architecture

@@ -1,0 +1,106 @@
+"""The step that pins the services of a request to digests (`swarm_api.images.choice` has the rule).
+
+Theory of operation
+    The rule is applied until it no longer runs into a question that nodes or registries have yet to answer.  That may
+    take half of the time that the caller has left, so a slow registry never makes a write time out.  After that, the
+    services concerned go without a new digest, with a warning.
+
+    A client with short deadlines, which it needs to notice a frozen manager, sets `await_images` instead.  It learns
+    that answers are pending and repeats its request, while the questions stay open.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+from swarm_api.images.choice import Choice, Wish, built_images, choose, pin_all, wishes
+from swarm_api.images.image_names import is_digest
+from swarm_api.objects_pb2 import SeenImages
+from swarm_api.releases import Release, cluster_version
+
+from swarm_manager.control.preparation import Prepared
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.errors import ManagerError
+from swarm_manager.relay.image_facts import ImageFacts, UnansweredError
+from swarm_manager.relay.registries import require_image_for
+from swarm_manager.rpc.auth import caller
+from swarm_manager.rpc.deadline import time_left_s
+from swarm_manager.store.interface import Store
+
+_MAX_WAIT_S = 15.0
+_REPEAT_WITHIN_S = 30.0
+
+
+class PinImages:
+    """A `Step` of control/preparation.py."""
+
+    def __init__(self, store: Store, nodes: NodeCalls) -> None:
+        self._store = store
+        self._nodes = nodes
+        self._pending: dict[tuple[str, str], tuple[ImageFacts, asyncio.TimerHandle]] = {}  # by caller and request
+
+    async def __call__(self, view: View, prepared: Prepared[Any]) -> None:
+        """Pin the specs of the request, or mark it as pending."""
+        if cluster_version(view.cluster) < Release(0, 3):  # clients pin, as they must for a leader of 0.2
+            return
+        key = (caller().id, prepared.request.request_id)
+        facts = self._take_facts(key)
+        try:
+            await self._pin(prepared, facts)
+        finally:
+            if prepared.are_images_pending and key not in self._pending:
+                expiry = asyncio.get_running_loop().call_later(_REPEAT_WITHIN_S, lambda: self._take_facts(key).close())
+                self._pending[key] = facts, expiry
+            else:
+                facts.close()
+
+    def _take_facts(self, key: tuple[str, str]) -> ImageFacts:
+        if key not in self._pending:
+            return ImageFacts(self._store, self._nodes)
+        facts, expiry = self._pending.pop(key)
+        expiry.cancel()
+        return facts
+
+    async def _pin(self, prepared: Prepared[Any], facts: ImageFacts) -> None:
+        clock = asyncio.get_running_loop().time
+        give_up_at = clock() + min(time_left_s() / 2, _MAX_WAIT_S)
+        while True:
+            wanted = [wish for wish in wishes(prepared.request, facts) if _is_admitted(self._store.snapshot, wish)]
+            choices = _answered_choices(wanted, facts)
+            if len(choices) == len(wanted):
+                break
+            if not await facts.wait(give_up_at - clock()):
+                if prepared.request.await_images:
+                    prepared.are_images_pending = True
+                    return
+                facts.close()
+        pin_all(wanted, choices)
+        for wish, choice in zip(wanted, choices, strict=True):
+            name = wish.spec.annotations.name
+            if choice.seen != SeenImages() or wish.before is not None:
+                prepared.seen_images[name] = choice.seen
+            if choice.warning:
+                prepared.warnings.append(choice.warning)
+            if choice.is_missing:
+                prepared.missing_images.append(name)
+
+
+def _is_admitted(view: View, wish: Wish) -> bool:
+    """Whether nodes may be asked for this service. If not, the decision refuses the request and says why."""
+    container = wish.spec.task.container
+    try:
+        require_image_for(view, wish.spec.annotations.name, container.image)
+    except ManagerError:
+        return False
+    return not container.image_pin or is_digest(container.image_pin.rpartition("@")[2])
+
+
+def _answered_choices(wanted: Sequence[Wish], facts: ImageFacts) -> list[Choice]:
+    """The choices that can be made now. The questions of all others are asked side by side."""
+    choices, built = [], built_images(wanted)
+    for wish in wanted:
+        with suppress(UnansweredError):
+            choices.append(choose(wish, facts, built))
+    return choices

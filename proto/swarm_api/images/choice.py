@@ -1,0 +1,257 @@
+"""Which image a service gets: all of its tasks run the same one, wherever and whenever they start.
+
+Theory of operation
+    A service is pinned to a digest, and keeps it until there is a new image of its name: one that was built or pulled
+    for it (notes.py), or one that people put on the managers' machines.  Only a service without either, or with the
+    pull policy `always`, takes what the registry names.  What is found nowhere has to be built.
+
+    "New" means that the service has not been offered it before, not that it differs from the pin.  The service
+    remembers these offers outside its spec (`Service.seen_images`), so after any rollback the image that was rolled
+    back is not new.
+
+    A name that only workers have is not pinned: a worker must not choose what other nodes run.
+
+    The functions are pure.  Managers apply them; a client does so only until an upgrade is finalized.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol
+
+from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, ServiceBuild, UpdateServiceRequest
+from swarm_api.images.image_names import digest_in, is_digest, listed_name, make_pin, pinned_digest, pinned_name
+from swarm_api.objects_pb2 import SeenImages, Service
+from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
+
+Request = DeployStackRequest | CreateServiceRequest | UpdateServiceRequest
+
+
+class Copies(NamedTuple):
+    """The ids of the images that nodes have under one name."""
+
+    trusted: frozenset[str] = frozenset()  # on the managers' machines that answer
+    claimed: frozenset[str] = frozenset()  # reported by the other managers; by workers if no manager has the name
+    is_portable: bool = True  # nodes of every platform in the cluster have a trusted one
+
+
+class Resolved(NamedTuple):
+    """A registry's answer."""
+
+    digest: str = ""
+    problem: str = ""
+
+
+class Facts(Protocol):
+    """What the cluster and the registries have."""
+
+    def service(self, name: str) -> Service | None:
+        """The service with this name, unless it is being removed."""
+
+    def has_started(self, service: Service, /) -> bool:
+        """Whether one of its tasks runs or has completed."""
+
+    def noted(self, service: str, image: str) -> str:
+        """The digest of the latest build or pull for a service; empty if there was none."""
+
+    def copies(self, image: str, /) -> Copies | None:
+        """What nodes have under a name; None if the managers' machines do not tell."""
+
+    def is_reported(self, image: str) -> bool:
+        """Whether a node has reported this name. Reports are up to a minute old."""
+
+    def is_on_nodes(self, image: str) -> bool:
+        """Whether a node has this name now."""
+
+    def resolve(self, service: str, image: str) -> Resolved:
+        """What the registry names now, asked with the service's logins."""
+
+
+@dataclass(frozen=True, slots=True)
+class Wish:
+    """A service in a request that needs an image."""
+
+    spec: ServiceSpec
+    before: Service | None
+    build: ServiceBuild | None = None
+    given: str = ""  # the digest that the caller has chosen
+    is_deploy: bool = False
+    is_dry_run: bool = False
+    is_refresh: bool = False  # the caller wants what the name stands for now
+
+
+@dataclass(slots=True)
+class Choice:
+    """The image for a wish."""
+
+    digest: str = ""  # empty: the service is not pinned
+    seen: SeenImages = field(default_factory=SeenImages)
+    warning: str = ""
+    is_missing: bool = False  # it has to be built
+
+
+def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
+    """The services of a request whose image has to be chosen."""
+    if isinstance(request, DeployStackRequest):
+        builds = {build.service: build for build in request.builds}
+        for spec in request.services:
+            name = spec.annotations.name
+            yield Wish(
+                spec, facts.service(name), builds.get(name), _pin(spec), is_deploy=True, is_dry_run=request.dry_run
+            )
+    elif isinstance(request, CreateServiceRequest):
+        if not request.spec.task.one_off:  # it runs the image of its service
+            yield Wish(request.spec, None, given=_pin(request.spec))
+    elif request.HasField("spec") and (before := facts.service(request.spec.annotations.name)) is not None:
+        old, new = before.spec.task, request.spec.task
+        is_refresh = request.refresh_image or new.container.pull_policy != old.container.pull_policy
+        if (new.container.image, _pin(request.spec)) != (old.container.image, _pin(before.spec)):
+            yield Wish(request.spec, before, given=_pin(request.spec), is_refresh=is_refresh)
+        elif is_refresh or new.force_update > old.force_update:
+            yield Wish(request.spec, before, is_refresh=is_refresh)
+
+
+def choose(wish: Wish, facts: Facts, built: Collection[str]) -> Choice:
+    """Choose a service's image. `built` are the images that services of the request build (`built_images`)."""
+    image = wish.spec.task.container.image
+    if is_digest(image) or (wish.build is None and listed_name(image) in built):
+        return Choice(wish.given)
+    return _Chooser(wish, facts).run()
+
+
+def built_images(all_wishes: Sequence[Wish]) -> dict[str, Wish]:
+    """The service that builds each image."""
+    return {listed_name(wish.spec.task.container.image): wish for wish in all_wishes if wish.build is not None}
+
+
+def pin_all(all_wishes: Sequence[Wish], choices: Sequence[Choice]) -> None:
+    """Write the choices into the specs. A service whose image another one builds gets that one's."""
+    for wish, choice in zip(all_wishes, choices, strict=True):
+        wish.spec.task.container.image_pin = make_pin(wish.spec.task.container.image, choice.digest)
+    builders = built_images(all_wishes)
+    for wish in all_wishes:
+        container = wish.spec.task.container
+        if wish.build is None and not wish.given and (builder := builders.get(listed_name(container.image))):
+            container.image_pin = make_pin(container.image, _pin(builder.spec))
+
+
+def _pin(spec: ServiceSpec) -> str:
+    return pinned_digest(spec.task.container.image, spec.task.container.image_pin)
+
+
+class _Chooser:
+    """The steps of one choice."""
+
+    def __init__(self, wish: Wish, facts: Facts) -> None:
+        self._wish, self._facts = wish, facts
+        self._name, container = wish.spec.annotations.name, wish.spec.task.container
+        self._image, self._policy = container.image, container.pull_policy
+        self._before = wish.before or Service()
+        self._is_first = self._before.spec.task.container.image != self._image
+        self._had = "" if self._is_first else _pin(self._before.spec)
+        self._choice = Choice(self._had, SeenImages(image=self._image))
+        if not self._is_first and self._before.seen_images.image == self._image:
+            self._choice.seen.CopyFrom(self._before.seen_images)
+
+    def run(self) -> Choice:
+        wish, choice = self._wish, self._choice
+        is_noted = self._take_note()
+        if wish.given:
+            choice.digest = wish.given
+            choice.seen.knows_ids &= wish.given == self._had
+        elif wish.build is not None:
+            is_local = self._take_copy(is_noted=is_noted)
+            choice.is_missing = not self._find_built(wish.build, is_local=is_local)
+        elif self._policy == ContainerSpec.PULL_POLICY_ALWAYS:
+            choice.seen.knows_ids = False
+            self._ask_registry()
+        elif not self._take_copy(is_noted=is_noted):
+            self._choose_without_copy()
+        return choice
+
+    def _take_note(self) -> bool:
+        """Take a build or pull that is new to the service. Return whether there is one."""
+        choice = self._choice
+        if not self._wish.is_deploy:
+            return False
+        noted = self._facts.noted(self._name, self._image)
+        is_new = noted not in ("", choice.seen.noted)
+        choice.seen.noted = noted
+        if is_new:
+            choice.digest = noted
+        return is_new
+
+    def _take_copy(self, *, is_noted: bool) -> bool:
+        """Take the managers' image of the name if it is new to the service. Return whether a manager has the name."""
+        choice, seen = self._choice, self._choice.seen
+        copies = None if digest_in(self._image) else self._facts.copies(self._image)
+        if copies is None:
+            seen.knows_ids &= choice.digest == self._had
+            return False
+        has_new = self._wish.is_refresh or not copies.trusted.issubset(seen.ids)
+        if copies.trusted and has_new and not is_noted:
+            if len(copies.trusted) > 1:
+                self._warn(f"Managers have different images named {self._image}; push the right one to all nodes.")
+                return True
+            if copies.is_portable and self._may_replace():
+                (choice.digest,) = copies.trusted
+            elif not copies.is_portable and (seen.ids or choice.digest):
+                self._warn(f"Not all platforms have the new image {self._image}; give each version a tag of its own.")
+            elif copies.is_portable and not choice.digest:
+                self._warn(f"Its tasks may run different images; update it with the image {self._image} to pin it.")
+        elif not copies.trusted and not choice.digest and seen.ids and not copies.claimed.issubset(seen.ids):
+            self._warn(f"A worker has another image named {self._image} now; push the right one to all nodes.")
+        if copies.trusted or not seen.knows_ids:
+            seen.ids[:], seen.knows_ids = sorted(copies.trusted | copies.claimed), True
+        return bool(copies.trusted)
+
+    def _may_replace(self) -> bool:
+        """Whether the managers' image surely is new. In doubt no task is replaced: it may run that image already."""
+        seen = self._choice.seen
+        if self._is_first or self._wish.is_refresh:
+            return True
+        if self._had:
+            return seen.knows_ids
+        return (seen.knows_ids and bool(seen.ids)) or not self._facts.has_started(self._before)
+
+    def _choose_without_copy(self) -> None:
+        """Choose for a name that no manager has."""
+        wish, choice = self._wish, self._choice
+        if self._policy == ContainerSpec.PULL_POLICY_NEVER:
+            if choice.digest not in choice.seen.ids:
+                choice.digest = ""
+        elif wish.is_refresh or (self._is_first and not choice.digest and not wish.is_dry_run):
+            if self._facts.is_reported(self._image):
+                choice.digest = ""
+            elif not self._ask_registry() and self._facts.is_on_nodes(self._image):
+                choice.digest = choice.warning = ""
+
+    def _ask_registry(self) -> bool:
+        """Take the registry's digest. Return whether it answered."""
+        resolved = self._facts.resolve(self._name, self._image)
+        if resolved.problem:
+            self._warn(resolved.problem)
+        else:
+            self._choice.digest = resolved.digest
+        return not resolved.problem
+
+    def _find_built(self, build: ServiceBuild, *, is_local: bool) -> bool:
+        """Whether an image that can be built exists. As in compose, a registry's copy counts."""
+        choice, facts = self._choice, self._facts
+        is_pulled = build.may_pull and self._policy != ContainerSpec.PULL_POLICY_NEVER
+        is_always = is_pulled and self._policy == ContainerSpec.PULL_POLICY_ALWAYS
+        if is_always and (latest := facts.resolve(self._name, self._image).digest):
+            choice.digest = latest
+            return True
+        if is_local and (not choice.digest or choice.digest in choice.seen.ids):
+            return True
+        if facts.is_on_nodes(pinned_name(self._image, choice.digest)):
+            return True
+        if not is_pulled:
+            return False
+        resolved = facts.resolve(self._name, self._image)
+        choice.digest = choice.digest or resolved.digest  # what the registry has in place of a lost build may be older
+        return not resolved.problem and choice.digest == resolved.digest
+
+    def _warn(self, why: str) -> None:
+        state = "keeps its digest" if self._choice.digest else "is not pinned to a digest"
+        self._choice.warning = f"The service {self._name} {state}. {why}"

@@ -1,0 +1,128 @@
+"""What a build takes: its folder as a tar stream, its Dockerfile and its secrets."""
+
+import hashlib
+import os
+import posixpath
+import re
+import stat
+import tarfile
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+
+from swarm_api.client.errors import BuildInputError
+from swarm_api.compose.convert_build import Build
+from swarm_api.defaults import MAX_SECRET_SIZE_BYTES
+from swarm_api.files.bounded_file import read_bounded
+from swarm_api.project.dockerfile import Dockerfile
+
+#: Where the archive has the Dockerfile, when it is not a file of the context.
+_ADDED_DOCKERFILE = ".swarm.Dockerfile"
+_PART_SIZE_BYTES = 256 * 1024
+_TOKEN = re.compile(r"\*\*/?|\\.|\[(?:\\.|[^]])+\]|.")
+_WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
+_TYPES = {stat.S_IFREG: tarfile.REGTYPE, stat.S_IFDIR: tarfile.DIRTYPE, stat.S_IFLNK: tarfile.SYMTYPE}
+
+
+class Ignored:
+    """The rules of a .dockerignore file: the last one that matches a path, or a folder above it, decides."""
+
+    def __init__(self, text: str) -> None:
+        self._rules: list[tuple[re.Pattern[str], bool]] = []
+        self._exceptions: list[str] = []  # their beginnings, up to the first wildcard
+        for line in text.splitlines():
+            if line.startswith("#") or not (rule := line.strip()):
+                continue
+            pattern = posixpath.normpath(rule.removeprefix("!").strip()).lstrip("/")
+            try:
+                compiled = re.compile(f"{_TOKEN.sub(_expression, pattern)}(?:/.*)?", re.DOTALL)
+            except re.error as error:
+                raise BuildInputError(f"The line {rule!r} of .dockerignore is not a pattern: {error.msg}.") from error
+            self._rules.insert(0, (compiled, not rule.startswith("!")))
+            if rule.startswith("!"):
+                self._exceptions.append(re.split(r"[*?[\\]", pattern)[0])
+
+    def __contains__(self, path: str) -> bool:
+        return next((ignores for rule, ignores in self._rules if rule.fullmatch(path)), False)
+
+    def may_except_in(self, folder: str) -> bool:
+        """Whether something in an ignored folder may be wanted all the same."""
+        return any(one.startswith(f"{folder}/") or f"{folder}/".startswith(one) for one in self._exceptions)
+
+
+def _expression(token: re.Match[str]) -> str:
+    return token[0] if token[0].startswith("[") else _WILDCARDS.get(token[0], re.escape(token[0][-1]))
+
+
+class BuildContext:
+    """The folder of a build.  Links stay links; devices, pipes and sockets are left out.  Raises OSError."""
+
+    def __init__(self, build: Build, bases: Mapping[str, str] | None = None) -> None:
+        """`bases` are images to read in place of those that the Dockerfile names."""
+        self._folder, file = Path(build.context), Path(build.dockerfile)
+        self.recipe = build.inline.encode() or file.read_bytes()
+        if bases:
+            written = Dockerfile(self.recipe.decode(errors="surrogateescape"), build.options.args)
+            self.recipe = written.with_images(bases).encode(errors="surrogateescape")
+        self.sent_digest = ""  #: the `digest` of the archive that was last read to its end
+        rules = (one for one in (Path(f"{file}.dockerignore"), self._folder / ".dockerignore") if one.exists())
+        self._ignored = Ignored(next((one.read_text("utf-8-sig", "surrogateescape") for one in rules), ""))
+        inside = os.path.relpath(file.resolve(), self._folder.resolve())
+        is_sent = not (build.inline or bases or inside.startswith("../") or inside in self._ignored)
+        self.dockerfile = inside if is_sent else _ADDED_DOCKERFILE
+
+    def digest(self) -> str:
+        """Read all files, and return a digest of their names, modes and contents. Their times do not count."""
+        for _ in self:
+            pass
+        return self.sent_digest
+
+    def __iter__(self) -> Iterator[bytes]:
+        """The archive, in parts of less than 512 KiB."""
+        part, content = bytearray(), hashlib.sha256(self.recipe)
+        if self.dockerfile == _ADDED_DOCKERFILE:
+            entry = tarfile.TarInfo(self.dockerfile)
+            entry.size = len(self.recipe)
+            part += entry.tobuf() + self.recipe + bytes(-entry.size % tarfile.BLOCKSIZE)
+        for piece in self._pieces("", content.update):
+            part += piece
+            if len(part) >= _PART_SIZE_BYTES:
+                yield bytes(part)
+                part.clear()
+        self.sent_digest = f"sha256:{content.hexdigest()}"
+        yield bytes(part) + bytes(2 * tarfile.BLOCKSIZE)
+
+    def _pieces(self, prefix: str, count: Callable[[bytes], None]) -> Iterator[bytes]:
+        for path in sorted((self._folder / prefix).iterdir()):
+            name, found = prefix + path.name, path.lstat()
+            is_wanted = name not in self._ignored
+            if is_wanted and stat.S_IFMT(found.st_mode) in _TYPES:
+                yield from _entry(path, name, found, count)
+            if stat.S_ISDIR(found.st_mode) and (is_wanted or self._ignored.may_except_in(name)):
+                yield from self._pieces(f"{name}/", count)
+
+
+def _entry(path: Path, name: str, found: os.stat_result, count: Callable[[bytes], None]) -> Iterator[bytes]:
+    entry = tarfile.TarInfo(name)
+    entry.type, entry.mode, entry.mtime = _TYPES[stat.S_IFMT(found.st_mode)], found.st_mode, int(found.st_mtime)
+    entry.linkname = os.readlink(path) if entry.issym() else ""  # noqa: PTH115 - Path would normalize it
+    left = entry.size = found.st_size if entry.isreg() else 0
+    count(ascii((name, entry.mode, entry.linkname, entry.size)).encode())
+    yield entry.tobuf(tarfile.GNU_FORMAT)  # BuildKit looks for an archive in the first kilobyte only
+    if left:
+        with path.open("rb") as file:
+            while left:
+                if not (data := file.read(min(left, _PART_SIZE_BYTES))):
+                    raise BuildInputError(f"The file {path} changed while it was sent; build again.")
+                left -= len(data)
+                count(data)
+                yield data
+        yield bytes(-entry.size % tarfile.BLOCKSIZE)
+
+
+def read_secrets(build: Build) -> dict[str, bytes]:
+    """The build's secrets by id, without those whose variable is not set.  Raises OSError."""
+    return {
+        name: read_bounded(str(source), MAX_SECRET_SIZE_BYTES) if isinstance(source, Path) else os.fsencode(source)
+        for name, source in build.secrets.items()
+        if source is not None
+    }

@@ -1,0 +1,78 @@
+"""Deploys a project, after building the images that it needs."""
+
+from collections.abc import Collection
+from pathlib import Path
+
+from swarm_api.client.client import Client
+from swarm_api.compose.convert import Conversion, convert
+from swarm_api.compose.convert_build import Build
+from swarm_api.compose.load import Project
+from swarm_api.compose.paths import is_remote
+from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
+from swarm_api.naming import name_in_stack
+from swarm_api.project.build_order import build_steps
+from swarm_api.project.builds import Builder, run_builds
+from swarm_api.project.progress import Event, Progress, ignore
+
+
+def deploy(
+    client: Client,
+    project: Project,
+    *,
+    stack: str = "",
+    prune: bool = False,
+    dry_run: bool = False,
+    build: bool | None = None,
+    recreate: Collection[str] = (),
+    allow_mount_changes: bool = False,
+    builder: Builder | None = None,
+    progress: Progress = ignore,
+) -> DeployStackResponse:
+    """Deploy a project as `stack`, by default under its own name. Return when that is committed, before tasks run.
+
+    `prune` removes the services that the files no longer have, and `dry_run` only returns the changes.  `build` says
+    whether images are built; None builds those that are found nowhere.  The services in `recreate` get new tasks even
+    if nothing changes.  `allow_mount_changes` goes on although a service would lose sight of its data.  The managers'
+    warnings are in the response; all others go to `progress`.
+
+    Raises ComposeError, ImageError and the client's errors.
+    """
+    stack = stack or project.name
+    conversion = convert(project, stack, prune=prune, dry_run=dry_run)
+    for warning in conversion.warnings:
+        progress(Event("warning", warning))
+    request = conversion.request
+    request.folder = bytes(project.folder.resolve()).decode(errors="replace")
+    request.allow_mount_changes = allow_mount_changes
+    request.recreate.extend(name_in_stack(stack, short) for short in recreate)
+    for wanted in conversion.builds:
+        request.builds.add(service=wanted.service, may_pull=wanted.is_named and not (build or wanted.is_forced))
+    builds = [] if build is False else _due_builds(client, conversion, progress, everything=bool(build))
+    if builds and dry_run:
+        text = "A dry run builds nothing, so it does not show the tasks that a new image would replace."
+        progress(Event("warning", text))
+    elif builds:
+        list(run_builds(client, build_steps(project, stack, builds), builder or Builder(), progress))
+    return client.stacks.deploy(request)
+
+
+def _due_builds(client: Client, conversion: Conversion, progress: Progress, *, everything: bool) -> list[Build]:
+    """Ask the managers which images are missing. A file that they refuse then costs no minutes of building."""
+    if not conversion.builds:
+        return []
+    trial = DeployStackRequest()
+    trial.CopyFrom(conversion.request)
+    trial.dry_run = True
+    missing, due = client.stacks.deploy(trial).missing_images, []
+    for wanted in conversion.builds:
+        if everything or wanted.is_forced or (wanted.service in missing and _is_worth_trying(wanted)):
+            due.append(wanted)
+        elif wanted.service in missing:
+            text = f"No node has the image {wanted.image}, and it cannot be built without {wanted.dockerfile}."
+            progress(Event("warning", text))
+    return due
+
+
+def _is_worth_trying(wanted: Build) -> bool:
+    """A file that was copied without its sources can still run an image that it names, once that is pushed."""
+    return not wanted.is_named or bool(wanted.inline) or is_remote(wanted.context) or Path(wanted.dockerfile).exists()

@@ -1,0 +1,309 @@
+"""Which image the managers give a service, what is built in which order, and what a removal takes."""
+
+import asyncio
+import os
+import threading
+from collections import defaultdict
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+from google.protobuf.message import Message
+from swarm_api import project
+from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse
+from swarm_api.client.client import Client, replicated
+from swarm_api.control_pb2 import CreateServiceRequest
+from swarm_api.images.image_names import digest_in, digest_of, listed_name, pinned_digest, pinned_name
+from swarm_api.images_pb2 import Image, ImageOnNode, NodeImages, RemoveImageRequest, RemoveImagesRequest
+from swarm_api.images_pb2_grpc import ImagesStub
+from swarm_api.node_images_pb2 import FetchImageRequest
+from swarm_api.project.dockerfile import Dockerfile
+from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
+from swarm_api.releases import RELEASE
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER
+from swarm_manager.errors import RefusedError
+
+from testbed.process import wait_until
+from tests.unit.cli.conftest import Run
+from tests.unit.previous_release import set_cluster_version
+from tests.unit.served_cluster import ServedCluster, on_loop
+
+pytestmark = pytest.mark.long
+
+ONE, TWO, BASE = (digest_of(text) for text in (b"1", b"2", b"base"))
+
+
+class Nodes:
+    """`NodeCalls` of nodes that each have their own images, and no build cache."""
+
+    def __init__(self) -> None:
+        self.images: defaultdict[str, dict[str, str]] = defaultdict(lambda: {"debian:latest": BASE})  # ids by name
+        self.registry: dict[str, str] = {}
+        self.builds: list[tuple[str, list[str]]] = []  # the image, and the ids of its bases
+        self.held: tuple[str, str] | None = None  # the node and the RPC that wait for `released`
+        self.is_holding, self.released = threading.Event(), asyncio.Event()
+
+    async def call(
+        self, node_id: str, method: str, requests: AsyncIterator[bytes], _: object = None
+    ) -> AsyncGenerator[bytes]:
+        if self.held == (node_id, method):
+            self.is_holding.set()
+            await self.released.wait()
+        answer = self._answer(self.images[node_id], method, await anext(requests))
+        while method == "BuildImage" and BuildImageRequest.FromString(await anext(requests)).context:
+            pass
+        yield b"" if answer is None else answer.SerializeToString()
+
+    def _answer(self, images: dict[str, str], method: str, request: bytes) -> Message | None:
+        match method:
+            case "LookUpImage":
+                name = ImageOnNode.FromString(request).name
+                return ImageOnNode(id=digest_in(name) if digest_in(name) in images.values() else images.get(name))
+            case "ListImages":
+                names = {key: [name for name in images if images[name] == key] for key in images.values()}
+                return NodeImages(images=[Image(id=key, engine_id=key, names=names[key]) for key in names])
+            case "ResolveImage":
+                if (name := ResolveImageRequest.FromString(request).image) not in self.registry:
+                    raise RefusedError(f"No registry has {name}.")
+                return ResolveImageResponse(digest=self.registry[name])
+            case "BuildImage":
+                start = BuildImageRequest.FromString(request).start
+                self.builds.append((start.image, [images[listed_name(base)] for base in start.base_images]))
+                digest = digest_of(repr(self.builds).encode())
+                images[listed_name(start.image)] = images[pinned_name(start.image, digest)] = digest
+                return BuildImageResponse(digest=digest)
+            case "FetchImage":
+                fetch = FetchImageRequest.FromString(request)
+                images[fetch.name] = fetch.id
+            case "RemoveImage":
+                images.pop(RemoveImageRequest.FromString(request).image.name, None)
+        return None
+
+
+@pytest.fixture(autouse=True)
+def nodes(cluster: ServedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Nodes:
+    (tmp_path / "shop" / "src").mkdir(parents=True)
+    monkeypatch.chdir(tmp_path / "shop")
+    monkeypatch.setenv("PATH", str(tmp_path))  # this machine has no Docker
+    Path("src/Dockerfile").write_text("FROM debian\nCOPY . /")
+    monkeypatch.setattr(cluster.nodes, "call", (fake := Nodes()).call)
+    return fake
+
+
+@pytest.fixture
+def client() -> Iterator[Client]:
+    with Client.connect() as connected:
+        yield connected
+
+
+def write(services: str) -> None:
+    Path("compose.yaml").write_text(f"services: {{{services}}}")
+
+
+def pin(cluster: ServedCluster, service: str = "shop_web") -> str:
+    container = cluster.service(service).spec.task.container
+    return pinned_digest(container.image, container.image_pin)
+
+
+def ok(swarm: Run, *commands: str) -> None:
+    for command in commands:
+        assert (done := swarm(*command.split())).code == 0, (command, done.err)
+
+
+@pytest.mark.parametrize("policy", ["missing", "never"])
+def test_a_pushed_image_is_deployed_once(cluster: ServedCluster, nodes: Nodes, swarm: Run, policy: str) -> None:
+    write(f"web: {{image: app, pull_policy: {policy}}}")
+    for pushed, command, wanted in [
+        (ONE, "up", ONE),
+        (TWO, "scale web=2", ONE),
+        (TWO, "restart", ONE),
+        (TWO, "up", TWO),
+        (ONE, "up", ONE),
+        (ONE, "stack rollback", TWO),
+        (ONE, "up", TWO),
+        (ONE, "service update --image app shop_web", ONE),
+        (TWO, "service update --env-add A=b shop_web", ONE),
+        (TWO, "service update --force shop_web", TWO),
+    ]:
+        nodes.images["n1"]["app:latest"] = pushed
+        ok(swarm, command)
+        assert pin(cluster) == wanted, command
+
+
+def test_managers_must_agree_and_workers_do_not_count(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
+    cluster.add_node("n2", role=NODE_ROLE_MANAGER)
+    cluster.add_node("n3")
+    write("web: {image: app}")
+    for ids, wanted, is_warned in [
+        ((ONE, ONE, TWO), ONE, False),
+        ((TWO, ONE, TWO), ONE, True),
+        ((TWO, TWO, ONE), TWO, False),
+    ]:
+        for node, image_id in zip(("n1", "n2", "n3"), ids, strict=True):
+            nodes.images[node]["app:latest"] = image_id
+        assert ("different images" in swarm("up").err, pin(cluster)) == (is_warned, wanted)
+    nodes.held, nodes.images["n1"]["app:latest"] = ("n2", "LookUpImage"), ONE
+    ok(swarm, "up")
+    assert pin(cluster) == ONE, "a silent manager holds nothing up"
+
+
+def test_an_image_is_not_forced_on_another_platform(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
+    cluster.add_node("n2")
+    (node := cluster.node("n2")).description.platform.architecture = "riscv64"
+    cluster.put(node)
+    ok(swarm, "service create -d debian")
+    assert pin(cluster, "debian") == ""
+
+
+def test_the_first_deploy_after_an_upgrade_restarts_nothing(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
+    set_cluster_version(cluster)
+    write("web: {image: debian}, db: {image: db}, api: {build: src}")
+    nodes.registry["db"] = ONE
+    ok(swarm, "up", "up")
+    assert (pin(cluster), pin(cluster, "shop_db"), len(nodes.builds)) == ("", ONE, 1)
+    assert not any(service.HasField("seen_images") for service in cluster.snapshot.services.values())
+    set_cluster_version(cluster, RELEASE)
+    tasks = set(cluster.snapshot.tasks)
+    ok(swarm, "up", "up")
+    assert set(cluster.snapshot.tasks) == tasks
+    nodes.images["n1"]["debian:latest"] = TWO
+    ok(swarm, "up")
+    assert pin(cluster) == TWO
+
+
+def test_a_plain_caller_is_pinned_or_warned_within_its_deadline(
+    cluster: ServedCluster, nodes: Nodes, client: Client
+) -> None:
+    nodes.registry["app"], create = ONE, client.connection.stub(0).CreateService
+    assert not create(CreateServiceRequest(spec=replicated("first", "app"))).warnings
+    nodes.held = ("n1", "ResolveImage")
+    (warning,) = create(CreateServiceRequest(spec=replicated("second", "app")), timeout=3).warnings
+    assert "The registry of app did not answer in time" in warning
+    assert (pin(cluster, "first"), pin(cluster, "second")) == (ONE, "")
+
+
+def test_the_client_outwaits_a_slow_registry(cluster: ServedCluster, nodes: Nodes, client: Client) -> None:
+    nodes.registry["app"], nodes.held = ONE, ("n1", "ResolveImage")
+    assert client.connection.is_finalized()
+    client.connection.on_answer = lambda: on_loop(nodes.released.set)
+    client.services.create(replicated("web", "app"))
+    assert pin(cluster, "web") == ONE
+
+
+@pytest.mark.parametrize("rollback", ["stack rollback", "service rollback shop_web"])
+@pytest.mark.parametrize("then", [("up",), ("down", "up")])
+def test_a_rollback_restores_the_image(cluster: ServedCluster, swarm: Run, rollback: str, then: tuple[str]) -> None:
+    write("web: {build: src}")
+    ok(swarm, "up")
+    good = pin(cluster)
+    Path("src/bug").touch()
+    ok(swarm, "up --build", rollback, *then)
+    assert pin(cluster) == good
+    ok(swarm, "build", "up")
+    assert pin(cluster) != good
+
+
+def test_so_does_an_automatic_one(cluster: ServedCluster, swarm: Run) -> None:
+    write("web: {build: src}")
+    ok(swarm, "up")
+    good = pin(cluster)
+    ok(swarm, "build --no-cache", "up")
+    (service := cluster.service("shop_web")).spec.CopyFrom(service.previous_spec)  # as the planner does it
+    cluster.put(service)
+    ok(swarm, "up")
+    assert pin(cluster) == good
+
+
+def test_an_unchanged_context_keeps_its_image_on_any_builder(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
+    write("web: {build: src}")
+    ok(swarm, "up")
+    first, file = pin(cluster), Path("src/Dockerfile")
+    cluster.add_node("n2")
+    os.utime(file, (1, 1))
+    ok(swarm, "up --build")
+    assert (pin(cluster), len(nodes.builds)) == (first, 1)
+    changes = [
+        lambda: file.chmod(0o755),
+        Path("src/empty").mkdir,
+        lambda: write("web: {build: {context: src, args: [A=b]}}"),
+        lambda: nodes.images["n2"].update({"debian:latest": TWO}),
+        lambda: nodes.images.update(n2={"debian:latest": TWO}),
+        lambda: file.write_text("FROM debian\nADD https://example.com/latest /"),
+        lambda: None,
+    ]
+    for count, change in enumerate(changes, start=2):
+        change()
+        ok(swarm, "up --build")
+        assert len(nodes.builds) == count
+
+
+@pytest.mark.parametrize(
+    "build",
+    [
+        "dockerfile_inline: FROM shop-base",
+        r'dockerfile_inline: "ARG B\nFROM $$B", args: ["B=docker.io/library/shop-base:latest"]',
+        r'dockerfile_inline: "FROM scratch\nCOPY --from=shop-base / /"',
+        "dockerfile_inline: FROM other, additional_contexts: {other: 'service:base'}",
+    ],
+)
+def test_a_build_gets_the_latest_build_of_its_base(
+    cluster: ServedCluster, nodes: Nodes, swarm: Run, build: str
+) -> None:
+    write(f"web: {{build: {{{build}}}}}, base: {{build: src, depends_on: [web]}}")
+    ok(swarm, "up")
+    assert nodes.builds == [("shop-base", [BASE]), ("shop-web", [pin(cluster, "shop_base")])]
+    cluster.add_node("n2")
+    ok(swarm, "build --no-cache --node n2 base", "build --node n1 web", "up")
+    assert nodes.builds[2:] == [("shop-base", [BASE]), ("shop-web", [pin(cluster, "shop_base")])]
+
+
+def test_builds_in_a_circle_are_refused(nodes: Nodes, swarm: Run) -> None:
+    write("a: {build: {dockerfile_inline: FROM shop-b}}, b: {build: {dockerfile_inline: FROM shop-a}}")
+    done = swarm("up")
+    assert (done.code, nodes.builds) == (2, []) and "shop_a, shop_b are built from each other" in done.err
+
+
+def test_only_references_to_images_are_replaced() -> None:
+    text = (
+        "FROM \\\n# why\n  {0} AS tools\nRUN tool --from=app 'a <<B'\nRUN python <<'END'\nfrom app\nEND\n"
+        "FROM unused\nFROM tools\r\nRUN --mount=from={0},target=/x true\n# FROM app"
+    )
+    dockerfile = Dockerfile(text.format("app"), {})
+    assert dockerfile.with_images({"app": "app:2", "tools": "wrong"}) == text.format("app:2")
+    assert (dockerfile.images_of(""), dockerfile.all_images()) == ({"app"}, {"app", "unused"})
+
+
+def test_the_library_prints_nothing(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
+    write("web: {build: src, depends_on: [db]}, db: {build: src}")
+    events: list[project.Event] = []
+    loaded = project.load(["compose.yaml"])
+    assert "shop_web" in [change.name for change in project.deploy(client, loaded, progress=events.append).changes]
+    assert list(map(str, events)) == ["Building shop-db on n1", "Building shop-web on n1"]
+    assert list(project.build(client, loaded)) == ["shop_db", "shop_web"]
+    assert capsys.readouterr() == ("", "")
+
+
+def test_a_removal_survives_its_client(cluster: ServedCluster, nodes: Nodes, client: Client) -> None:
+    cluster.add_node("n2")
+    nodes.images["n2"], nodes.held = {pinned_name("debian", BASE): BASE}, ("n2", "ListImages")
+    call = ImagesStub(client.connection.current_channel()).RemoveImages(RemoveImagesRequest(names=["debian"]))
+    assert nodes.is_holding.wait(30)
+    call.cancel()
+    client.nodes.list()
+    on_loop(nodes.released.set)
+    wait_until(lambda: nodes.images == {"n1": {}, "n2": {}}, "the removal", 30)
+
+
+@pytest.mark.parametrize("is_finalized", [True, False])
+def test_down_keeps_other_tags_of_the_repository(
+    cluster: ServedCluster, nodes: Nodes, swarm: Run, is_finalized: bool
+) -> None:
+    if not is_finalized:
+        set_cluster_version(cluster)
+    write("web: {image: 'app:1', build: src}")
+    ok(swarm, "build -p other")
+    kept = dict(nodes.images["n1"])
+    write("web: {image: 'app:2', build: src}")
+    ok(swarm, "build", "build --no-cache", "up", "down --rmi all")
+    assert nodes.images["n1"] == kept
+    assert [config.spec.annotations.name for config in cluster.snapshot.configs.values()] == ["other_web.image"]
