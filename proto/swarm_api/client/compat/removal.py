@@ -1,8 +1,9 @@
 """Removes stacks and volumes step by step, with the RPCs of 0.2."""
 
 from swarm_api.client.channel import ManagerConnection
-from swarm_api.client.containers import Containers
 from swarm_api.client.errors import NoManagerError, NotFoundError, PreconditionError
+from swarm_api.containers_pb2 import DeleteVolumeDataRequest
+from swarm_api.containers_pb2_grpc import ContainersStub
 from swarm_api.control_pb2 import (
     GetRequest,
     ListRequest,
@@ -67,7 +68,8 @@ def delete_volume(connection: ManagerConnection, name: str, *, force: bool = Fal
             refuse(f"node {node_name(nodes[leftover.node_id])} has yet to delete what a move left there. Wait for it.")
     for node in ready:
         try:
-            Containers(connection).delete_volume_data(volume.id, node.id)
+            deletion = DeleteVolumeDataRequest(volume=volume.id, node_id=node.id)
+            connection.call_on(lambda channel: ContainersStub(channel).DeleteVolumeData, deletion)
         except NoManagerError as error:  # the manager could not reach the node
             refuse(f"{error} Bring it back.")
     connection.call(lambda stub: stub.RemoveVolume, RemoveRequest(id=volume.id, request_id=new_id()))
