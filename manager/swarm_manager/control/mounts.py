@@ -13,7 +13,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.references import members_of
 from swarm_manager.core.mounts.findings import Findings, Survey
-from swarm_manager.core.mounts.folder_places import folder_record, place_folders
+from swarm_manager.core.mounts.folder_places import folder_record, folders_out_of_reach, place_folders
 from swarm_manager.core.mounts.hidden_data import data_left_behind, hidden_data
 from swarm_manager.core.mounts.nesting import with_nested_mounts
 from swarm_manager.core.mounts.volume_settings import ignored_settings
@@ -45,7 +45,7 @@ class MountReview:
         containers = {name_of(service): service.spec.task.container for service in services}
         for service in services:
             old = self._latest.get(name_of(service), ContainerSpec())
-            findings.objections += _objections(self._before, old, service, self._survey or {})
+            findings.objections += _objections(self._before, old, service, self._survey)
         findings.objections += data_left_behind(self._before, self._leaving(), containers)
         self._record(after, services, changes)
         objections = _distinct(findings.objections)
@@ -91,15 +91,16 @@ def _store(view: View, changes: ChangeSetBuilder, record: Volume) -> None:
 
 def review_update(view: View, request: UpdateServiceRequest, old: Service, new: Service) -> list[str]:
     """Return the warnings about the mounts of an updated service.  Raises RefusedError for lack of consent."""
-    objections = _distinct(_objections(view, old.spec.task.container, new, {}))
+    objections = _distinct(_objections(view, old.spec.task.container, new, None))
     if objections and _needs_consent(request):
         raise _refusal(objections)
     return objections
 
 
-def _objections(view: View, old: ContainerSpec, service: Service, survey: Survey) -> list[str]:
+def _objections(view: View, old: ContainerSpec, service: Service, survey: Survey | None) -> list[str]:
     hidden = hidden_data(view, name_of(service), old, service.spec.task.container)
-    return [*hidden, *ignored_settings(view, service.spec, survey)]
+    out_of_reach = folders_out_of_reach(view, service) if survey is None else ()
+    return [*hidden, *out_of_reach, *ignored_settings(view, service.spec, survey or {})]
 
 
 def _needs_consent(request: DeployStackRequest | UpdateServiceRequest) -> bool:

@@ -136,3 +136,12 @@ def test_commands_for_volumes_leave_it_alone(shop: ComposeFolder, swarm: Run) ->
     assert "lacks the data in /srv/app" in swarm("volume", "move", "shop_data", "n3").err
     swarm("stack", "rm", "shop")
     assert swarm("volume", "ls", "-q", "--filter", "dangling=true").out == "shop_data\n"
+
+
+def test_no_change_of_constraints_leaves_it_behind_in_silence(shop: ComposeFolder, swarm: Run) -> None:
+    shop.up(db=placed("node.hostname==n1", DATA))
+    assert "not that of n1" in shop.up(db=placed("node.hostname==n2", DATA)).err
+    assert shop.up(ALLOW, db=placed("node.hostname==n2", DATA)).code == 0
+    for command in ("stack rollback shop", "service rollback shop_db"):
+        assert "may no longer run on n2" in swarm(*command.split()).err
+    assert shop.nodes("db") == {"n2"}

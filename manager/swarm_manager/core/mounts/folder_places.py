@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
-from swarm_api.spec.host_paths import data_folder, is_below, with_parents
+from swarm_api.spec.host_paths import data_folder, with_parents
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.written_data import is_local
@@ -62,6 +62,21 @@ def place_folders(before: View, after: View, services: Sequence[Service], survey
         if any(folders_to_place(service.spec) for service in group):
             placer.place_group(group)
     return placer.places
+
+
+def folders_out_of_reach(view: View, service: Service) -> Iterator[str]:
+    """Yield a sentence for each recorded folder whose nodes the service's new constraints exclude.
+
+    This is for updates and rollbacks, which ask no node and so cannot give a folder another place.
+    """
+    old = view.services.get(service.id)
+    if old is None or old.spec.task.placement == service.spec.task.placement:
+        return
+    name, rules = name_of(service), NodeRules(service)
+    for path in folders_to_place(service.spec):
+        nodes = recorded_nodes(view, path, name)
+        if nodes and not any(rules.admit(view.nodes[node_id]) for node_id in nodes):
+            yield f"Service {name} may no longer run on {view.name_of_node(min(nodes))}, which has its folder {path}."
 
 
 def folder_record(view: View, path: str, places: Mapping[str, Nodes], now: Timestamp) -> Volume:
@@ -111,6 +126,7 @@ class _Member:
 
     service: Service
     task: Task  #: what its first task would be
+    writes: dict[str, bool]  #: its `folders_to_place`
     admitted: Nodes  #: by its constraints and its volumes
     sources: dict[str, Nodes]  #: by path, where it finds the folder; without the paths that hold no service
     used: frozenset[str]  #: the paths in which it may have data
@@ -129,7 +145,10 @@ class _FolderPlacer:
         self._silent = frozenset(after.nodes) - self._answered
         self._found = {node_id: set(survey[node_id].paths) for node_id in self._answered}
         self._shared = {node_id: set(survey[node_id].shared_paths) for node_id in self._answered}
-        self._recorded = [name_of(volume) for volume in after.volumes.values() if is_folder(volume)]
+        self._homes_inside: dict[str, set[str]] = {}  # by path: the nodes of the recorded folders in it
+        for path in map(name_of, filter(is_folder, after.volumes.values())):
+            for parent in with_parents(path):
+                self._homes_inside.setdefault(parent, set()).update(recorded_nodes(after, path))
         self._infos = {key: NodeInfo(key, facts, after.load_of(key)) for key, facts in after.facts.items()}
 
     def place_group(self, services: Sequence[Service]) -> None:
@@ -137,13 +156,13 @@ class _FolderPlacer:
         members = [self._member(service) for service in services]
         self._hold_outer_folders(members)
         ranked = self._ranked(members)
-        has_writer = any(folders_to_place(member.service.spec)[path] for member in members for path in member.sources)
+        has_writer = any(member.writes[path] for member in members for path in member.sources)
         chosen: dict[str, list[Nodes]] = {}
         for member in members:
             nodes = self._choose(member, ranked, has_writer=has_writer)
             if nodes is None:
                 continue
-            for path in folders_to_place(member.service.spec):
+            for path in member.writes:
                 is_held = path in member.sources
                 self.places.setdefault(path, {})[name_of(member.service)] = nodes if is_held else frozenset()
                 if is_held:
@@ -171,7 +190,7 @@ class _FolderPlacer:
             used.clear()
         sources = {path: self._source(name, path, writes=paths[path], is_used=path in used) for path in paths}
         held = {path: nodes for path, nodes in sources.items() if nodes is not None}
-        return _Member(service, task, admitted, held, frozenset(used))
+        return _Member(service, task, paths, admitted, held, frozenset(used))
 
     def _source(self, service: str, path: str, *, writes: bool, is_used: bool) -> Nodes | None:
         """Return where the service finds the path; None if anywhere, and no nodes if it has to be made."""
@@ -197,8 +216,8 @@ class _FolderPlacer:
 
     def _homes_of_relatives(self, path: str) -> Nodes:
         """Return the nodes of the recorded folders inside and around this one."""
-        related = (other for other in self._recorded if is_below(path, other) or is_below(other, path))
-        return frozenset(node_id for other in related for node_id in recorded_nodes(self._view, other))
+        around = (recorded_nodes(self._view, parent) for parent in with_parents(path))
+        return frozenset(self._homes_inside.get(path, ())).union(*around)
 
     # The choice
 
@@ -256,7 +275,7 @@ class _FolderPlacer:
         """Let a path that all nodes have hold its service if another one's folder is in it, as /srv/db is in /srv."""
         outer = {parent for member in members for path in member.sources for parent in with_parents(path)}
         for member in members:
-            for path in folders_to_place(member.service.spec):
+            for path in member.writes:
                 if path in outer and self._may_be_held(member, path):
                     member.sources.setdefault(path, self._having(path))
 

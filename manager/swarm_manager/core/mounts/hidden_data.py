@@ -6,6 +6,7 @@ has another source, type or subpath.
 """
 
 import posixpath
+import re
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
@@ -16,9 +17,10 @@ from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
 
 from swarm_manager.core.schedule.volumes import records_of
-from swarm_manager.core.state.objects import is_assigned
+from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
 
+_SERVICE_NAME = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 _SENT_FILES = "files that are sent with the deploy"
 
 
@@ -74,22 +76,29 @@ def data_left_behind(
     view: View, leaving: Mapping[str, ContainerSpec], staying: Mapping[str, ContainerSpec]
 ) -> Iterator[str]:
     """Yield a sentence for each new service that looks like a `leaving` one under another name, without its data."""
-    mounted = {mount.source for container in staying.values() for mount in container.mounts}
+    mounted = {mount.source for name, container in staying.items() for mount in _mounts_of(name, container)}
     left = {
         canonical(mount.target): (name, mount.source)
         for name, container in sorted(leaving.items())
-        for mount in container.mounts
+        for mount in _mounts_of(name, container)
         if is_local(mount) and mount.source not in mounted and has_data(view, mount)
     }
     for name, container in staying.items():
         if view.named(SERVICE, name) is not None:
             continue
-        for mount in container.mounts:
+        for mount in _mounts_of(name, container):
             if (found := left.get(canonical(mount.target))) and not has_data(view, mount):
                 yield (
                     f"At {mount.target}, the new service {name} does not get the data that {found[0]} had there, "
                     f"in the volume {found[1]}."
                 )
+
+
+def _mounts_of(service: str, container: ContainerSpec) -> Iterator[Mount]:
+    """Yield the mounts, with the service's name in place of its template."""
+    for mount in map(copy_of, container.mounts):
+        mount.source = _SERVICE_NAME.sub(service, mount.source)
+        yield mount
 
 
 def has_data(view: View, mount: Mount) -> bool:

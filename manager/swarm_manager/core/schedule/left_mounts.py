@@ -1,11 +1,12 @@
 """Volumes remember how a removed service mounted them, so that `down` and `up` is checked as an update is."""
 
+import posixpath
 from collections.abc import Iterable
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.releases import Release, cluster_version
-from swarm_api.spec.host_paths import is_below
+from swarm_api.spec.host_paths import canonical, with_parents
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import Mount
 
@@ -22,6 +23,11 @@ def remember_mounts(txn: Transaction, service: Service) -> None:
     name, mounts = name_of(service), service.spec.task.container.mounts
     if service.spec.task.one_off or txn.named(SERVICE, name) or cluster_version(txn.cluster) < Release(0, 3):
         return
+    inside: dict[str, list[Mount]] = {canonical(mount.target): [] for mount in mounts}
+    for mount in mounts:
+        around = with_parents(posixpath.dirname(canonical(mount.target)))
+        if (target := next((parent for parent in around if parent in inside), None)) is not None:
+            inside[target].append(mount)
     changed: dict[str, Volume] = {}
     for mount in mounts:
         record = min(records_of(txn, mount), key=name_of, default=None)
@@ -29,8 +35,8 @@ def remember_mounts(txn: Transaction, service: Service) -> None:
             continue
         if record.id not in changed:
             changed[record.id] = without_services(record, [name])
-        inside = (inner for inner in mounts if is_below(inner.target, mount.target))
-        changed[record.id].left_by[name].mounts.extend(map(_without_options, inside))
+        remembered = [mount, *inside[canonical(mount.target)]]
+        changed[record.id].left_by[name].mounts.extend(map(_without_options, remembered))
     for volume in changed.values():
         txn.put(VOLUME.number, volume)
 
