@@ -1,5 +1,6 @@
 """A folder that services bind by its absolute path is made on one node, and holds them there."""
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -102,13 +103,15 @@ def test_a_service_waits_for_its_lost_node_and_has_a_way_out(
     assert "/srv/app is on n3" in shop.up("--dry-run", db=DATA).out
     assert shop.nodes("db") == {""}
     assert "lack the data in /srv/app" in swarm("service", "ps", "shop_db").out
+    for node in ("n1", "n2"):  # real ones would start no task without its folder
+        cluster.freeze_node(node)
     db = placed("node.hostname!=n3", DATA) if way_out == "constraint" else DATA
     if way_out == "constraint":
         assert shop.up(db=db).code == 1
     else:
         assert swarm(*way_out.split()).code == 0
-    done = shop.up(ALLOW, db=db)
-    assert (done.code, f"is made on {shop.nodes('db').pop()}" in done.out) == (0, True)
+    done = shop.up(ALLOW, "--detach", db=db)
+    assert done.code == 0 and re.search("is made on n[12];", done.out)
 
 
 def test_none_is_made_while_a_ready_node_may_have_it(shop: ComposeFolder, cluster: ServedCluster) -> None:

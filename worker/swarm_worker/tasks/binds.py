@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from swarm_api.files.machine_files import on_machine, real_path
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec.host_paths import canonical, detour, folder_of
+from swarm_api.spec.host_paths import canonical, data_folder, detour, folder_of
 from swarm_api.types_pb2 import Mount
 
 from swarm_worker.tasks.pinned_binds import make_folder
@@ -44,10 +44,10 @@ def provide_sources(task: Task, hostname: str) -> None:
             continue
         is_its_node = task.on_only_node or canonical(mount.source) in task.folders_to_make
         if not (mount.bind_create_source or (mount.bind_create_on_only_node and is_its_node)):
-            raise RefusedError(
-                f"{mount.source} does not exist on node {hostname}: create it there, or choose the node with a "
-                "constraint such as node.hostname==NAME"
-            )
+            remedy = "create it there, or choose the node with a constraint such as node.hostname==NAME"
+            if mount.bind_create_on_only_node and data_folder(mount):
+                remedy = f"deploy the stack again, {remedy}"
+            raise RefusedError(f"{mount.source} does not exist on node {hostname}: {remedy}")
         try:
             if task.restricted:
                 make_folder(mount.source)

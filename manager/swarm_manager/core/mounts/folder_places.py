@@ -212,7 +212,8 @@ class _FolderPlacer:
 
     def _running(self, member: _Member) -> Nodes:
         tasks = self._view.tasks_of_service(member.service.id).values()
-        return frozenset(task.node_id for task in tasks if task.status.state == TASK_STATE_RUNNING)
+        reported = frozenset(task.node_id for task in tasks if task.status.state == TASK_STATE_RUNNING)
+        return reported & self._answered  # a lost node never reports the end of its tasks
 
     def _homes_of_relatives(self, path: str) -> Nodes:
         """Return the nodes of the recorded folders inside and around this one."""
