@@ -38,7 +38,7 @@ def add_details(response: DeployStackResponse, before: Snapshot, change_set: Cha
             kind=SERVICE.number, id=service_id, name=name_of(service)
         )
         change.tasks.extend(tasks)
-        if change.action == StackChange.ACTION_UNCHANGED:
+        if change.action == StackChange.ACTION_UNCHANGED and tasks:
             change.action = StackChange.ACTION_RECREATED
         if change.action == StackChange.ACTION_UPDATED:
             change.before.CopyFrom(with_names(before, before.services[service_id].spec))
