@@ -19,7 +19,7 @@ from testbed.host import Host
 from testbed.images.catalogue import TEST_IMAGES
 from testbed.releases import Build
 from testbed.swarm import Swarm
-from tests.e2e.upgrading import Upgrading
+from tests.e2e.upgrading import UNKNOWN_SCHEMA, Upgrading
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -108,7 +108,7 @@ def test_floor_without_an_upgrade(cluster: Upgrading) -> None:
 @pytest.mark.parametrize("target", ["new", "old"])
 def test_all_nodes_go_to(cluster: Upgrading, target: str, request: pytest.FixtureRequest) -> None:
     wanted, before = request.getfixturevalue(target), cluster.containers()
-    with cluster.load(CALL_BUDGET_S, REQUESTS_A_SECOND), cluster.client.upgrade.tolerating_restarts():
+    with cluster.load(CALL_BUDGET_S, REQUESTS_A_SECOND):
         cluster.roll(wanted)
     assert cluster.containers() == before
     assert {cluster.swarm.ask("version", host=host)["manager"] for host in cluster.swarm.managers} == {wanted.version}
@@ -122,25 +122,22 @@ def test_a_new_manager_joins_old_ones(cluster: Upgrading, hosts: list[Host], new
 
 def test_a_manager_that_outlives_its_daemon_is_upgraded_too(cluster: Upgrading, new: Build) -> None:
     swarm, host = cluster.swarm, cluster.swarm.managers[-1]
-    with cluster.client.upgrade.tolerating_restarts():
-        cluster.restart(host, new, signal.SIGKILL)
-        swarm.wait(lambda: swarm.ask("version", host=host)["manager"] == new.version, "the new manager", 60)
-        cluster.client.upgrade.wait_for(host.name, new.version, 60)
+    cluster.restart(host, new, signal.SIGKILL)
+    swarm.wait(lambda: swarm.ask("version", host=host)["manager"] == new.version, "the new manager", 60)
+    cluster.client.upgrade.wait_for(host.name, new.version, 60)
 
 
 def test_half_upgraded(cluster: Upgrading, old: Build, new: Build) -> None:
     """First with an old leader, then with new managers and old workers."""
-    with cluster.client.upgrade.tolerating_restarts():
-        use_both_command_lines(cluster)
-        for host in cluster.swarm.managers[:-1]:
-            cluster.move(host, new)
-        use_both_command_lines(cluster)
-        cluster.roll(old)
+    use_both_command_lines(cluster)
+    for host in cluster.swarm.managers[:-1]:
+        cluster.move(host, new)
+    use_both_command_lines(cluster)
+    cluster.roll(old)
 
 
 def test_a_service_update_continues_through_the_upgrade(cluster: Upgrading, new: Build) -> None:
-    """Without load: 0.1 stops a task without waiting for a node whose daemon restarts."""
-    with cluster.client.upgrade.tolerating_restarts(), cluster.service_update(delay="2s"):
+    with cluster.load(CALL_BUDGET_S, REQUESTS_A_SECOND), cluster.service_update(delay="2s"):
         cluster.roll(new)
 
 
@@ -152,8 +149,7 @@ def test_the_old_release_restores_backups_until_finalize(cluster: Upgrading, hos
 
 
 def test_a_task_serves_until_a_slow_restart_of_another_node_is_over(cluster: Upgrading, new: Build) -> None:
-    with cluster.client.upgrade.tolerating_restarts():
-        cluster.roll(new)  # for a run of this test alone
+    cluster.roll(new)  # for a run of this test alone
     swarm, (*others, away) = cluster.swarm, cluster.swarm.hosts
     drained = next(host for host in others if host.engine.containers())
     with cluster.load(CALL_BUDGET_S, REQUESTS_A_SECOND):
@@ -184,7 +180,7 @@ def test_managers_of_other_versions_join(cluster: Upgrading, hosts: list[Host], 
 
 def test_a_manager_that_was_refused_comes_back(cluster: Upgrading, old: Build, new: Build, build: Builder) -> None:
     host = cluster.swarm.managers[-1]
-    for wrong, sentence in ((old, "schema version 3"), (build(TOO_NEW), "too new for this cluster")):
+    for wrong, sentence in ((old, UNKNOWN_SCHEMA), (build(TOO_NEW), "too new for this cluster")):
         cluster.restart(host, wrong)
         print(cluster.wait_for_log(host, sentence))
     cluster.move(host, new)

@@ -1,20 +1,44 @@
 """From the previous release to this one, on three managers and a worker. `scripts/soak upgrade` is the long form."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from subprocess import CompletedProcess
 
 import pytest
+from swarm_api.client import PreconditionError, replicated
 from swarm_api.releases import VERSION
+from swarm_api.specs_pb2 import UpdateConfig
 
 from testbed import releases
 from testbed.host import Host
+from testbed.process import checked
 from testbed.releases import Build
 from testbed.swarm import Swarm
-from tests.e2e.upgrading import Upgrading
+from tests.e2e.upgrading import UNKNOWN_SCHEMA, Upgrading
 
 pytestmark = [
     pytest.mark.timeout(600),
     pytest.mark.skipif(not releases.has_previous(), reason="this checkout lacks the previous release's commit"),
 ]
+
+COMPOSE = """
+x-idle: &idle {image: "busybox:local", command: sleep 9999, init: true}
+services:
+  db: {<<: *idle, volumes: ["named:/named", "./data:/relative", "./data/logs:/nested"]}
+  migrate: {<<: *idle, command: "true", restart: "no", depends_on: [db]}
+  app: {<<: *idle, depends_on: {migrate: {condition: service_completed_successfully}}}
+volumes: {named: {}}
+"""
+NEW_SETTING = UpdateConfig(order=UpdateConfig.ORDER_START_FIRST, allow_overlap=True)
+FILES = "/named/a /relative/b /nested/c"
+EVERYDAY = ("up -d --wait", "scale app=2", "stop", "start", "restart app", "ps", "logs", "down -v")
+
+
+def compose(cluster: Upgrading, cli: Callable[..., CompletedProcess[str]], project: str, *lines: str) -> None:
+    """Run commands on a project of the file above."""
+    (folder := cluster.swarm.hosts[0].folder / project).mkdir(exist_ok=True)
+    (file := folder / "compose.yaml").write_text(COMPOSE)
+    for line in lines:
+        checked(cli("-f", str(file), *line.split()), line)
 
 
 @pytest.fixture(scope="module")
@@ -22,6 +46,7 @@ def cluster(hosts: list[Host], old: Build) -> Iterator[Upgrading]:
     formed = Upgrading(hosts[:4], old)
     with formed.client:
         formed.new_cli("cluster", "update", "--node-down-after", "1m").check_returncode()
+        compose(formed, formed.old_cli, "kept", "up -d --wait", f"exec db touch {FILES}")
         yield formed
 
 
@@ -32,8 +57,17 @@ def swarm(cluster: Upgrading) -> Swarm:
 
 def test_a_new_client_asks_old_managers_for_nothing_that_they_would_ignore(cluster: Upgrading, swarm: Swarm) -> None:
     assert swarm.ask("version")["manager"] == releases.PREVIOUS_VERSION
-    for words in (("cluster", "update", "--restart-grace", "1m"), ("exec", "-d", "web", "true")):
-        assert "needs cluster version" in cluster.new_cli(*words).stderr
+    spec = replicated("overlapping", "busybox:local")
+    spec.update.MergeFrom(NEW_SETTING)
+    with pytest.raises(PreconditionError, match="needs cluster version"):
+        cluster.client.services.create(spec)
+
+
+@pytest.mark.usefixtures("swarm")
+def test_a_new_client_does_its_everyday_work_with_old_managers(cluster: Upgrading) -> None:
+    compose(cluster, cluster.new_cli, "early", *EVERYDAY)
+    assert not cluster.containers("early")
+    assert "early" not in cluster.old_cli("volume", "ls").stdout
 
 
 def test_managers_go_up_and_back_unnoticed(cluster: Upgrading, swarm: Swarm, old: Build, new: Build) -> None:
@@ -54,14 +88,36 @@ def test_a_service_update_continues_through_the_upgrade(cluster: Upgrading, new:
         cluster.roll(new)
 
 
+def test_an_unchanged_file_keeps_its_tasks_and_data(cluster: Upgrading, swarm: Swarm) -> None:
+    def tasks() -> set[str]:
+        return {task["id"] for task in swarm.ask("stack", "ps", "kept")["tasks"]}
+
+    before = tasks()
+    compose(cluster, cluster.new_cli, "kept", "up -d --wait")
+    swarm.cli("cluster", "finalize", "--yes")
+    for cli in (cluster.new_cli, cluster.old_cli):
+        compose(cluster, cli, "kept", "up -d --wait", f"exec db ls {FILES}")
+        assert tasks() == before
+
+
+def test_an_old_client_does_its_everyday_work_with_new_managers(cluster: Upgrading, swarm: Swarm) -> None:
+    swarm.cli("cluster", "finalize", "--yes")
+    compose(cluster, cluster.old_cli, "late", *EVERYDAY)
+    cluster.client.services.edit("web", lambda spec: spec.update.MergeFrom(NEW_SETTING))
+    cluster.old_cli("service", "update", "-d", "--label-add", "a=b", "web").check_returncode()
+    assert cluster.client.services.get("web").spec.update.allow_overlap, "an old client keeps unknown fields"
+
+
+def test_root_on_a_manager_names_another_one(swarm: Swarm) -> None:
+    for line in ("service scale web=4", "service logs web", "exec web true", "events --since 1h --until 0s"):
+        swarm.cli("--manager", f"{swarm.managers[1].address}:2377", *line.split())
+
+
 def test_after_finalize_there_is_no_way_back(cluster: Upgrading, swarm: Swarm, old: Build) -> None:
     swarm.cli("cluster", "finalize", "--yes")
-    swarm.cli("cluster", "update", "--restart-grace", "77s")
-    cluster.old_cli("cluster", "update", "--task-history-limit", "7").check_returncode()
-    assert swarm.ask("cluster", "inspect")["spec"]["restart_grace"] == "77s", "an old client keeps unknown fields"
     assert "n4" in cluster.old_cli("node", "ls").stdout
     manager, worker = swarm.hosts[2:]
     for host in (manager, worker):
         cluster.restart(host, old)
-    cluster.wait_for_log(manager, "schema version 3")
-    swarm.wait(lambda: "0.1.0 is too old" in swarm.ask("info", host=worker)["last_error"], "the refusal", 60)
+    cluster.wait_for_log(manager, UNKNOWN_SCHEMA)
+    swarm.wait(lambda: f"{old.version} is too old" in swarm.ask("info", host=worker)["last_error"], "the refusal", 60)

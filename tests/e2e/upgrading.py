@@ -13,6 +13,7 @@ from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import UpdateStatus
+from swarm_manager.core.state.codec import SCHEMA_VERSION
 
 from testbed.host import Host
 from testbed.load import Load
@@ -24,6 +25,8 @@ from tests.e2e.writers import Writer
 PORT = 8080
 TIMEOUT_S = 120
 _SERVE = "mkdir /www && echo here > /www/index.html && exec httpd -f -p 80 -h /www"
+#: What a manager of the previous release logs about a finalized cluster.
+UNKNOWN_SCHEMA = f"schema version {SCHEMA_VERSION}"
 _numbers = itertools.count()
 
 
@@ -78,9 +81,12 @@ class Upgrading:
         for node in self.client.upgrade.plan(build.version)[:count]:
             self.move(hosts[node_name(node)], build)
 
-    def containers(self) -> set[tuple[str, str]]:
-        """The containers that run, and since when."""
-        found = ((host.engine, one["Id"]) for host in self.swarm.hosts for one in host.engine.containers())
+    def containers(self, prefix: str = "") -> set[tuple[str, str]]:
+        """The containers that run and whose names begin so, and since when."""
+        listed = ((host.engine, container) for host in self.swarm.hosts for container in host.engine.containers())
+        found = (
+            (engine, container["Id"]) for engine, container in listed if container["Names"][0][1:].startswith(prefix)
+        )
         return {
             (name, engine.request("GET", f"/containers/{name}/json")["State"]["StartedAt"]) for engine, name in found
         }
@@ -114,7 +120,7 @@ class Upgrading:
     @contextmanager
     def service_update(self, delay: str) -> Iterator[None]:
         """Begin an update of `web`, and assert that it completes with one new task for each slot."""
-        before, variable = self.containers(), f"UPDATE={next(_numbers)}"
+        before, variable = self.containers("web."), f"UPDATE={next(_numbers)}"
         self.swarm.cli("service", "update", "-d", "--env-add", variable, "--update-delay", delay, "web")
         yield
 
