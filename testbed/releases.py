@@ -10,6 +10,7 @@ import re
 import shutil
 import sys
 import sysconfig
+import tomllib
 import venv
 from dataclasses import dataclass
 from pathlib import Path
@@ -53,10 +54,15 @@ def has_previous() -> bool:
 
 def previous(folder: Path) -> Build:
     """Build the previous release in an empty folder."""
+    return of_commit(PREVIOUS_COMMIT, folder)
+
+
+def of_commit(commit: str, folder: Path) -> Build:
+    """Build a commit in an empty folder, which keeps its sources."""
     archive = str(folder / "source.tar")
-    run([*_GIT, "archive", "-o", archive, PREVIOUS_COMMIT, *_SOURCES])
+    run([*_GIT, "archive", "-o", archive, commit])
     run(["tar", "-xf", archive, "-C", str(folder)])
-    return _built(PREVIOUS_VERSION, folder)
+    return _built(tomllib.loads((folder / "pyproject.toml").read_text())["project"]["version"], folder)
 
 
 def relabelled(version: str, folder: Path) -> Build:

@@ -22,7 +22,7 @@ LONGEST_FILES = (
     "test_network_faults", "test_over_ssh", "test_faults", "test_updates_and_jobs", "test_certificates",
     "test_engine_versions", "test_disaster", "test_membership", "test_into_containers", "test_tutorial", "test_upgrade",
     "test_leader_dies_inside", "test_moving", "test_secrets", "test_main_job", "test_compose", "test_logs",
-    "test_trace", "test_network_modes",
+    "test_released_state", "test_trace", "test_network_modes",
 )  # fmt: skip
 
 # Docker starts several Go programs for each container, which would spend a third of their time collecting garbage.

@@ -1,0 +1,64 @@
+"""Record a release with its own code, as root: python -m tests.released.record COMMIT"""
+
+import argparse
+import json
+import lzma
+import os
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+from testbed import releases
+from testbed.cluster import Testbed
+from testbed.process import run
+from testbed.swarm import STATE_DIR
+from tests.released.records import RECORDS
+from tests.released.sample import IMAGE, LISTINGS, Sample
+
+
+def record_surface(build: releases.Build, record: Path) -> None:
+    described = run(
+        [sys.executable, "-m", "tests.released.surface"], env=os.environ | {"PYTHONPATH": str(build.folder)}
+    )
+    (record / "surface.txt").write_text(described.stdout)
+    shutil.copy(build.folder.parent / "examples" / "client.py", record / "client.py.txt")
+
+
+def record_state(build: releases.Build, record: Path) -> None:
+    with Testbed(f"record-{os.getpid()}") as testbed:
+        (host,) = testbed.renew(1, [IMAGE])
+        build.install(host)
+        sample = Sample(host, may_lack_commands=True)
+        sample.make()
+        listings = {line: found for line in LISTINGS if (found := sample.listing(line)) is not None}
+        (record / "listings.json.xz").write_bytes(lzma.compress(json.dumps(listings, indent=1).encode()))
+        sample.swarm.cli("backup", host.folder / "cluster.backup", "--passphrase-file", "/run/shop/secret")
+        shutil.copyfile(host.folder / "cluster.backup", record / "cluster.backup")
+        host.power_off()  # nothing may write while the files are read
+        host.power_on()
+        host.run(["tar", "-cJf", record / "node.tar.xz", "-C", STATE_DIR, "--exclude=./log", "."])
+        host.run(["tar", "-cJf", record / "context.tar.xz", "-C", host.environment()["HOME"], ".config/raftswarm"])
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("commit")
+    parser.add_argument(
+        "--state-only", action="store_true", help="for a commit that is not a release, but was installed"
+    )
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory() as source, tempfile.TemporaryDirectory() as unfinished:
+        build = releases.of_commit(options.commit, Path(source))
+        record = RECORDS / (f"{build.version}-{options.commit}" if options.state_only else build.version)
+        if (record / "node.tar.xz").exists():
+            parser.error(f"{record} exists, and a record is never made again")
+        if not options.state_only:
+            record_surface(build, Path(unfinished))
+        record_state(build, Path(unfinished))
+        shutil.copytree(unfinished, record, dirs_exist_ok=True)
+    print(f"recorded {record}")
+
+
+if __name__ == "__main__":
+    main()

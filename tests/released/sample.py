@@ -1,0 +1,170 @@
+"""The cluster of one node that each release makes for its record, and the commands whose JSON output is kept.
+
+Only add to it: the records of earlier releases are compared with what it gives today.
+"""
+
+import json
+import shlex
+from typing import Any
+
+from testbed.host import Host
+from testbed.process import checked
+from testbed.swarm import Swarm
+
+IMAGE = "busybox:local"
+#: A record must open on any host, whatever its address.
+ADDRESS = "127.0.0.1"
+SECRET = "test data, and no secret"  # also the backup's passphrase
+_COMPOSE = """
+services:
+  web:
+    image: busybox:local
+    command: sh -c 'echo begun; exec httpd -f'
+    init: true
+    ports: ["8080:80"]
+    networks: [back]
+    depends_on: [db]
+    configs: [site]
+  db:
+    image: busybox:local
+    command: httpd -f
+    init: true
+    networks: [back]
+    volumes: ["data:/data"]
+networks: {back: {}}
+volumes: {data: {}}
+configs: {site: {content: site=1}}
+"""
+_IDLE = f"--init {IMAGE} sh -c 'echo begun; exec sleep 9999'"
+_PROJECT = "-f /run/shop/compose.yaml"
+_WRITES = f"""
+cluster update --cert-expiry 87600h --task-history-limit 7 --strategy binpack
+node update --label-add zone=a n1
+network create --subnet 10.77.0.0/24 --label team=x lan
+secret create -l k=v token /run/shop/secret
+config create -l k=v conf /run/shop/compose.yaml
+service create --name api --network lan --secret token --config conf -e A=1 --update-monitor 1s {_IDLE}
+recover --force-new-cluster --even-with-quorum --yes
+rejoin --from-own-data
+service update --env-add B=2 api
+service create -d --name agent --mode global --constraint node.labels.zone==b --limit-memory 64M {_IDLE}
+service create -d --name leap --mode replicated-job --schedule '0 3 29 2 *' --time-zone Europe/Berlin {_IDLE}
+stack deploy -c /run/shop/compose.yaml shop
+role create restarter --allow 'get,update service web-*'
+group create team --role restarter --namespace shop
+user create alice --role viewer --group team
+join-token create --uses 2
+cluster update --insecure-registry-add 127.0.0.1:5000
+context create laptop
+""".strip().splitlines()  # `recover` writes a snapshot, and `rejoin` gets the node a certificate that lasts
+
+#: These show what users have stored, so their values are compared as well.
+STORED = (
+    "cluster inspect",
+    "node ls",
+    "service ls",
+    "service history api",
+    "network ls",
+    "secret ls",
+    "config inspect conf",
+    "stack ls",
+    "stack history shop",
+    "volume ls",
+    "user ls",
+    "group ls",
+    "role ls",
+    "context show laptop",
+)
+LISTINGS = (
+    *STORED,
+    "audit ls",
+    "auth can-i get node",
+    "auth whoami",
+    "ca status",
+    "cluster versions",
+    "config ls",
+    "context ls",
+    "doctor",
+    "events --since 1h --until 0s",
+    "group inspect team",
+    f"image inspect {IMAGE}",
+    "image ls",
+    "info",
+    "join-token ls",
+    "join-token manager",
+    "join-token worker",
+    "ls",
+    "network inspect lan",
+    "network trace shop_web db:80",
+    "node inspect n1",
+    "node logs --tail 1 n1",
+    "node ps n1",
+    "registry ls",
+    "role inspect restarter",
+    "secret inspect token",
+    "service diff api",
+    "service inspect api",
+    "service logs api",
+    "service port shop_web",
+    "service ps api",
+    "service runs leap",
+    "stack config -c /run/shop/compose.yaml",
+    "stack deploy --dry-run -c /run/shop/compose.yaml shop",
+    "stack logs shop",
+    "stack plan -c /run/shop/compose.yaml shop",
+    "stack ps shop",
+    "stack services shop",
+    "stats --no-stream",
+    "system df",
+    "task inspect TASK",
+    "task logs TASK",
+    "token ls",
+    "top api",
+    "user inspect alice",
+    "version",
+    "volume inspect shop_data",
+    f"config {_PROJECT}",
+    f"images {_PROJECT}",
+    "logs --file /run/shop/compose.yaml",
+    f"port {_PROJECT} web 80",
+    f"ps {_PROJECT}",
+)
+_EXIT_USAGE = 2
+
+
+class Sample:
+    """The sample cluster's host."""
+
+    def __init__(self, host: Host, *, may_lack_commands: bool = False) -> None:
+        self.host, self.swarm = host, Swarm([host])
+        self._may_lack_commands = may_lack_commands
+        host.run(["mkdir", "-p", "/run/shop"])
+        host.run(["tee", "/run/shop/compose.yaml"], stdin=_COMPOSE)
+        host.run(["tee", "/run/shop/secret"], stdin=SECRET)
+
+    def make(self) -> None:
+        """Make the cluster with whatever Raftswarm the host has."""
+        self.run(f"init --advertise-addr {ADDRESS}")
+        for line in _WRITES:
+            self.swarm.wait(lambda: "Ready" in self.run("node ls"), "a ready node", 60)  # 0.1.0 has other JSON
+            self.run(line)
+
+    def run(self, line: str) -> str | None:
+        """Return the output of a command of swarm-cli; None if an old release does not know it."""
+        done = self.swarm.cli(*shlex.split(line), check=False)
+        if self._may_lack_commands and done.returncode == _EXIT_USAGE:
+            print(f"skipped '{line}': {done.stderr.strip().splitlines()[-1]}")
+            return None
+        return checked(done, f"swarm-cli {line}").stdout
+
+    def listing(self, line: str) -> Any:
+        """Return the JSON output of a command; a stream of documents becomes a list."""
+        if "TASK" in line:
+            tasks = self.listing("service ps api")["tasks"]
+            line = line.replace(
+                "TASK", next(task["id"] for task in tasks if task["desired_state"].lower() == "running")
+            )
+        output = self.run(f"--format json {line}")
+        if output is None:
+            return None
+        return list(map(json.loads, output.splitlines())) if output.startswith('{"') else json.loads(output)

@@ -1,0 +1,33 @@
+"""The comparison of JSON output notices what it is there for."""
+
+from swarm_cli.main import cli
+
+from tests.released.documents import losses, shape
+from tests.released.records import listings_of
+from tests.released.sample import LISTINGS
+from tests.released.surface.programs import command_facts
+
+
+def test_a_lost_object_and_a_changed_value_are_noticed() -> None:
+    stored, present = (listings_of("0.2.0")["service ls"] for _ in range(2))
+    present["services"].reverse()
+    present["services"][0]["added"] = 1
+    assert list(losses(stored, present, "")) == []
+    lost, changed = present["services"].pop(), present["services"][0]
+    changed["spec"]["task"]["container"]["image"] = "other"
+    assert {line.partition(" was ")[0] for line in losses(stored, present, "")} == {
+        f".services.{lost['id']}",
+        f".services.{changed['id']}.spec.task.container.image",
+    }
+
+
+def test_a_lost_key_another_type_and_another_word_are_noticed() -> None:
+    released = [{"name": "a", "slot": 1, "state": "ready", "node": "n1"}]
+    present = [{"name": "b", "slot": "1", "state": "READY", "added": 1}]
+    assert shape(released, "") - shape(present, "") == {".N.node is str", ".N.slot is int", ".N.state is 'ready'"}
+
+
+def test_every_listing_goes_into_the_next_record() -> None:
+    commands = [name.split()[1:] for name, _ in command_facts("", cli) if name.startswith("command ")]
+    listings = [" ".join(words) for words in commands if {"ls", "ps", "inspect", "history"} & set(words)]
+    assert [name for name in listings if not any(line.startswith(name) for line in LISTINGS)] == []
