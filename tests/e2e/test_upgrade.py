@@ -6,7 +6,7 @@ from subprocess import CompletedProcess
 import pytest
 from swarm_api.client import PreconditionError, replicated
 from swarm_api.releases import VERSION
-from swarm_api.specs_pb2 import UpdateConfig
+from swarm_api.types_pb2 import UpdateConfig
 
 from testbed import releases
 from testbed.host import Host
