@@ -45,6 +45,7 @@ nav:
       - secure/audit.md
   - Reference:
       - reference/command-line.md
+      - reference/python.md
       - reference/performance.md
       - reference/glossary.md
   - Internals:

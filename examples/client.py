@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The Python client in thirty lines: create a service, watch it converge, look at its tasks, remove it.
+"""The Python client: create a service, watch it converge, look at its tasks, remove it.
 
 Run it on a manager as root, or anywhere with a context (`swarm-cli context create` makes one):
 
@@ -9,8 +9,7 @@ Run it on a manager as root, or anywhere with a context (`swarm-cli context crea
 import argparse
 import sys
 
-from swarm_api.client.client import Client, Convergence, replicated
-from swarm_api.client.errors import ClientError
+from swarm_api.client import Client, ClientError, Convergence, replicated
 from swarm_api.states import state_name
 
 
