@@ -19,7 +19,7 @@ from swarm_api.security.identity import (
     utc_now,
 )
 from swarm_api.security.join_token import JoinToken
-from swarm_api.types_pb2 import NodeRole
+from swarm_api.types_pb2 import NodeRole, Remedy
 
 from swarm_manager.ca import pki
 from swarm_manager.core.state.times import ns
@@ -76,10 +76,24 @@ def find(root: RootCa, certificate_pem: bytes, now: Timestamp) -> LimitedToken |
     for token in root.limited_tokens:
         if is_signed_by(leaf, load_certificate(token.anchor_pem)):
             if why := _refusal(token, now):
-                raise DeniedError(f"the join token {why}: get another one with 'swarm-cli join-token create'")
+                raise DeniedError(
+                    f"the join token {why}:",
+                    Remedy(
+                        action="Create another join token.",
+                        cli="get another one with 'swarm-cli join-token create'",
+                        rpc="CreateJoinToken",
+                    ),
+                )
             return token
     if not any(is_signed_by(leaf, load_certificate(anchor)) for anchor in permanent_anchors(root).values()):
-        raise DeniedError("the join token was revoked: get another one with 'swarm-cli join-token create'")
+        raise DeniedError(
+            "the join token was revoked:",
+            Remedy(
+                action="Create another join token.",
+                cli="get another one with 'swarm-cli join-token create'",
+                rpc="CreateJoinToken",
+            ),
+        )
     return None
 
 

@@ -4,6 +4,7 @@ import re
 import secrets
 
 from swarm_api.ids import base36
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.errors import BadRequestError
 
@@ -23,7 +24,11 @@ def unlock_key_bytes(text: str) -> bytes:
     number = int(found[1], 36) if found else 1 << _BITS
     if number >= 1 << _BITS:
         raise BadRequestError(
-            f"this is not an unlock key, which is {PREFIX} and {_DIGITS} letters and digits; copy it again from what "
-            "'swarm-cli unlock-key' prints"
+            f"this is not an unlock key, which is {PREFIX} and {_DIGITS} letters and digits",
+            Remedy(
+                action="Copy the unlock key again.",
+                cli="copy it again from what 'swarm-cli unlock-key' prints",
+                rpc="GetUnlockKey",
+            ),
         )
     return number.to_bytes(_BITS // 8, "big")

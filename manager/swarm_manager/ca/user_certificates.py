@@ -10,15 +10,20 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import USER
 from swarm_api.objects_pb2 import User, UserCertificate
 from swarm_api.security.identity import fingerprint, load_certificate
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.ca.rotation import doubted
 from swarm_manager.core.access.subjects import ADMIN
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
-from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
+from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError
 
-_CREATE = "create a new context with 'swarm-cli context create' on a manager"
+_CREATE = Remedy(
+    action="Have a new certificate issued.",
+    cli="create a new context with 'swarm-cli context create' on a manager",
+    rpc="IssueUserCertificate",
+)
 
 
 MAX_CERTIFICATES = 200
@@ -44,7 +49,15 @@ def user_to_certify(view: View, name: str) -> User:
         return new_admin(name)
     user = view.named(USER, name)
     if user is None:
-        raise NotFoundError(f"There is no user {name!r}; create it with 'swarm-cli user create {name}'.")
+        raise NotFoundError(
+            f"There is no user {name!r}",
+            Remedy(
+                action="Create the user.",
+                cli=f"create it with 'swarm-cli user create {name}'",
+                rpc="CreateUser",
+                target=name,
+            ),
+        )
     return copy_of(user)
 
 
@@ -74,7 +87,14 @@ def find_certificate(users: Iterable[User], fingerprint: str) -> tuple[User, Use
         if fingerprint and one.fingerprint.startswith(fingerprint.lower())
     ]
     if not found:
-        raise NotFoundError(f"There is no certificate or token {fingerprint!r}; 'swarm-cli token ls' lists them.")
+        raise NotFoundError(
+            f"There is no certificate or token {fingerprint!r}",
+            Remedy(
+                action="Choose one of the users' certificates and tokens.",
+                cli="'swarm-cli token ls' lists them",
+                rpc="ListUsers",
+            ),
+        )
     if len(found) > 1:
         raise BadRequestError(f"{fingerprint!r} means {len(found)} certificates: give more of it.")
     changed = copy_of(found[0][0])
@@ -92,22 +112,22 @@ def revoke(user: User, certificate: UserCertificate, now: Timestamp) -> bool:
     return bool(valid)
 
 
-def refusal(view: View, user_name: str, certificate_fingerprint: str) -> str:
-    """Why the state does not admit this user's certificate; empty: it does.
+def refusal(view: View, user_name: str, certificate_fingerprint: str) -> DeniedError | None:
+    """Why the state does not admit this user's certificate; None: it does.
 
     A cluster that an earlier version created has no users before it issues the first certificate to one.  Until then,
     it admits every certificate of its CA, unless that is being replaced.
     """
     if not view.users and not (view.cluster is not None and doubted(view.cluster)):
-        return ""
+        return None
     user = view.named(USER, user_name)
     if user is None:
-        return f"there is no user {user_name!r} in this cluster"
+        return DeniedError(f"there is no user {user_name!r} in this cluster")
     known = next((one for one in user.certificates if one.fingerprint == certificate_fingerprint), None)
     if user.spec.disabled:
-        return f"the user {user_name} is disabled"
+        return DeniedError(f"the user {user_name} is disabled")
     if known is None:
-        return f"the cluster did not issue this certificate of {user_name}, or has forgotten it: {_CREATE}"
+        return DeniedError(f"the cluster did not issue this certificate of {user_name}, or has forgotten it:", _CREATE)
     if known.HasField("revoked_at"):
-        return f"this certificate of {user_name} was revoked: {_CREATE}"
-    return ""
+        return DeniedError(f"this certificate of {user_name} was revoked:", _CREATE)
+    return None

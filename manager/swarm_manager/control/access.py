@@ -12,7 +12,7 @@ from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.refusals import refusal
 from swarm_manager.core.access.subjects import bindings_of, grants_of, permissions_by_role
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.errors import BadRequestError
+from swarm_manager.errors import BadRequestError, DeniedError
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.servicers import ServicerBase
@@ -63,4 +63,4 @@ def _refusal_of(allowed: Grants, verb: str, kind: str, name: str, user: str) -> 
         return ""
     if not name and allowed.may_some(verb, kind):
         return f"user {user} may {verb} some {kind}s, but not all; name one, or see 'swarm-cli auth can-i --list'"
-    return refusal(user, verb, kind, name)
+    return str(DeniedError(*refusal(user, verb, kind, name)))

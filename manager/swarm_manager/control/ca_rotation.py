@@ -3,6 +3,7 @@
 from swarm_api.ca_pb2 import GetCaRotationRequest, GetCaRotationResponse, RotateCaRequest, RotateCaResponse
 from swarm_api.security.identity import utc_now
 from swarm_api.security.trust_digest import trust_digest
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.ca import rotation
 from swarm_manager.control.writes import write
@@ -66,5 +67,11 @@ def _refuse_unpinned(view: Snapshot, raft: RaftView) -> None:
     if keys and (unknown := sorted(raft.members.keys() - keys.keys())):
         raise RefusedError(
             f"Manager {view.name_of_node(unknown[0])} has had no link to the leader since the upgrade, so it would be "
-            "shut out: start it or demote it first, or go on without it with --force."
+            "shut out:",
+            Remedy(
+                action="Start or demote that manager, or go on without it.",
+                cli="start it or demote it first, or go on without it with --force",
+                rpc="RotateCa",
+                field="force",
+            ),
         )

@@ -23,7 +23,7 @@ from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.releases import RELEASE, VERSION
 from swarm_api.security.identity import make_token
-from swarm_api.types_pb2 import NodeState, TaskState
+from swarm_api.types_pb2 import NodeState, Remedy, TaskState
 
 from swarm_manager.ca import pki
 from swarm_manager.ca.unlock_key import new_unlock_key
@@ -140,8 +140,11 @@ def _refuse_old_nodes(view: View, raft: RaftView) -> None:
     """Raise RefusedError when a node runs the previous release, or a manager may be going back to it."""
     if behind := nodes_behind(view):
         raise RefusedError(
-            f"Not all nodes run Raftswarm {RELEASE}: upgrade {first_few(behind)}, or remove what will not come back "
-            "with 'swarm-cli node rm'."
+            f"Not all nodes run Raftswarm {RELEASE}:",
+            Remedy(
+                action=f"Upgrade {first_few(behind)}, or remove the nodes that will not come back.",
+                cli=f"upgrade {first_few(behind)}, or remove what will not come back with 'swarm-cli node rm'",
+            ),
         )
     if missing := sorted(map(view.name_of_node, unlinked_managers(raft))):
         raise RefusedError(f"All managers must be reachable for this: bring back {first_few(missing)} first.")
@@ -158,7 +161,12 @@ def _unlock_key(cluster: Cluster, *, rotate: bool) -> str:
     """The unlock key that the cluster's settings ask for."""
     if rotate and not cluster.spec.autolock:
         raise RefusedError(
-            "There is no unlock key to rotate: turn autolock on with 'swarm-cli cluster update --autolock on'."
+            "There is no unlock key to rotate:",
+            Remedy(
+                action="Turn autolock on.",
+                cli="turn autolock on with 'swarm-cli cluster update --autolock on'",
+                rpc="UpdateCluster",
+            ),
         )
     if not cluster.spec.autolock:
         return ""

@@ -11,6 +11,7 @@ from swarm_api.ca_pb2 import (
 )
 from swarm_api.objects_pb2 import LimitedToken
 from swarm_api.security.identity import utc_now
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.ca import limited_tokens
 from swarm_manager.control.writes import write
@@ -39,8 +40,12 @@ class JoinTokenRpcs(ServicerBase):
             limited_tokens.drop_used_up(changed.root_ca, timestamp(changes.wall_ns))
             if len(changed.root_ca.limited_tokens) >= limited_tokens.MAX_TOKENS:
                 raise RefusedError(
-                    f"There are {limited_tokens.MAX_TOKENS} join tokens already; remove some with 'swarm-cli "
-                    "join-token rm'."
+                    f"There are {limited_tokens.MAX_TOKENS} join tokens already",
+                    Remedy(
+                        action="Remove some join tokens.",
+                        cli="remove some with 'swarm-cli join-token rm'",
+                        rpc="RemoveJoinToken",
+                    ),
                 )
             made, text = limited_tokens.create(
                 changed.root_ca,
@@ -70,7 +75,14 @@ class JoinTokenRpcs(ServicerBase):
             tokens = changed.root_ca.limited_tokens
             found = next((number for number, token in enumerate(tokens) if token.id == request.id), None)
             if found is None:
-                raise NotFoundError(f"there is no join token {request.id!r}; 'swarm-cli join-token ls' lists them")
+                raise NotFoundError(
+                    f"there is no join token {request.id!r}",
+                    Remedy(
+                        action="Choose one of the existing join tokens.",
+                        cli="'swarm-cli join-token ls' lists them",
+                        rpc="ListJoinTokens",
+                    ),
+                )
             del tokens[found]
             changes.update(changed)
             return RemoveJoinTokenResponse()

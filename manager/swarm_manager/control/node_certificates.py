@@ -23,7 +23,7 @@ from swarm_api.security.identity import (
     role_name,
 )
 from swarm_api.security.reissue_proof import check_proof, proven_identity
-from swarm_api.types_pb2 import NodeRole, NodeState
+from swarm_api.types_pb2 import NodeRole, NodeState, Remedy
 
 from swarm_manager.ca import limited_tokens, rotation
 from swarm_manager.ca.issue import issue, remember
@@ -107,8 +107,12 @@ class NodeCertificateRpcs(ServicerBase):
             role = effective_role(node, is_member=node_id in self._store.raft.members)
             if role == NodeRole.NODE_ROLE_MANAGER and not may_manage:
                 raise DeniedError(
-                    f"node {node_id} is a manager, and that takes the managers' token: get it with "
-                    "'swarm-cli join-token manager'"
+                    f"node {node_id} is a manager, and that takes the managers' token:",
+                    Remedy(
+                        action="Use the join token for managers.",
+                        cli="get it with 'swarm-cli join-token manager'",
+                        rpc="GetJoinTokens",
+                    ),
                 )
             answer = _issued(cluster_of(snapshot), self._store.raft, request.csr_pem, node_id, role)
             changed = copy_of(node)
@@ -152,9 +156,13 @@ def _refuse_many_silent(view: View) -> None:
     silent = sum(node.status.state == NodeState.NODE_STATE_UNKNOWN for node in view.nodes.values())
     if silent >= _MAX_SILENT:
         raise RefusedError(
-            f"{silent} machines have joined and never reported, so no other can join: remove them with 'swarm-cli node "
-            "rm' (the status of these nodes is Unknown). If they are not yours, first replace the join token with "
-            "'swarm-cli join-token --rotate worker' (or 'manager')."
+            f"{silent} machines have joined and never reported, so no other can join:",
+            Remedy(
+                action="Remove the nodes whose status is Unknown. If they are not yours, replace the join token first.",
+                cli="remove them with 'swarm-cli node rm' (the status of these nodes is Unknown). If they are not "
+                "yours, first replace the join token with 'swarm-cli join-token --rotate worker' (or 'manager')",
+                rpc="RemoveNode",
+            ),
         )
 
 

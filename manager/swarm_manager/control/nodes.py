@@ -115,12 +115,22 @@ class NodeRpcs(ServicerBase):
             )
         if node.id in self._store.raft.members:
             raise RefusedError(
-                f"Node {name} was demoted, but is still a member of Raft; try again in a moment, and see 'swarm-cli "
-                "info' when that does not help."
+                f"Node {name} was demoted, but is still a member of Raft",
+                Remedy(
+                    action="Try again in a moment.",
+                    cli="try again in a moment, and see 'swarm-cli info' when that does not help",
+                ),
             )
         if node.status.state == NodeState.NODE_STATE_READY and not force:
             raise RefusedError(
-                f"Node {name} is up; run 'swarm-cli leave' on it first, or remove it anyway with --force."
+                f"Node {name} is up",
+                Remedy(
+                    action="Have the node leave first, or remove it anyway.",
+                    cli="run 'swarm-cli leave' on it first, or remove it anyway with --force",
+                    rpc="RemoveNode",
+                    target=name,
+                    field="force",
+                ),
             )
 
 
@@ -128,8 +138,13 @@ def _refuse_taken_hostname(view: View, node: Node, changed: Node) -> None:
     hostname = hostname_of(changed)
     if hostname != hostname_of(node) and (holder := holder_of(view, hostname, but=node.id)) is not None:
         raise RefusedError(
-            f"Node {holder.id} has the host name {hostname} already: remove that node if it is gone, or choose another "
-            "name with --hostname."
+            f"Node {holder.id} has the host name {hostname} already:",
+            Remedy(
+                action="Remove that node if it is gone, or choose another name.",
+                cli="remove that node if it is gone, or choose another name with --hostname",
+                rpc="RemoveNode",
+                target=holder.id,
+            ),
         )
 
 

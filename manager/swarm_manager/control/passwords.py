@@ -24,6 +24,7 @@ from swarm_api.kinds import USER
 from swarm_api.naming import name_error
 from swarm_api.objects_pb2 import User
 from swarm_api.security import password
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.ca import user_certificates
 from swarm_manager.control.permitted import find
@@ -59,7 +60,10 @@ class PasswordRpcs(UserCertificateRpcs):
     async def SetPassword(self, request: SetPasswordRequest) -> SetPasswordResponse:
         """Set or remove a user's password; revokes the certificates that the old one was good for."""
         if request.password_hash and not password.is_hash(request.password_hash):
-            raise BadRequestError("the password is not hashed as this version of raftswarm does it: update swarm-cli")
+            raise BadRequestError(
+                "the password is not hashed as this version of raftswarm does it:",
+                Remedy(action="Update the client.", cli="update swarm-cli"),
+            )
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> SetPasswordResponse:
             user = copy_of(find(snapshot, USER, request.user))

@@ -70,7 +70,7 @@ def require(view: View, verbs: Iterable[str], kind: str, name: str) -> None:
     allowed = grants(view)
     asked = list(verbs)
     if not any(allowed.may(verb, kind, name) for verb in asked):
-        raise DeniedError(refusal(caller().id, asked[0], kind, name))
+        raise DeniedError(*refusal(caller().id, asked[0], kind, name))
 
 
 def may_change(view: View) -> Callable[[Stored], bool]:

@@ -3,7 +3,7 @@
 from swarm_api.naming import STACK_LABEL, node_name
 from swarm_api.objects_pb2 import Service
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.types_pb2 import PortConfig
+from swarm_api.types_pb2 import PortConfig, Remedy
 
 from swarm_manager.control.permitted import described, sees
 from swarm_manager.core.allocate.port_ledger import cluster_ports, host_port_owners, listening_node, purpose
@@ -39,14 +39,20 @@ def refuse_taken_ports(view: View, spec: ServiceSpec, existing: Service | None) 
             is_sibling = stack and sees(view)(publisher) and stack == publisher.spec.annotations.labels.get(STACK_LABEL)
             how = " (with --prune, if the compose file no longer has it)" if is_sibling else ""
             raise RefusedError(
-                f"{text} is already published by {described(view, publisher)}; publish another port, or remove "
-                f"that service first{how}."
+                f"{text} is already published by {described(view, publisher)}",
+                Remedy(
+                    action="Publish another port, or remove that service first.",
+                    cli=f"publish another port, or remove that service first{how}",
+                ),
             )
         if port.publish_mode == INGRESS and not port.force and (node := listening_node(view, port)) is not None:
             where = f"node {node_name(node)}" if sees(view)(node) else "a node"
             raise RefusedError(
-                f"{text} is in use by a program on {where}, which would get no more connections; publish another port, "
-                "stop the program, or add --force-port (compose: x-force-port)."
+                f"{text} is in use by a program on {where}, which would get no more connections",
+                Remedy(
+                    action="Publish another port, stop the program, or force the port.",
+                    cli="publish another port, stop the program, or add --force-port (compose: x-force-port)",
+                ),
             )
 
 

@@ -13,6 +13,7 @@ from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_common import cycle_problem, find_cycle
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec, TaskSpec
 from swarm_api.text.enums import label
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.port_checks import refuse_taken_ports
@@ -173,9 +174,13 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
         else:
             enough = "privileged" if asked(PrivilegePolicy.PRIVILEGE_POLICY_BASELINE) else "baseline"
         raise RefusedError(
-            f"Service {name} asks for {shown}, which the policy {label(PrivilegePolicy, policy)} does not allow; "
-            f"'swarm-cli cluster update --policy {enough} --namespace {deciding_namespace(view.cluster, name)}' allows "
-            "it."
+            f"Service {name} asks for {shown}, which the policy {label(PrivilegePolicy, policy)} does not allow",
+            Remedy(
+                action="Have an admin allow it in the namespace's policy.",
+                cli=f"'swarm-cli cluster update --policy {enough} --namespace "
+                f"{deciding_namespace(view.cluster, name)}' allows it",
+                rpc="UpdateCluster",
+            ),
         )
 
 

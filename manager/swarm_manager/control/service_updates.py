@@ -9,7 +9,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.spec.validation_common import share_problems
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import Share, TaskState
+from swarm_api.types_pb2 import Remedy, Share, TaskState
 
 from swarm_manager.core.orchestrate.canary import is_held_back, promote, size_of, start_or_continue
 from swarm_manager.core.orchestrate.progress import progress
@@ -184,10 +184,23 @@ def restarted_task(service: Service, task: Task) -> Task:
     if task.service_id != service.id:
         raise RefusedError(f"Task {task.id} is not of the service {name}.")
     if is_job(service.spec):
-        raise RefusedError(f"{name} is a job, whose tasks run once; 'swarm-cli service restart {name}' runs it again.")
+        raise RefusedError(
+            f"{name} is a job, whose tasks run once",
+            Remedy(
+                action="Restart the job to run it again.",
+                cli=f"'swarm-cli service restart {name}' runs it again",
+                rpc="ChangeServices",
+                target=name,
+            ),
+        )
     if not is_wanted(task):
         raise RefusedError(
-            f"Task {task.id} was replaced already; 'swarm-cli service ps {name}' shows the present ones."
+            f"Task {task.id} was replaced already",
+            Remedy(
+                action="Choose one of the service's present tasks.",
+                cli=f"'swarm-cli service ps {name}' shows the present ones",
+                rpc="ListTasks",
+            ),
         )
     stopping = copy_of(task)
     stopping.desired_state = TaskState.TASK_STATE_SHUTDOWN

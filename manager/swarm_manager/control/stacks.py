@@ -29,6 +29,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.spec.stack_parts import orphan_warnings, orphans_of, skip_absent_dependencies
 from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.compose_text import ComposeLoader
@@ -249,8 +250,14 @@ class Deployment:
                 continue
             if not request.prune:
                 raise RefusedError(
-                    f"The network {name_of(old)} still has a subnet that the file gives to another; deploy with "
-                    "--prune, which removes it and stops all its tasks at once, or choose another subnet."
+                    f"The network {name_of(old)} still has a subnet that the file gives to another",
+                    Remedy(
+                        action="Choose another subnet, or prune the network, which stops all its tasks at once.",
+                        cli="deploy with --prune, which removes it and stops all its tasks at once, or choose "
+                        "another subnet",
+                        rpc="DeployStack",
+                        field="prune",
+                    ),
                 )
             self._txn.put(NETWORK.number, leaving(old))
             replaced.append(old)

@@ -35,7 +35,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import GROUP, ROLE, USER, Kind, kind_of
 from swarm_api.objects_pb2 import Group, Role, User
 from swarm_api.specs_pb2 import GroupSpec, RoleSpec, UserSpec
-from swarm_api.types_pb2 import Annotations
+from swarm_api.types_pb2 import Annotations, Remedy
 
 from swarm_manager.ca.early_contexts import keep_early_contexts
 from swarm_manager.control.permitted import find, require
@@ -171,10 +171,24 @@ def _check(view: View, spec: UserSpec | GroupSpec | RoleSpec) -> None:
     known = permissions_by_role(view)
     for binding in spec.roles:
         if binding.role not in known:
-            raise NotFoundError(f"There is no role {binding.role!r}; 'swarm-cli role ls' lists the roles.")
+            raise NotFoundError(
+                f"There is no role {binding.role!r}",
+                Remedy(
+                    action="Choose one of the existing roles.",
+                    cli="'swarm-cli role ls' lists the roles",
+                    rpc="ListRoles",
+                ),
+            )
     for name in spec.groups if isinstance(spec, UserSpec) else ():
         if view.id_of_name(GROUP.number, name) is None:
-            raise NotFoundError(f"There is no group {name!r}; 'swarm-cli group ls' lists the groups.")
+            raise NotFoundError(
+                f"There is no group {name!r}",
+                Remedy(
+                    action="Choose one of the existing groups.",
+                    cli="'swarm-cli group ls' lists the groups",
+                    rpc="ListGroups",
+                ),
+            )
 
 
 def _refuse_built_in(name: str) -> None:
@@ -185,8 +199,13 @@ def _refuse_built_in(name: str) -> None:
 def _remove_user(snapshot: Snapshot, changes: ChangeSetBuilder, user: User) -> None:
     if len(snapshot.users) == 1:
         raise RefusedError(
-            f"User {user.spec.annotations.name} is the last one, and a cluster needs one; disable it with 'swarm-cli "
-            f"user update --disable {user.spec.annotations.name}'."
+            f"User {user.spec.annotations.name} is the last one, and a cluster needs one",
+            Remedy(
+                action="Disable the user instead.",
+                cli=f"disable it with 'swarm-cli user update --disable {user.spec.annotations.name}'",
+                rpc="UpdateUser",
+                target=user.spec.annotations.name,
+            ),
         )
     changes.delete(user)
 

@@ -130,8 +130,14 @@ def require_known_volumes(view: View, names: Collection[str]) -> None:
     for name in unrecorded:
         if grants(view).may("use", VOLUME.noun, name) and not is_named(name):
             raise RefusedError(
-                f"The cluster does not know the external volume {name}; run 'swarm-cli volume create {name}', and "
-                f"if a node has its data already, record that with 'swarm-cli volume move {name} NODE'."
+                f"The cluster does not know the external volume {name}",
+                Remedy(
+                    action="Create the volume; if a node has its data already, move it to that node.",
+                    cli=f"run 'swarm-cli volume create {name}', and if a node has its data already, record that with "
+                    f"'swarm-cli volume move {name} NODE'",
+                    rpc="CreateVolume",
+                    target=name,
+                ),
             )
 
 
@@ -241,7 +247,13 @@ def refuse_moving(view: View, volume: Volume) -> None:
     if is_moving(volume):
         name, target = name_of(volume), view.name_of_node(volume.move.target_node_id)
         raise RefusedError(
-            f"Volume {name} is being moved to {target}; wait, or end that with 'swarm-cli volume cancel {name}'."
+            f"Volume {name} is being moved to {target}",
+            Remedy(
+                action="Wait, or cancel the move.",
+                cli=f"wait, or end that with 'swarm-cli volume cancel {name}'",
+                rpc="CancelVolumeMove",
+                target=name,
+            ),
         )
 
 
@@ -284,4 +296,11 @@ def refuse_users(view: View, volume: Volume, users: list[Task]) -> None:
     if users:
         seen = sorted({name_in(view, task) for task in filter(sees(view), users)})
         who = first_few(seen) or "tasks that you may not see"
-        raise RefusedError(f"Volume {name} is used by {who}; first stop the service ('swarm-cli service stop').")
+        raise RefusedError(
+            f"Volume {name} is used by {who}",
+            Remedy(
+                action="Stop the service first.",
+                cli="first stop the service ('swarm-cli service stop')",
+                rpc="ChangeServices",
+            ),
+        )

@@ -2,7 +2,7 @@
 
 from swarm_api.addresses import raft_address
 from swarm_api.raft_pb2 import RaftJoinRequest, RaftJoinResponse, RaftLeaveRequest, RaftLeaveResponse, RaftMember
-from swarm_api.types_pb2 import NodeRole
+from swarm_api.types_pb2 import NodeRole, Remedy
 
 from swarm_manager.ca import pki, raft_certificate, rotation
 from swarm_manager.ca.identity_key import endorser
@@ -73,8 +73,12 @@ class MembershipRpcs(ServicerBase):
             if self._votes(node.id) and not (has_rejoined and node.id in unlinked_managers(self._store.raft)):
                 raise DeniedError(
                     f"node {node.id} has a manager with the cluster's state, and a copy of its certificate gets no "
-                    "other; if this machine lost its manager's data, run 'swarm-cli rejoin --token TOKEN' on it, with "
-                    "the token of 'swarm-cli join-token manager'"
+                    "other",
+                    Remedy(
+                        action="If this machine lost its manager's data, have it rejoin with the token for managers.",
+                        cli="if this machine lost its manager's data, run 'swarm-cli rejoin --token TOKEN' on it, "
+                        "with the token of 'swarm-cli join-token manager'",
+                    ),
                 )
             changed = copy_of(node)
             changed.manager_address = request.api_address

@@ -29,7 +29,7 @@ from swarm_api.namespaces import namespace_of
 from swarm_api.naming import BUILDER_LABEL, node_name
 from swarm_api.objects_pb2 import Node
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
-from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, Platform
+from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, Platform, Remedy
 
 from swarm_manager.control.image_notes import leave_note, note_of
 from swarm_manager.control.permitted import find, may_be_privileged, may_change, require
@@ -117,8 +117,11 @@ def admit(view: View, start: BuildStart) -> Node:
         start.options.tags.append(start.image)
     elif start.timeout.ToNanoseconds() > BUILD_TIMEOUT_S * 10**9:
         raise DeniedError(
-            f"a build may take at most {BUILD_TIMEOUT_S // 60} minutes; a longer --timeout needs the permission "
-            "'update node'"
+            f"a build may take at most {BUILD_TIMEOUT_S // 60} minutes",
+            Remedy(
+                action="Choose a shorter timeout, or ask for the permission 'update node'.",
+                cli="a longer --timeout needs the permission 'update node'",
+            ),
         )
     start.options.args["BUILDKIT_CACHE_MOUNT_NS"] = start.service  # its namespaces may have other users
     is_trusted = node.role == NODE_ROLE_MANAGER or is_labelled_builder(node)
@@ -154,8 +157,13 @@ def _require_build(view: View, start: BuildStart) -> None:
     else:
         return
     raise DeniedError(
-        f"the policy of {start.service} does not allow {what}; an admin can build it, or allow it with 'swarm-cli "
-        f"cluster update --policy {needed} --namespace {deciding_namespace(view.cluster, start.service)}'"
+        f"the policy of {start.service} does not allow {what}",
+        Remedy(
+            action="Have an admin build it, or allow it in the namespace's policy.",
+            cli=f"an admin can build it, or allow it with 'swarm-cli cluster update --policy {needed} --namespace "
+            f"{deciding_namespace(view.cluster, start.service)}'",
+            rpc="UpdateCluster",
+        ),
     )
 
 
@@ -173,7 +181,10 @@ def _builder(view: View, start: BuildStart) -> Node:
     if not able:
         who = f"Node {start.node} cannot" if start.node else "No node can"
         need = f"have the label {BUILDER_LABEL}=true" if marked else "active"
-        raise RefusedError(f"{who} build: it must be ready and {need}; see 'swarm-cli node ls'.")
+        raise RefusedError(
+            f"{who} build: it must be ready and {need}",
+            Remedy(action="Check the state of the nodes.", cli="see 'swarm-cli node ls'", rpc="ListNodes"),
+        )
     system, architecture, *_ = f"{start.options.platform}/".split("/")
     platforms = [Platform(os=system, architecture=architecture)]
 

@@ -10,6 +10,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec.privileges import privileges
 from swarm_api.specs_pb2 import PrivilegePolicy, TaskSpec
 from swarm_api.text.enums import label
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import require
 from swarm_manager.control.references import macvlans_of
@@ -38,6 +39,11 @@ def require_entry(view: View, task: Task, *, privileged: bool = False) -> None:
         return
     namespace = deciding_namespace(view.cluster, service)
     raise DeniedError(
-        f"{power}, which the policy {label(PrivilegePolicy, policy)} does not allow; an admin can do this, or allow it "
-        f"with 'swarm-cli cluster update --policy privileged --namespace {namespace}'"
+        f"{power}, which the policy {label(PrivilegePolicy, policy)} does not allow",
+        Remedy(
+            action="Have an admin do this, or allow it in the namespace's policy.",
+            cli="an admin can do this, or allow it with 'swarm-cli cluster update --policy privileged --namespace "
+            f"{namespace}'",
+            rpc="UpdateCluster",
+        ),
     )

@@ -8,7 +8,7 @@ from swarm_api.objects_pb2 import Node
 from swarm_api.registries_pb2 import CheckLoginRequest, PublishImageRequest, ResolveImageRequest
 from swarm_api.spec.validation_container import image_problems
 from swarm_api.states import has_engine
-from swarm_api.types_pb2 import NODE_ROLE_MANAGER
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER, Remedy
 
 from swarm_manager.control.permitted import find, require
 from swarm_manager.core.access.changes import permission_name
@@ -69,7 +69,12 @@ def trusted_node(view: View, own_id: str) -> Node:
     """A manager's node, at best this one: it has all logins already, and a worker could lie about a digest."""
     found = [node for node in working_nodes(view) if node.role == NODE_ROLE_MANAGER]
     if not found:
-        raise RefusedError("No manager has an engine that could ask the registry; 'swarm-cli node ls' says why.")
+        raise RefusedError(
+            "No manager has an engine that could ask the registry",
+            Remedy(
+                action="Check the state of the managers' nodes.", cli="'swarm-cli node ls' says why", rpc="ListNodes"
+            ),
+        )
     return min(found, key=lambda node: (node.id != own_id, node.id))
 
 

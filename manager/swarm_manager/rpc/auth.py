@@ -41,7 +41,7 @@ from swarm_api.security.identity import (
     identify,
     utc_now,
 )
-from swarm_api.types_pb2 import NodeRole
+from swarm_api.types_pb2 import NodeRole, Remedy
 
 from swarm_manager.ca.early_contexts import EARLY_USER, early_fingerprint, is_early
 from swarm_manager.ca.rotation import doubted
@@ -273,11 +273,15 @@ class Authenticator:
         if cluster is None:
             return role
         if role == USER and (why := refusal(view, identity.node_id, known.fingerprint)):
-            raise DeniedError(why)
+            raise why
         if role in JOINER_ROLES and cluster.keys_exposed:
             raise DeniedError(
-                "a compromised node knew this join token, so it is being replaced: get the new one with 'swarm-cli "
-                "join-token'"
+                "a compromised node knew this join token, so it is being replaced:",
+                Remedy(
+                    action="Use the new join token.",
+                    cli="get the new one with 'swarm-cli join-token'",
+                    rpc="GetJoinTokens",
+                ),
             )
         if role not in (MANAGER, WORKER):
             return role
@@ -296,13 +300,18 @@ class Authenticator:
         node = view.nodes.get(node_id)
         if node is None or node_id in view.cluster.revoked_nodes:  # revocations are forgotten, and lost by a restore
             raise DeniedError(
-                f"node {node_id} was removed from the cluster: run 'swarm-cli leave --force' on it, then join it again "
-                "with a join token"
+                f"node {node_id} was removed from the cluster:",
+                Remedy(
+                    action="Force the node to leave, then join it again with a join token.",
+                    cli="run 'swarm-cli leave --force' on it, then join it again with a join token",
+                ),
             )
         if shown is not None and doubted(view.cluster) and shown not in node.certificate_fingerprints:
             raise DeniedError(
-                f"the CA is being replaced, and the cluster has no record of this certificate of node {node_id}: run "
-                "'swarm-cli rejoin --token TOKEN' on it"
+                f"the CA is being replaced, and the cluster has no record of this certificate of node {node_id}:",
+                Remedy(
+                    action="Have the node rejoin with a join token.", cli="run 'swarm-cli rejoin --token TOKEN' on it"
+                ),
             )
         if role == MANAGER and node.role == NodeRole.NODE_ROLE_WORKER:
             return WORKER  # demoted, and still showing the certificate from before

@@ -105,9 +105,9 @@ async def _check(rule: Rule, store: Store, who: Caller, request: Any = None) -> 
     if admits(rule, grants(store.snapshot, who)) or admits(rule, grants(view := await store.catch_up(), who)):
         return
     if not rule.permission:
-        raise DeniedError(refusal_but_to_admins(who.id, rule.path.rpartition("/")[2]))
+        raise DeniedError(*refusal_but_to_admins(who.id, rule.path.rpartition("/")[2]))
     verb, kind = rule.permission.split()
-    raise DeniedError(refusal(who.id, verb, kind, "" if request is None else _target(request, kind, view)))
+    raise DeniedError(*refusal(who.id, verb, kind, "" if request is None else _target(request, kind, view)))
 
 
 def admits(rule: Rule, allowed: Grants) -> bool:

@@ -15,6 +15,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 
 from swarm_api.security.identity import GUEST, JOINER_MANAGER, JOINER_ROLES, JOINER_WORKER
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.errors import RefusedError
 from swarm_manager.rpc.auth import MANAGER, WORKER, Caller
@@ -101,8 +102,12 @@ class Budget:
             place = source_of(who.address)
             if not self._joins.try_take(place, JOINS, JOINS_PER_S):
                 raise RefusedError(
-                    f"Too many machines have joined from {place} lately; another one can in a minute. If they are not "
-                    "yours, replace the join token with 'swarm-cli join-token --rotate worker' (or 'manager')."
+                    f"Too many machines have joined from {place} lately",
+                    Remedy(
+                        action="Wait a minute. If the machines are not yours, replace the join token.",
+                        cli="another one can in a minute. If they are not yours, replace the join token with "
+                        "'swarm-cli join-token --rotate worker' (or 'manager')",
+                    ),
                 )
         elif who.role == GUEST and not self._logins.try_take(source_of(who.address), LOGINS, LOGINS_PER_S):
             raise RefusedError("Too many attempts to log in came from this address; try again in a minute.")

@@ -2,6 +2,8 @@
 
 from typing import Protocol
 
+from swarm_api.types_pb2 import Remedy
+
 from swarm_manager.errors import JournalFullError, NotLeaderError
 from swarm_manager.store.interface import Store
 from swarm_manager.store.managers import api_address
@@ -45,8 +47,12 @@ class StoreLeadership:
             return JournalFullError(raft.journal_error)
         if raft.superseded:
             return NotLeaderError(
-                "This manager stands down: its cluster was restored or recovered without it; ask one of the new "
-                "cluster's managers, and run 'swarm-cli rejoin' on this node to bring it there."
+                "This manager stands down: its cluster was restored or recovered without it",
+                Remedy(
+                    action="Ask one of the new cluster's managers, and have this node rejoin that cluster.",
+                    cli="ask one of the new cluster's managers, and run 'swarm-cli rejoin' on this node to bring it "
+                    "there",
+                ),
             )
         voters = [member for member in raft.members.values() if member.voter]
         if not voters:

@@ -1,9 +1,12 @@
 """An error's cause and remedy reach programs as data, and the command line as one sentence."""
 
+import ast
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import swarm_manager
 from swarm_api.client.access import Endpoint
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.error_detail import ERROR_DETAIL, detail_in
@@ -11,6 +14,7 @@ from swarm_api.client.errors import NotFoundError, PreconditionError
 from swarm_api.control_pb2 import RemoveNodeRequest
 from swarm_api.types_pb2 import Remedy
 from swarm_manager.errors import RefusedError
+from swarm_manager.rpc.permissions import read_rules
 from swarm_manager.rpc.status import status_of
 
 from tests.unit.served_cluster import ServedCluster, Server
@@ -57,3 +61,34 @@ def test_the_detail_never_crowds_out_the_sentence(cause: str) -> None:
 
 def test_a_damaged_detail_is_none() -> None:
     assert detail_in([(ERROR_DETAIL, b"\xff")]) is None
+
+
+COMMAND_OR_FLAG = re.compile(r"swarm-cli| --[a-z]")
+
+
+@pytest.fixture(scope="module")
+def calls() -> list[tuple[str, ast.Call]]:
+    """The calls in the code of a running manager, with the name of what they call."""
+    files = (file for file in Path(swarm_manager.__file__).parent.rglob("*.py") if file.parent.name != "offline")
+    nodes = (node for file in files for node in ast.walk(ast.parse(file.read_text())))
+    return [(node.func.id, node) for node in nodes if isinstance(node, ast.Call) and isinstance(node.func, ast.Name)]
+
+
+@pytest.mark.long
+def test_no_cause_names_a_command_or_a_flag(calls: list[tuple[str, ast.Call]]) -> None:
+    errors = [call for name, call in calls if name.endswith("Error") and name != "StartError" and call.args]
+    assert errors
+    assert [cause for call in errors if COMMAND_OR_FLAG.search(cause := ast.unparse(call.args[0]))] == []
+
+
+@pytest.mark.long
+def test_remedies_name_rpcs_and_fields_that_exist(calls: list[tuple[str, ast.Call]]) -> None:
+    requests = {path.rpartition("/")[2]: rule.request_type.DESCRIPTOR for path, rule in read_rules().items()}
+    remedies = [call for name, call in calls if name == "Remedy"]
+    assert remedies
+    for call in remedies:
+        given = {word.arg: str(word.value.value) for word in call.keywords if isinstance(word.value, ast.Constant)}
+        assert not COMMAND_OR_FLAG.search(given.get("action", ""))
+        if "rpc" in given:
+            assert given["rpc"] in requests
+            assert "field" not in given or given["field"] in requests[given["rpc"]].fields_by_name, given

@@ -4,28 +4,29 @@ from swarm_api.namespaces import namespace_of
 from swarm_api.spec.permissions import NAMESPACED, RESERVED
 from swarm_api.specs_pb2 import RoleBinding
 from swarm_api.text.enums import in_words
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.subjects import ADMIN, BUILT_IN, OPERATOR
 
 
-def refusal(user: str, verb: str, kind: str, name: str) -> str:
+def refusal(user: str, verb: str, kind: str, name: str) -> tuple[str, Remedy]:
     """Why the user may not do this to the object of this name; without a name, to any object of the kind."""
     namespace = namespace_of(name) if kind in NAMESPACED else ""
     target = f"{kind} {name}" if name else kind
     place = f" in namespace {namespace}" if namespace else ""
-    return (
-        f"user {user} may not {verb} {target}: it needs the permission '{verb} {kind}'{place}; an admin can grant it "
-        f"{_how_to_grant(user, verb, kind, namespace)}"
-    )
+    remedy = _ask_admin(user, _how_to_grant(user, verb, kind, namespace))
+    return f"user {user} may not {verb} {target}: it needs the permission '{verb} {kind}'{place}", remedy
 
 
-def refusal_but_to_admins(user: str, rpc: str) -> str:
+def refusal_but_to_admins(user: str, rpc: str) -> tuple[str, Remedy]:
     """Why the user may not call an RPC that is for those who may do everything."""
-    return (
-        f"user {user} may not {in_words(rpc)}: that is for users with the role {ADMIN}; an admin can grant it with "
-        f"'swarm-cli user update {user} --role-add {ADMIN}'"
-    )
+    remedy = _ask_admin(user, f"with 'swarm-cli user update {user} --role-add {ADMIN}'")
+    return f"user {user} may not {in_words(rpc)}: that is for users with the role {ADMIN}", remedy
+
+
+def _ask_admin(user: str, how: str) -> Remedy:
+    return Remedy(action="Ask an admin to grant it.", cli=f"an admin can grant it {how}", rpc="UpdateUser", target=user)
 
 
 def _how_to_grant(user: str, verb: str, kind: str, namespace: str) -> str:

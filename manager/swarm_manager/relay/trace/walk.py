@@ -26,6 +26,7 @@ from swarm_api.trace_pb2 import (
     TraceStep,
     VirtualIpState,
 )
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
@@ -52,7 +53,9 @@ class Trace:
         if "%" in host or not (is_ip(host) or _NAME.fullmatch(host)) or port >= 2**16:
             raise BadRequestError("the destination must be a name or an address, with or without a port: web, web:80")
         if request.ipv6 and is_ip(host) and not is_ipv6(host):
-            raise BadRequestError(f"{host} is not an IPv6 address: leave out --ipv6")
+            raise BadRequestError(
+                f"{host} is not an IPv6 address:", Remedy(action="Trace it over IPv4.", cli="leave out --ipv6")
+            )
         self.destination = join_address(host, port) if port else host
         self._host, self._port = host, port
         self._nodes = nodes
