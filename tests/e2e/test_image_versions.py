@@ -1,0 +1,52 @@
+"""All tasks of a service run one image, and it is the one that the user last provided or went back to."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from testbed.cluster import Testbed
+from testbed.images.random_layers import make_image
+from testbed.swarm import Swarm
+from tests.e2e.test_builds import Project
+
+
+@pytest.fixture(scope="module")
+def swarm(testbed: Testbed) -> Swarm:
+    cluster = Swarm(testbed.renew(2, ["busybox:local"]), managers=1)
+    cluster.form()
+    return cluster
+
+
+def test_a_tag_that_moves_changes_tasks_only_with_a_deploy(swarm: Swarm, tmp_path: Path) -> None:
+    project, manager = Project(swarm, tmp_path / "moving"), swarm.hosts[0]
+    for version in ("moving:1", "moving:2"):
+        make_image(manager, version, 0)
+    project.write("n1", image="moving")
+    manager.run(["docker", "tag", "moving:1", "moving"])
+    project.cli("up")
+    manager.run(["docker", "tag", "moving:2", "moving"])
+    swarm.cli("image", "push", "moving")
+    project.cli("service update --constraint-rm node.hostname==n1 --replicas 2 moving_web")
+    assert project.read("/name") == {"n1": "moving:1 of n1", "n2": "moving:1 of n1"}
+    project.write("n2", image="moving")
+    project.cli("up")
+    assert project.read("/name")["n2"] == "moving:2 of n1"
+
+
+def test_a_base_follows_its_user_to_another_builder(swarm: Swarm, tmp_path: Path) -> None:
+    project = Project(swarm, tmp_path / "layered")
+    project.write("n1", build={"dockerfile_inline": "FROM layered-base"})
+    file = yaml.safe_load((project.folder / "compose.yaml").read_text())
+    base = {"dockerfile_inline": "FROM busybox:local\nARG V=1\nRUN echo $$V >/version"}
+    file["services"]["zbase"] = {"image": "layered-base", "build": base, "scale": 0, "network_mode": "none"}
+    (project.folder / "compose.yaml").write_text(yaml.safe_dump(file))
+    project.cli("up")
+    assert "Building" not in project.cli("build --node n1").stderr
+    project.cli("build --node n1 --build-arg V=2 zbase")
+    project.cli("build --node n2 web")
+    project.cli("up")
+    assert project.read("/version") == {"n1": "2"}
+    project.cli("stack rollback")
+    project.cli("up")
+    assert project.read("/version") == {"n1": "1"}
