@@ -274,7 +274,7 @@ def _settings(host: Host, container_id: str) -> dict[str, object]:
 
 def _print_containers(swarm: Swarm) -> None:
     for host in swarm.hosts:
-        images = sorted(str(config["Image"]) for config in _containers(host))
+        images = sorted(str(config["Image"]).partition(":")[0] for config in _containers(host))
         print(f"    {host.name}  {'  '.join(images)}")
 
 

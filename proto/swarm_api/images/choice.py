@@ -158,6 +158,8 @@ class _Chooser:
         if wish.given:
             choice.digest = wish.given
             choice.seen.knows_ids &= wish.given == self._had
+            if choice.seen.knows_ids:  # the managers chose this pin, and a client of 0.2 merely repeats it
+                self._take_copy(is_noted=False)
         elif wish.build is not None:
             is_local = self._take_copy(is_noted=is_noted)
             choice.is_missing = not self._find_built(wish.build, is_local=is_local)
@@ -171,7 +173,7 @@ class _Chooser:
     def _take_note(self) -> bool:
         """Take a build or pull that is new to the service. Return whether there is one."""
         choice = self._choice
-        if not self._wish.is_deploy:
+        if not self._wish.is_deploy or (self._policy == ContainerSpec.PULL_POLICY_NEVER and self._wish.build is None):
             return False
         noted = self._facts.noted(self._name, self._image)
         is_new = noted not in ("", choice.seen.noted)
@@ -217,13 +219,15 @@ class _Chooser:
         """Choose for a name that no manager has."""
         wish, choice = self._wish, self._choice
         if self._policy == ContainerSpec.PULL_POLICY_NEVER:
-            if choice.digest not in choice.seen.ids:
+            if self._before.spec.task.container.pull_policy != self._policy:
                 choice.digest = ""
         elif wish.is_refresh or (self._is_first and not choice.digest and not wish.is_dry_run):
             if self._facts.is_reported(self._image):
                 choice.digest = ""
             elif not self._ask_registry() and self._facts.is_on_nodes(self._image):
                 choice.digest = choice.warning = ""
+        elif choice.digest in choice.seen.ids and not self._facts.is_on_nodes(pinned_name(self._image, choice.digest)):
+            self._ask_registry()  # the last copy is gone, and no registry serves an image by its id
 
     def _ask_registry(self) -> bool:
         """Take the registry's digest. Return whether it answered."""

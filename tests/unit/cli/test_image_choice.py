@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 from swarm_api import project
 from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse
 from swarm_api.client.client import Client, replicated
-from swarm_api.control_pb2 import CreateServiceRequest
+from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest
 from swarm_api.images.image_names import digest_in, digest_of, listed_name, pinned_digest, pinned_name
 from swarm_api.images_pb2 import Image, ImageOnNode, NodeImages, RemoveImageRequest, RemoveImagesRequest
 from swarm_api.images_pb2_grpc import ImagesStub
@@ -128,6 +128,28 @@ def test_a_pushed_image_is_deployed_once(cluster: ServedCluster, nodes: Nodes, s
         nodes.images["n1"]["app:latest"] = pushed
         ok(swarm, command)
         assert pin(cluster) == wanted, command
+
+
+def test_the_registry_replaces_a_managers_image_only_when_no_copy_is_left(
+    cluster: ServedCluster, nodes: Nodes, swarm: Run
+) -> None:
+    write("web: {image: app}")
+    nodes.registry["app"] = TWO
+    for images, wanted in [({"app:latest": ONE}, ONE), ({pinned_name("app", ONE): ONE}, ONE), ({}, TWO)]:
+        nodes.images["n1"] = images
+        ok(swarm, "up")
+        assert pin(cluster) == wanted
+
+
+@pytest.mark.parametrize(("given", "wanted"), [("", TWO), (f"app@{ONE}", ONE)])
+def test_only_a_pin_of_the_callers_own_outlasts_a_push(
+    cluster: ServedCluster, nodes: Nodes, client: Client, given: str, wanted: str
+) -> None:
+    spec = replicated("shop_web", "app")
+    for pushed, sent in [(ONE, given), (TWO, f"app@{ONE}")]:
+        nodes.images["n1"]["app:latest"], spec.task.container.image_pin = pushed, sent
+        client.stacks.deploy(DeployStackRequest(name="shop", services=[spec]))
+    assert pin(cluster) == wanted
 
 
 def test_managers_must_agree_and_workers_do_not_count(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
