@@ -224,7 +224,7 @@ class _Chooser:
         elif wish.is_refresh or (self._is_first and not choice.digest and not wish.is_dry_run):
             if self._facts.is_reported(self._image):
                 choice.digest = ""
-            elif not self._ask_registry() and self._facts.is_on_nodes(self._image):
+            elif not self._ask_registry() and choice.seen.knows_ids and self._facts.is_on_nodes(self._image):
                 choice.digest = choice.warning = ""
         elif choice.digest in choice.seen.ids and not self._facts.is_on_nodes(pinned_name(self._image, choice.digest)):
             self._ask_registry()  # the last copy is gone, and no registry serves an image by its id
