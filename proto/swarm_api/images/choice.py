@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, ServiceBuild, UpdateServiceRequest
-from swarm_api.images.image_names import digest_in, is_digest, listed_name, make_pin, pinned_digest, pinned_name
+from swarm_api.images.image_names import digest_in, listed_name, make_pin, pinned_digest, pinned_name
 from swarm_api.objects_pb2 import SeenImages, Service
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 
@@ -113,7 +113,7 @@ def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
 def choose(wish: Wish, facts: Facts, built: Collection[str]) -> Choice:
     """Choose a service's image. `built` are the images that services of the request build (`built_images`)."""
     image = wish.spec.task.container.image
-    if is_digest(image) or (wish.build is None and listed_name(image) in built):
+    if image.startswith("sha256:") or (wish.build is None and listed_name(image) in built):
         return Choice(wish.given)
     return _Chooser(wish, facts).run()
 

@@ -152,6 +152,12 @@ def test_only_a_pin_of_the_callers_own_outlasts_a_push(
     assert pin(cluster) == wanted
 
 
+def test_the_start_of_an_id_needs_no_pin(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
+    nodes.images["n1"][ONE[:19]] = ONE
+    ok(swarm, f"service create -d --name web {ONE[:19]}")
+    assert pin(cluster, "web") == ""
+
+
 def test_managers_must_agree_and_workers_do_not_count(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
     cluster.add_node("n2", role=NODE_ROLE_MANAGER)
     cluster.add_node("n3")
