@@ -2,7 +2,7 @@
 site_name: Raftswarm
 site_dir: dist/site
 strict: true
-hooks: [scripts/mkdocs_hooks.py]
+hooks: [scripts/mkdocs_hooks.py, scripts/grpc_reference.py]
 theme:
   name: material
   font: false
@@ -46,6 +46,7 @@ nav:
   - Reference:
       - reference/command-line.md
       - reference/python.md
+      - reference/grpc.md
       - reference/performance.md
       - reference/glossary.md
   - Internals:

@@ -1,0 +1,5 @@
+services:
+  web:
+    image: ${IMAGE:-nginx:alpine}
+    deploy:
+      replicas: 2
