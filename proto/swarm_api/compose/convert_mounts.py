@@ -93,7 +93,7 @@ def _mount_from_project(
     """Turn the bind of a relative path into a volume or sent files, with the folders for data that lie inside it."""
     source, data_folders = Path(mount.source), _data_folders(project, carried)
     inside, read_only = list(data_folders.inside(source, mount.target, mounted)), mount.read_only
-    place.warnings.attempt(partial(_require_sent, mount, carried, place))
+    place.warnings.attempt(partial(_require_sent, mount, carried, data_folders, place))
     if source in data_folders.volumes:
         _replace_by_volume(mount, carried, folder, place)
     else:
@@ -111,6 +111,7 @@ def _data_folders(project: Project, carried: CarriedFiles) -> DataFolders:
     """Return those of all services, so that a service's mounts do not depend on which others are deployed."""
     if carried.data_folders is None:
         mounted: dict[Path, str] = {}
+        written: set[Path] = set()
         unreported = Warnings(project.document)  # a service's own conversion reports its problems
         for short, service in project.defined.items():
             with suppress(ComposeError):
@@ -119,7 +120,9 @@ def _data_folders(project: Project, carried: CarriedFiles) -> DataFolders:
                     if str(volume.keys.get("type")).lower() == "bind" and folder is not None:
                         path = Path(project.absolute(str(volume.keys.get("source", ""))))
                         mounted[path] = carried.volume_for(path, folder)
-        carried.data_folders = DataFolders(mounted, carried.files)
+                        if not volume.keys.get("read_only"):
+                            written.add(path)
+        carried.data_folders = DataFolders(mounted, carried.files, written)
     return carried.data_folders
 
 
@@ -169,10 +172,10 @@ def _carry(
     return references or []
 
 
-def _require_sent(mount: Mount, carried: CarriedFiles, place: Section) -> None:
+def _require_sent(mount: Mount, carried: CarriedFiles, folders: DataFolders, place: Section) -> None:
     """Refuse to put an empty volume in the place of what looks like a file that the user forgot to send."""
     files, source = carried.files, Path(mount.source)
-    if not files.is_complete and not files.exists(source) and (mount.read_only or "." in source.name):
+    if not files.is_complete and not files.exists(source) and ("." in source.name or not folders.is_filled(source)):
         raise place.error(
             f"{source} is not among the files that were sent; send it, or send '{source}/' if it is a folder for data"
         )

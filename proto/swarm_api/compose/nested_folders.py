@@ -13,14 +13,19 @@ _PLACEHOLDERS = (".gitkeep", ".gitignore", ".keep", ".empty")  # by which git ha
 class DataFolders:
     """Those of a project's mounted folders that containers are to fill, each of which becomes a volume."""
 
-    def __init__(self, mounted: Mapping[Path, str], files: FileSource) -> None:
+    def __init__(self, mounted: Mapping[Path, str], files: FileSource, written: Collection[Path] = ()) -> None:
         """`mounted` has the name of the volume for each relative path of the project's services."""
         expected = {parent for path in mounted for parent in (path, *path.parents)}
         self.volumes = {path: name for path, name in mounted.items() if is_empty(path, files, expected)}
+        self._written = self.volumes.keys() & written
         self._inside: dict[Path, list[Path]] = {}
         for path in sorted(self.volumes):
             for parent in path.parents:
                 self._inside.setdefault(parent, []).append(path)
+
+    def is_filled(self, source: Path) -> bool:
+        """Say whether a service writes to this folder, or to a folder for data in it or around it."""
+        return not self._written.isdisjoint((source, *source.parents, *self._inside.get(source, ())))
 
     def inside(self, source: Path, target: str, targets: Collection[str]) -> Iterator[tuple[str, str]]:
         """Yield the volume and the target of each folder inside a mounted one, unless another mount hides it."""

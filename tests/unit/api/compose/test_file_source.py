@@ -103,6 +103,15 @@ def test_the_home_folder_is_the_senders(machine):
         from_memory(texts)
 
 
+@pytest.mark.parametrize("written", ["./data", "./data/db", "./data/db/log"])
+def test_a_folder_that_is_only_read_must_be_sent_unless_another_service_fills_it(written):
+    reader = web("volumes: ['./data/db:/db:ro']")
+    with pytest.raises(ComposeError, match=r"\./data/db is not among the files"):
+        from_memory({"compose.yaml": reader})
+    request = from_memory({"compose.yaml": f"{reader}  db: {{image: db, volumes: ['{written}:/db']}}"})
+    assert request.services[0].task.container.mounts[0].source.startswith("app_db-")
+
+
 def test_a_folder_for_data_can_be_declared():
     request = from_memory({"compose.yaml": web("volumes: ['./db.d:/db']"), "db.d/": ""})
     assert request.services[0].task.container.mounts[0].source.startswith("app_db.d-")
