@@ -19,10 +19,11 @@ _MAX_WARNINGS, _MAX_WARNING_LENGTH = 50, 500  # the reply is remembered in the r
 def main() -> None:
     """Load the request within the limits."""
     cpu_s, memory_bytes, size_bytes = map(int, sys.argv[1:])
+    request = DeployStackRequest.FromString(sys.stdin.buffer.read())
     for kind, limit in ((resource.RLIMIT_CPU, cpu_s), (resource.RLIMIT_DATA, memory_bytes), (resource.RLIMIT_CORE, 0)):
         resource.setrlimit(kind, (limit, limit))
     try:
-        json.dump(_answer(DeployStackRequest.FromString(sys.stdin.buffer.read()), size_bytes), sys.stdout)
+        json.dump(_answer(request, size_bytes), sys.stdout)
     except (MemoryError, RecursionError):
         sys.exit(errno.ENOMEM)
 

@@ -150,14 +150,19 @@ class ManagerConnection:
         return len(self.endpoints) > 1
 
     def call(
-        self, method: "Method[_Request, _Response]", request: _Request, budget_s: float | None = None
+        self,
+        method: "Method[_Request, _Response]",
+        request: _Request,
+        budget_s: float | None = None,
+        *,
+        attempt_s: float = _ATTEMPT_TIMEOUT_S,
     ) -> _Response:
-        """The response of the first manager that answers.
+        """The response of the first manager that answers.  One of several is given `attempt_s` seconds.
 
         Raises NoManagerError after `budget_s` seconds (OutcomeUnknownError for a write that may have been applied),
         CertificateRefusedError when all managers reject our certificate, and RequestError when a manager refuses.
         """
-        return self._call(lambda index: method(self.stub(index)), request, budget_s)
+        return self._call(lambda index: method(self.stub(index)), request, budget_s, attempt_s)
 
     def call_on(
         self,
@@ -198,6 +203,7 @@ class ManagerConnection:
         method: "Callable[[int], grpc.UnaryUnaryMultiCallable[_Request, _Response]]",
         request: _Request,
         budget_s: float | None,
+        attempt_s: float = _ATTEMPT_TIMEOUT_S,
     ) -> _Response:
         self.refuse_new_feature(request)
         if self._stale and "stale" in request.DESCRIPTOR.fields_by_name:
@@ -209,7 +215,7 @@ class ManagerConnection:
         while True:
             for index in self._order(attempts):
                 try:
-                    response, call = method(index).with_call(request, timeout=attempts.timeout_s())
+                    response, call = method(index).with_call(request, timeout=attempts.timeout_s(attempt_s))
                 except NoManagerError as error:  # of a RootChannel
                     raise attempts.ended_by(error) from None
                 except grpc.RpcError as error:
@@ -323,10 +329,10 @@ class _Attempts:
         self.excluded: set[int] = set()  # endpoints on which another attempt cannot succeed
         self._needs_user = False  # another manager does not take the request from a node
 
-    def timeout_s(self) -> float:
+    def timeout_s(self, attempt_s: float) -> float:
         """How long the next attempt may take."""
         left = max(self.deadline - time.monotonic(), 0.001)
-        return left if len(self._endpoints) == 1 else min(left, _ATTEMPT_TIMEOUT_S)
+        return left if len(self._endpoints) == 1 else min(left, attempt_s)
 
     def note(self, index: int, error: grpc.RpcError) -> None:
         """Record an endpoint's error; raise the final error when the time is up."""

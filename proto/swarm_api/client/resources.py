@@ -457,6 +457,8 @@ class Stacks(_Resource):
         stamped = api.DeployStackRequest()
         stamped.CopyFrom(request)
         stamped.request_id = stamped.request_id or new_id()
+        if stamped.HasField("compose"):  # the manager may take 25 s to load the file
+            return self._connection.call(lambda stub: stub.DeployStack, stamped, budget_s=45, attempt_s=30)
         if stamped.skip_absent_dependencies and not self._connection.is_finalized():
             settle_dependencies(stamped, Services(self._connection).of_stack(stamped.name))
         response: api.DeployStackResponse = call_pinning(self._connection, "DeployStack", stamped)
@@ -472,14 +474,15 @@ class Stacks(_Resource):
         profiles: Iterable[str] = (),
         prune: bool = False,
         dry_run: bool = False,
+        allow_mount_changes: bool = False,
     ) -> api.DeployStackResponse:
         """Have the manager load and deploy a compose file.  `files` has the files that it names, by their paths."""
         compose = api.ComposeInput(variables=variables, profiles=profiles)
         for path, content in (files or {}).items():
             compose.files.add(path=path, data=content.encode() if isinstance(content, str) else content)
-        return self.deploy(
-            api.DeployStackRequest(name=name, source=text, compose=compose, prune=prune, dry_run=dry_run)
-        )
+        request = api.DeployStackRequest(name=name, source=text, compose=compose, prune=prune, dry_run=dry_run)
+        request.allow_mount_changes = allow_mount_changes
+        return self.deploy(request)
 
     def history(self, name: str) -> api.GetStackHistoryResponse:
         """The revisions that are kept of a stack, newest first."""

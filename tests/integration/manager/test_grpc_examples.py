@@ -18,6 +18,7 @@ from tests.integration.manager.test_plain_grpc import deployer_folder
 pytestmark = pytest.mark.integration
 EXAMPLE = Path(__file__).parents[3] / "examples" / "grpc"
 TOOLS = Path(sys.prefix) / "grpc-clients"  # filled by scripts/setup
+IMAGE = "web@sha256:" + "2" * 64  # with a digest, so that no registry is asked
 PATH = f"{TOOLS}/grpcurl/bin:{os.environ['PATH']}"
 
 
@@ -36,13 +37,13 @@ def check_example(manager, program, folder):
     worker = FakeWorker(manager, manager.tokens()["worker"])
     worker.open(manager)
     with ThreadPoolExecutor() as pool:
-        deploying = pool.submit(deploy, EXAMPLE / "compose.yaml", "IMAGE=web:2")
+        deploying = pool.submit(deploy, EXAMPLE / "compose.yaml", f"IMAGE={IMAGE}")
         wait_for("the example's end", run_tasks, 100)
     done = deploying.result()
     assert done.returncode == 0, done
     assert "shop_web ACTION_CREATED" in done.stdout
     assert "shop_web VERDICT_CONVERGED" in done.stdout
-    assert manager.local.GetService(GetRequest(id="shop_web")).service.spec.task.container.image == "web:2"
+    assert manager.local.GetService(GetRequest(id="shop_web")).service.spec.task.container.image == IMAGE
 
     (folder / "wrong.yaml").write_text("services:\n  web: {image: web, ports: [none]}")
     refused = deploy(folder / "wrong.yaml")

@@ -84,6 +84,22 @@ def test_a_text_without_services_removes_nothing(stacks, cluster):
     assert services(cluster) == {"shop_web"}
 
 
+def test_prune_keeps_the_services_of_other_profiles(stacks, cluster):
+    stacks.deploy_compose("shop", SHOP, profiles=["debug"], **GIVEN)
+    stacks.deploy_compose("shop", SHOP, prune=True, **GIVEN)
+    assert services(cluster) == {"shop_web", "shop_debug"}
+
+
+def test_a_file_that_would_hide_data_needs_consent(stacks, cluster):
+    text, files = "services: {web: {image: web, volumes: [./data:/data]}}", {"data/stray": "x"}
+    stacks.deploy_compose("shop", text)
+    with pytest.raises(PreconditionError) as refused:
+        stacks.deploy_compose("shop", text, files=files)
+    assert refused.value.remedy.field == "allow_mount_changes"
+    stacks.deploy_compose("shop", text, files=files, allow_mount_changes=True)
+    assert not cluster.service("shop_web").spec.task.container.mounts
+
+
 def test_a_plan_changes_nothing(stacks, cluster):
     assert "shop_web" in [change.name for change in stacks.deploy_compose("shop", WEB, dry_run=True).changes]
     assert not cluster.snapshot.stacks
