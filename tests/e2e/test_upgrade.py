@@ -67,7 +67,8 @@ def test_a_new_client_asks_old_managers_for_nothing_that_they_would_ignore(clust
 def test_a_new_client_does_its_everyday_work_with_old_managers(cluster: Upgrading) -> None:
     compose(cluster, cluster.new_cli, "early", *EVERYDAY)
     assert not cluster.containers("early")
-    assert "early" not in cluster.old_cli("volume", "ls").stdout
+    volumes = cluster.old_cli("volume", "ls").stdout
+    assert ("early_named" in volumes, "early_data" in volumes) == (False, True), "compose keeps folders too"
 
 
 def test_managers_go_up_and_back_unnoticed(cluster: Upgrading, swarm: Swarm, old: Build, new: Build) -> None:
