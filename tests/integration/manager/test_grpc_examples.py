@@ -18,7 +18,7 @@ from tests.integration.manager.test_plain_grpc import deployer_folder
 pytestmark = pytest.mark.integration
 EXAMPLE = Path(__file__).parents[3] / "examples" / "grpc"
 TOOLS = Path(sys.prefix) / "grpc-clients"  # filled by scripts/setup
-IMAGE = "web@sha256:" + "2" * 64  # with a digest, so that no registry is asked
+IMAGE = "web:2"
 PATH = f"{TOOLS}/grpcurl/bin:{os.environ['PATH']}"
 
 
@@ -34,10 +34,12 @@ def check_example(manager, program, folder):
                 worker.report(task, TASK_STATE_RUNNING)
         return deploying.done()
 
-    worker = FakeWorker(manager, manager.tokens()["worker"])
-    worker.open(manager)
     with ThreadPoolExecutor() as pool:
         deploying = pool.submit(deploy, EXAMPLE / "compose.yaml", f"IMAGE={IMAGE}")
+        # The worker joins after the deploy, which would wait for its answer about the image.
+        wait_for("the deploy", lambda: deploying.done() or manager.local.ListTasks(ListTasksRequest()).tasks, 60)
+        worker = FakeWorker(manager, manager.tokens()["worker"])
+        worker.open(manager)
         wait_for("the example's end", run_tasks, 100)
     done = deploying.result()
     assert done.returncode == 0, done
