@@ -36,6 +36,8 @@ def from_text(request: DeployStackRequest) -> tuple[DeployStackRequest, list[str
     loaded.ClearField("compose")
     loaded.MergeFrom(conversion.request)
     loaded.allow_mount_changes = request.allow_mount_changes  # unset would mean a client that cannot consent
+    for build in conversion.builds:  # so that the service keeps an image that was built for it earlier
+        loaded.builds.add(service=build.service, may_pull=True)
     if found := problems(loaded):
         raise ComposeError(*found)
     return loaded, list(map(files.as_written, warnings))

@@ -128,8 +128,9 @@ def test_text_waits_for_the_upgrade_to_be_finalized(stacks, cluster):
 def test_a_build_is_refused_unless_its_image_has_a_name():
     with pytest.raises(ComposeError, match=r"compose.yaml:3: services.app.build: nothing is built"):
         from_text(DeployStackRequest(name="shop", source=WEB + "  app: {build: .}"))
-    _, warnings = from_text(DeployStackRequest(name="shop", source=WEB + "  app: {build: ., image: app}"))
+    loaded, warnings = from_text(DeployStackRequest(name="shop", source=WEB + "  app: {build: ., image: app}"))
     assert "the image app must exist" in warnings[0]
+    assert [build.service for build in loaded.builds] == ["shop_app"]
 
 
 def test_overrides_and_env_files_are_applied():
