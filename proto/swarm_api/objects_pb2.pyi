@@ -1780,7 +1780,7 @@ class Volume(_message.Message):
         force: _builtins.bool
         """nodes that are down are not waited for"""
         begun: _builtins.bool
-        """nodes may have been asked"""
+        """the wait for the next node and its tasks is over"""
         message: _builtins.str
         """what holds it up"""
         @_builtins.property

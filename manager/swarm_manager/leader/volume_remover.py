@@ -27,6 +27,10 @@ _FIRST_RETRY_S, _MAX_RETRY_S = 0.05, 2.0
 _CALL_TIMEOUT_S = 600.0  # to delete millions of files
 
 
+class _NotYetError(UnavailableError):
+    """The next node cannot be asked yet."""
+
+
 class VolumeRemover:
     """One removal, during one term."""
 
@@ -41,7 +45,7 @@ class VolumeRemover:
             try:
                 await self._step(volume)
             except ManagerError as error:
-                await self._change(partial(_hold_up, why=str(error)))
+                await self._change(partial(_hold_up, error=error))
                 await asyncio.sleep(delay_s)
                 delay_s = min(2 * delay_s, _MAX_RETRY_S)
 
@@ -52,9 +56,9 @@ class VolumeRemover:
         if node_id not in view.nodes or (removal.force and view.node_is_gone(node_id)):
             await self._change(partial(clear_node, node_id=node_id))
         elif view.node_is_gone(node_id):
-            raise UnavailableError(f"Node {node}, which has data of it, is down.")
+            raise _NotYetError(f"Node {node}, which has data of it, is down.")
         elif any(map(is_live, holders(view, volume, node_id))):
-            raise UnavailableError(f"Its tasks on {node} have yet to stop.")
+            raise _NotYetError(f"Its tasks on {node} have yet to stop.")
         elif not removal.begun:
             # A plan that did not know of the removal may be on its way. After this commit its tasks are seen above.
             await self._change(_begin)
@@ -101,5 +105,7 @@ def _begin(volume: Volume) -> None:
     volume.removal.begun, volume.removal.message = True, ""
 
 
-def _hold_up(volume: Volume, why: str) -> None:
-    volume.removal.message = why[:MAX_PROBLEM_LENGTH]
+def _hold_up(volume: Volume, error: ManagerError) -> None:
+    volume.removal.message = str(error)[:MAX_PROBLEM_LENGTH]
+    if isinstance(error, _NotYetError):  # so that the message goes when the wait is over
+        volume.removal.begun = False

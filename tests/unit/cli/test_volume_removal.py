@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from swarm_api.kinds import VOLUME
-from swarm_api.naming import STACK_LABEL
+from swarm_api.naming import STACK_LABEL, TASK_ID_LABEL
 from swarm_api.objects_pb2 import Restoration
 from swarm_api.store_pb2 import ChangeSet
 from swarm_manager.core.access.changes import Need, needs
@@ -126,3 +126,11 @@ def test_restore_and_rm_work_before_an_upgrade_is_finalized(
     assert (nodes["n3"].data("copy") / "new").exists()
     assert swarm("volume", "rm", "copy").code == 0
     assert not nodes["n3"].volumes
+
+
+def test_an_engine_that_is_removing_containers_does_not_count_as_a_hold_up(swarm: Run, nodes: NodesWithVolumes) -> None:
+    node = nodes["n2"]
+    node.containers.append({"Id": "large", "State": "removing", "Labels": {TASK_ID_LABEL: "ended"}})
+    node.after_listing += [lambda: None, node.containers.clear]
+    assert swarm("down", "-v").code == 0
+    assert (files(nodes), nodes.calls["EraseVolume"]) == ({}, 1)

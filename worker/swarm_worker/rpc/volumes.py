@@ -45,6 +45,7 @@ T = TypeVar("T")
 _PROGRESS_INTERVAL_S = 1.0
 _EXIT_TIMEOUT_S = 20.0
 _POLL_INTERVAL_S = 0.05
+_REMOVAL_POLL_INTERVAL_S = 0.25
 
 
 class _Volume(NamedTuple):
@@ -80,15 +81,25 @@ class VolumeRpcs(ContainerRpcs):
             with suppress(NotFoundError):
                 if request.keep_folder and (await volumes.inspect(self._engine, name)).is_folder:
                     return EraseVolumeResponse()
-                holders = await volumes.holders(self._engine, name)
+                holders = await self._lasting_holders(name)
                 if others := [holder.id for holder in holders if TASK_ID_LABEL not in holder.labels]:
                     return EraseVolumeResponse(held_by=others[0])
                 if not self._live_containers().isdisjoint(holder.id for holder in holders):
                     raise RefusedError(f"A task still has the volume {name}.")
                 for holder in holders:
-                    await containers.remove(self._engine, holder.id)  # the engine refuses if it runs
+                    with suppress(RefusedError):  # it runs, or its removal has just begun; the volume's deletion tells
+                        await containers.remove(self._engine, holder.id)
+                await self._lasting_holders(name)
                 await volumes.remove(self._engine, name)
         return EraseVolumeResponse()
+
+    async def _lasting_holders(self, name: str) -> list[volumes.Holder]:
+        """List the volume's containers once the engine removes none of them; with many files that takes minutes."""
+        while True:
+            holders = await volumes.holders(self._engine, name)
+            if not any(holder.is_being_removed for holder in holders):
+                return holders
+            await asyncio.sleep(_REMOVAL_POLL_INTERVAL_S)
 
     # Backups
 

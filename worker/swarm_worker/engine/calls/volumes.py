@@ -27,6 +27,7 @@ class Holder(NamedTuple):
     id: str
     labels: Mapping[str, str]
     is_at_rest: bool
+    is_being_removed: bool
 
 
 async def inspect(engine: EngineHttp, name: str) -> Details:
@@ -57,7 +58,10 @@ async def remove(engine: EngineHttp, name: str) -> None:
 async def holders(engine: EngineHttp, name: str) -> list[Holder]:
     """List the containers that have the volume, whether they run or not."""
     found = await engine.get("/containers/json", all="1", filters=json.dumps({"volume": [name]}))
-    return [Holder(entry["Id"], entry.get("Labels") or {}, entry["State"] in _AT_REST) for entry in found]
+    return [
+        Holder(entry["Id"], entry.get("Labels") or {}, entry["State"] in _AT_REST, entry["State"] == "removing")
+        for entry in found
+    ]
 
 
 def _url(name: str) -> str:
