@@ -161,7 +161,7 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         "CreateUser": [ParseDict({"spec": {"annotations": {"name": "ann"}, "roles": BINDINGS}}, CreateUserRequest())],
         "GetAccess": [GetAccessRequest(verb="update", kind="service", name="web")],
         "ChangeServices": [ChangeServicesRequest(action="ACTION_SCALE", targets=[{"service": "web", "replicas": 2}])],
-        "WaitServices": [WaitServicesRequest(services=["web"], max_wait={})],
+        "WaitServices": [WaitServicesRequest(services=["gone"], max_wait={})],
         "Rebalance": [RebalanceRequest(all=True), RebalanceRequest(services=["web"], dry_run=True)],
         "ListServices": [ParseDict({"filter": filters}, ListRequest())],
         "ListTasks": [ParseDict({"filter": filters, "desiredStates": ["TASK_STATE_RUNNING"]}, ListTasksRequest())],
