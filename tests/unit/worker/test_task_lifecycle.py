@@ -427,8 +427,9 @@ def test_a_one_off_task_starts_when_its_user_is_connected() -> None:
     assert story.happens(events.UserConnected("t1")) == [Start("t1", "c1")]
 
 
-def test_the_end_of_a_process_is_reported_before_the_engine_says_how_it_ended() -> None:
-    story = Story().brought_up(make_task(networks=["net1"]))
+@pytest.mark.parametrize("networks", [["net1"], []])
+def test_the_end_of_a_process_is_reported_before_the_engine_says_how_it_ended(networks: list[str]) -> None:
+    story = Story().brought_up(make_task(networks=networks))
     for container_id, exited in (("another", False), ("c1", True)):
         assert story.happens(events.ProcessEnded("t1", container_id)) == []
         assert (story.reports[-1].state, story.reports[-1].container.exited) == (TaskState.TASK_STATE_RUNNING, exited)

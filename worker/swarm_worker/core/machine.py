@@ -210,8 +210,8 @@ class Machine:
         if record is None or record.container is None or record.container.id != event.container_id:
             return []
         record.process_ended = True
-        if record.state == TaskState.TASK_STATE_RUNNING and record.wanted and record.task.networks:
-            record.report()  # takes it out of names and load balancing
+        if record.state == TaskState.TASK_STATE_RUNNING and record.wanted:
+            record.report()  # takes it out of names, load balancing and the count of running tasks
         return self._plan([event.task_id])
 
     def _on_exited(self, event: events.ContainerExited) -> list[Effect]:

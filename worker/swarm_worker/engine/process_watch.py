@@ -25,6 +25,7 @@ class ProcessWatch:
         self._lock = threading.Lock()
         self._watched: dict[int, ProcessEnded] = {}  # by the descriptor of the process
         self._poll = select.epoll()
+        self._sees_containers = False  # not so for a worker in a PID namespace of its own
         self._closing = os.eventfd(0)
         self._poll.register(self._closing, select.EPOLLIN)
         threading.Thread(target=self._run, name="process-watch", daemon=True).start()
@@ -37,9 +38,13 @@ class ProcessWatch:
                 return
             try:
                 if procfs.is_in_container(container.pid, container.id):
+                    self._sees_containers = True
                     process = os.pidfd_open(container.pid)
                     self._watched[process] = event
                     self._poll.register(process, select.EPOLLIN)
+            except (FileNotFoundError, ProcessLookupError):
+                if self._sees_containers:  # it ended before the engine had said that it runs
+                    self._notify(event)
             except OSError as error:
                 log.debug("a container's process is not watched", task_id=container.task_id, error=str(error))
 

@@ -142,7 +142,7 @@ def _verdict(service: Service, found: ServiceProgress, tasks: int) -> _Verdict:
         return found.VERDICT_FAILED, found.waiting_for
     is_complete = found.up_to_date + found.paused + found.finished == found.wanted == tasks
     if not is_complete or found.misplaced:
-        return found.VERDICT_WAITING, found.waiting_for or "its tasks are being planned"
+        return found.VERDICT_WAITING, found.waiting_for or "its tasks are changing"
     if found.settling:
         return found.VERDICT_WAITING, found.waiting_for or "its tasks have not run for long enough"
     return (found.VERDICT_PAUSED, found.waiting_for) if found.paused else (found.VERDICT_CONVERGED, "")
