@@ -2358,12 +2358,12 @@ class SeenImages(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    IMAGE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
     NOTED_FIELD_NUMBER: _builtins.int
     IDS_FIELD_NUMBER: _builtins.int
     KNOWS_IDS_FIELD_NUMBER: _builtins.int
-    image: _builtins.str
-    """the name"""
+    name: _builtins.str
+    """of the image"""
     noted: _builtins.str
     """the digest of the latest build or pull"""
     knows_ids: _builtins.bool
@@ -2375,14 +2375,14 @@ class SeenImages(_message.Message):
     def __init__(
         self,
         *,
-        image: _builtins.str = ...,
+        name: _builtins.str = ...,
         noted: _builtins.str = ...,
         ids: _abc.Iterable[_builtins.str] | None = ...,
         knows_ids: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids", "image", b"image", "knows_ids", b"knows_ids", "noted", b"noted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids", "knows_ids", b"knows_ids", "name", b"name", "noted", b"noted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

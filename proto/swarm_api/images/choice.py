@@ -148,8 +148,8 @@ class _Chooser:
         self._before = wish.before or Service()
         self._is_first = self._before.spec.task.container.image != self._image
         self._had = "" if self._is_first else _pin(self._before.spec)
-        self._choice = Choice(self._had, SeenImages(image=self._image))
-        if not self._is_first and self._before.seen_images.image == self._image:
+        self._choice = Choice(self._had, SeenImages(name=self._image))
+        if not self._is_first and self._before.seen_images.name == self._image:
             self._choice.seen.CopyFrom(self._before.seen_images)
 
     def run(self) -> Choice:

@@ -53,7 +53,7 @@ def call_pinning(connection: ManagerConnection, rpc: str, request: choice.Reques
         if chosen.is_missing:
             response.missing_images.append(wish.spec.annotations.name)
         if chosen.digest and chosen.seen.noted not in ("", chosen.digest) and not wish.is_dry_run:
-            note(connection, wish.spec.annotations.name, chosen.seen.image, chosen.digest)
+            note(connection, wish.spec.annotations.name, chosen.seen.name, chosen.digest)
     return response
 
 
