@@ -19,10 +19,19 @@ from swarm_cli.session import current
 
 _KINDS = ("node", "service", "task", "network", "secret", "config", "stack", "cluster")
 
-allow_privileged_option = click.option("--allow-privileged/--no-allow-privileged", default=None, hidden=True)
+allow_privileged_option = click.option(
+    "--allow-privileged/--no-allow-privileged", default=None, hidden=True, help="Allow privileged containers."
+)
 #: Eager, because it decides what `--since` means.
 kind_option = click.option(
-    "--kind", "-k", "kinds", multiple=True, type=click.Choice(_KINDS), hidden=True, is_eager=True
+    "--kind",
+    "-k",
+    "kinds",
+    multiple=True,
+    type=click.Choice(_KINDS),
+    hidden=True,
+    is_eager=True,
+    help="Print every change of the objects of this kind.",
 )
 
 
