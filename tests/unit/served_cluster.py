@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 import grpc
 from google.protobuf.message import Message
-from swarm_api.control_pb2 import WatchRequest
+from swarm_api.control_pb2 import WaitServicesRequest, WatchRequest
 from swarm_api.events_pb2 import ReadEventsRequest
 from swarm_api.kinds import NODE, SERVICE, Kind, Stored
 from swarm_api.objects_pb2 import Cluster, Node, Service, Task
@@ -108,7 +108,7 @@ class ServedCluster:
         self.loses_next: list[StatusError] = []  #: raised by the next requests, one each, after they were handled
         self.breaks_next: list[StatusError] = []  #: raised by the next streams, one each, after their first message
         self.breaks_open: list[StatusError] = []  #: raised by streams that are open, in place of their next message
-        self.when_watched: list[Callable[[], object]] = []  #: called once each, when a watch or events begin
+        self.when_watched: list[Callable[[], object]] = []  #: called once each, when a watch, wait or events begin
         self.use_records: list[bytes] = []  #: for the audit log, of calls that change no state
         self.removers: dict[str, Future[None]] = {}  #: the leader's work on each removal of a volume
         self.term = 3
@@ -145,6 +145,8 @@ class ServedCluster:
 
         async def answer(request: Any) -> Message:
             begin(request)
+            while isinstance(request, WaitServicesRequest) and self.when_watched:
+                self.when_watched.pop(0)()
             response: Message = await handler(request)
             if self.loses_next:
                 raise self.loses_next.pop(0)

@@ -106,6 +106,10 @@ def test_public_files_deploy_to_the_same_when_written_out(tmp_path: Path) -> Non
             continue  # a label without a name, which only a list can have
         found = convert(reread(project, tmp_path / "else" / "where" / "compose.yaml"), "shop").request
         wanted.source = found.source = ""
+        # As in compose, the services of inactive profiles are not written out.
+        inactive = [f"shop_{short}" for short in project.defined if short not in project.services]
+        found.keep_services.extend(inactive)
+        found.skip_absent_dependencies = bool(inactive)
         assert found == wanted, path
         compared += 1
     assert compared > 30
