@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from google.protobuf.duration_pb2 import Duration
 
 from swarm_api.client.channel import ManagerConnection
-from swarm_api.client.errors import NoManagerError, NotConvergedError, PreconditionError
+from swarm_api.client.errors import DeniedError, NoManagerError, NotConvergedError, PreconditionError
 from swarm_api.client.readiness import is_unreachable_manager, what_is_missing
 from swarm_api.control_pb2 import FinalizeUpgradeRequest, GetClusterRequest, ListRequest
 from swarm_api.ids import new_id
@@ -92,8 +92,23 @@ class Upgrade:
         """Raise the cluster's version to the managers' release, for good; PreconditionError unless all nodes run it."""
         request = FinalizeUpgradeRequest(request_id=new_id())
         cluster = self._connection.call(lambda stub: stub.FinalizeUpgrade, request).cluster
+        version = cluster_version(cluster)
+        with contextlib.suppress(DeniedError):  # finalizing needs no permission to list nodes
+            self._refuse_half_upgraded(version)
         self.restore_settings()
-        return cluster_version(cluster)
+        return version
+
+    def _refuse_half_upgraded(self, version: Release) -> None:
+        """Raise if a node is ahead of the cluster: a leader that is not upgraded yet reports success for no change."""
+        nodes = self._connection.call(lambda stub: stub.ListNodes, ListRequest()).nodes
+        releases = {node_name(node): Release.of(node_version(node)) for node in nodes if not has_left(node)}
+        newest = max(releases.values(), default=version)
+        behind = sorted(name for name, release in releases.items() if release < newest)
+        if newest > version and behind:
+            raise PreconditionError(
+                f"The cluster stays at version {version}, because not all nodes run {newest}: upgrade "
+                f"{', '.join(behind)} first."
+            )
 
     def _not_back(self, node_id: str, version: str) -> str:
         try:

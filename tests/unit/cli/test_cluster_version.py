@@ -72,6 +72,19 @@ def test_finalize_waits_for_every_node(cluster: ServedCluster, swarm: Run) -> No
     assert "finalize" not in swarm("info").out
 
 
+def test_finalize_fails_while_the_leader_runs_the_older_release(cluster: ServedCluster, swarm: Run) -> None:
+    set_cluster_version(cluster, RELEASE)
+    node = copy_of(cluster.node("n2"))
+    node.description.raftswarm_version, node.description.version_is_running = f"{RELEASE.next}.0", True
+    cluster.put(node)
+    refused = swarm("cluster", "finalize", "--yes")
+    assert (refused.code, refused.out) == (1, "")
+    assert "upgrade n1 first" in refused.err
+    node.status.left = True
+    cluster.put(node)
+    assert swarm("cluster", "finalize", "--yes").code == 0
+
+
 def test_a_node_that_is_down_counts_and_one_that_left_does_not(cluster: ServedCluster, swarm: Run) -> None:
     cluster.lose_node("n2")
     assert "upgrade n2" in swarm("cluster", "finalize", "--yes").err
