@@ -35,7 +35,7 @@ def test_nested_folders_of_the_project_outlast_a_stray_file(swarm: Swarm, tmp_pa
     swarm.cli("up", "-f", file, "-p", "own")
     swarm.cli("exec", "own_web", "touch", "/uploads/photo")
     (tmp_path / "data/uploads").mkdir(parents=True)
-    (tmp_path / "data/uploads/.DS_Store").write_text("stray")
+    (tmp_path / "data/uploads/notes.txt").write_text("stray")
     assert "--allow-mount-changes" in swarm.cli("up", "-f", file, "-p", "own", check=False).stderr
     assert swarm.cli("exec", "own_backup", "ls", "/all/uploads").stdout == "photo\n"
 

@@ -6,6 +6,7 @@ from typing import Any
 import click
 from swarm_api.compose.canonical import canonical
 from swarm_api.compose.convert import convert
+from swarm_api.compose.convert_mounts import node_folder_warnings
 from swarm_api.compose.load import Project, sanitized
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import ListStacksResponse
@@ -176,7 +177,8 @@ def config(files: tuple[str, ...], profiles: tuple[str, ...], env_files: tuple[s
 
 def print_project(project: Project) -> None:
     """Print the project in full, after its warnings; ComposeError when it could not be deployed."""
-    for warning in convert(project, project.name).warnings:
+    converted = convert(project, project.name)
+    for warning in (*converted.warnings, *node_folder_warnings(converted.request.services)):
         warn(warning)
     form = "yaml" if current().format == "table" else current().format
     if form not in ("json", "yaml"):

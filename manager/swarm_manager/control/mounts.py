@@ -11,11 +11,14 @@ from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.control.permitted import visible
 from swarm_manager.control.references import members_of
 from swarm_manager.core.mounts.findings import Findings, Survey
 from swarm_manager.core.mounts.folder_places import folder_record, folders_out_of_reach, place_folders
 from swarm_manager.core.mounts.hidden_data import data_left_behind, hidden_data
+from swarm_manager.core.mounts.kept_folders import with_kept_folders
 from swarm_manager.core.mounts.nesting import with_nested_mounts
+from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.schedule.left_mounts import latest_mounts, without_services
 from swarm_manager.core.state.snapshot import View
@@ -36,6 +39,7 @@ class MountReview:
         self._before, self._survey = before, survey
         self._findings = Findings()
         self._latest = latest_mounts(before)
+        request = with_kept_folders(before, request, self._findings)
         self.request = with_nested_mounts(before, request, self._latest, self._findings)
 
     def conclude(self, after: View, changes: ChangeSetBuilder, response: DeployStackResponse) -> None:
@@ -47,6 +51,8 @@ class MountReview:
             old = self._latest.get(name_of(service), ContainerSpec())
             findings.objections += _objections(self._before, old, service, self._survey)
         findings.objections += data_left_behind(self._before, self._leaving(), containers)
+        members = members_of(visible(self._before, SERVICE), request.name)
+        findings.objections += second_writers(self._before, request, members)
         self._record(after, services, changes)
         objections = _distinct(findings.objections)
         if objections and _needs_consent(request):

@@ -8,7 +8,6 @@ the deployment, as configs.  A change of a file then updates the services that m
     anything larger, and sockets                  a path of the node, as an absolute path is; the user is warned
 """
 
-import hashlib
 import os
 import posixpath
 import re
@@ -22,6 +21,7 @@ from swarm_api.compose.nested_folders import DataFolders, is_empty
 from swarm_api.control_pb2 import NestedMount
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.host_paths import is_below
+from swarm_api.spec.project_folders import path_digest
 from swarm_api.specs_pb2 import ConfigSpec
 from swarm_api.types_pb2 import ConfigReference, FileTarget
 
@@ -78,7 +78,7 @@ class CarriedFiles:
     def _unique_name(self, path: Path, project: Path) -> str:
         """The path's last part, and something that differs for every path."""
         readable = re.sub(r"[^A-Za-z0-9.-]+", "-", path.name)[-_READABLE:].strip("-.") or "file"
-        digest = hashlib.sha256(os.path.relpath(path, project).encode()).hexdigest()[:8]
+        digest = path_digest(os.path.relpath(path, project))
         return f"{self.names.stack[: 62 - _READABLE - 9]}_{readable}-{digest}"
 
 

@@ -1,5 +1,6 @@
 """Volumes and tmpfs of a service as mounts."""
 
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -15,6 +16,7 @@ from swarm_api.compose.volumes import long_volumes, volumes_of
 from swarm_api.control_pb2 import NestedMount
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.constraints import parse_constraints
+from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.validation_container import TMPFS_OPTION
 from swarm_api.specs_pb2 import ServiceSpec
@@ -63,6 +65,16 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
         if mount.target:
             container.mounts.append(mount)
     container.mounts.extend(scratch)
+
+
+def node_folder_warnings(specs: Iterable[ServiceSpec]) -> Iterator[str]:
+    """Say what a deploy does about absolute folders, as far as that is known without a cluster."""
+    mounts = (mount for spec in specs for mount in spec.task.container.mounts if mount.bind_create_on_only_node)
+    if paths := sorted({path for path in map(data_folder, mounts) if path and "{{" not in path}):
+        yield (
+            f"Paths on the nodes: {', '.join(paths)}. A service runs where its paths are, and a missing one is made "
+            "on a single node; a dry run says where."
+        )
 
 
 def _is_pinned(spec: ServiceSpec) -> bool:
@@ -167,7 +179,8 @@ def _carry(
         )
     else:
         if not mount.read_only:
-            place.warnings.add(place.position, "is sent to the nodes; containers see it read-only.")
+            loss = "" if carried.files.is_file(source) else " Files added there are lost with the container."
+            place.warnings.add(place.position, f"is sent to the nodes; containers see it read-only.{loss}")
         mount.Clear()
     return references or []
 

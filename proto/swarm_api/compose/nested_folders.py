@@ -6,8 +6,7 @@ from pathlib import Path
 
 from swarm_api.compose.file_source import FileSource
 from swarm_api.spec.host_paths import with_parents
-
-_PLACEHOLDERS = (".gitkeep", ".gitignore", ".keep", ".empty")  # by which git has an empty folder
+from swarm_api.spec.project_folders import is_ignored
 
 
 class DataFolders:
@@ -40,7 +39,7 @@ def is_empty(source: Path, files: FileSource, expected: Collection[Path] = ()) -
     is_folder = False
     for inner, folders, names in files.walk(source):
         is_folder = True
-        folders[:] = [name for name in folders if name not in _PLACEHOLDERS]
-        if any(name not in _PLACEHOLDERS for name in names) or any(Path(inner, f) not in expected for f in folders):
+        folders[:] = [name for name in folders if not is_ignored(name)]
+        if not all(map(is_ignored, names)) or any(Path(inner, f) not in expected for f in folders):
             return False
     return is_folder or not files.exists(source)

@@ -7,12 +7,12 @@ decides with these functions, and so does a client whose cluster is not upgraded
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
-from hashlib import sha256
 
 from swarm_api.control_pb2 import DeployStackRequest, RemoveStackRequest
 from swarm_api.kinds import name_of
 from swarm_api.naming import STACK_LABEL, name_in_file
 from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.spec.project_folders import is_folder_volume, path_digest
 from swarm_api.spec.templates import as_pattern
 from swarm_api.spec.written_data import common_data, describe_data, written_data
 from swarm_api.specs_pb2 import ServiceSpec
@@ -20,7 +20,6 @@ from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import Mount
 
 # Volumes that a compose file does not name end in a digest of their path; anonymous ones then have their slot.
-_FOR_A_FOLDER = re.compile(r".+-[0-9a-f]{8}")
 _ANONYMOUS = re.compile(r".+-[0-9a-f]{8}-(\d+|\{\{\.Task\.Slot\}\})")
 _SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
 
@@ -122,7 +121,7 @@ class StackRemoval:
 
 def stands_for_folder(volume: Volume) -> bool:
     """Tell whether the volume has the data of a folder such as `./data`, which no command of Docker's deletes."""
-    return STACK_LABEL in volume.spec.annotations.labels and bool(_FOR_A_FOLDER.fullmatch(name_of(volume)))
+    return STACK_LABEL in volume.spec.annotations.labels and is_folder_volume(name_of(volume))
 
 
 def mounted_by(specs: Iterable[ServiceSpec]) -> Callable[[str], bool]:
@@ -166,7 +165,7 @@ def _anonymous_volumes(stack: str, spec: ServiceSpec) -> Iterator[str]:
     short = name_in_file(stack, spec.annotations.name)
     for mount in spec.task.container.mounts:
         # One that `volumes_from` lends has no slot, so only its digest tells it from a folder's.
-        digest = sha256(f"{short}:{mount.target}".encode()).hexdigest()[:8]
+        digest = path_digest(f"{short}:{mount.target}")
         is_per_slot = "{{" in mount.source and _ANONYMOUS.fullmatch(mount.source)
         if is_per_slot or mount.source.endswith(f"-{digest}"):
             yield mount.source

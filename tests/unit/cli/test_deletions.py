@@ -84,7 +84,8 @@ def test_up_warns_of_a_renamed_service_that_still_writes_the_volume(swarm: Run) 
     assert swarm("volume", "create", "outside").code == swarm("volume", "create", "shop_adopted").code == 0
     assert swarm("up", "-d").code == 0
     Path("compose.yaml").write_text(Path("compose.yaml").read_text().replace("  cache:", "  redis:"))
-    assert "shop_cache is no longer in the file, but still writes the volume shop_cached" in swarm("up", "-d").err
+    said = swarm("up", "-d", "--allow-mount-changes").err
+    assert "shop_cache is no longer in the file, but still writes the volume shop_cached" in said
     assert "shop_cache" not in swarm("up", "-d", "--remove-orphans").err
 
 

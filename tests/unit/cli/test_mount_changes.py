@@ -73,11 +73,11 @@ def test_other_changes_need_none(shop: ComposeFolder, old: list[Any], new: list[
 def test_a_stray_file_does_not_unmount_the_data_nor_a_missing_one_the_files(shop: ComposeFolder) -> None:
     shop.up(db=["./data:/d"])
     had = shop.mounts("db")
-    shop.write("data/.DS_Store")
+    shop.write("data/dump.sql")
     assert "only while it is missing or empty" in shop.up(db=["./data:/d"]).err
     assert shop.mounts("db") == had
     assert shop.up(ALLOW, db=["./data:/d"]).code == 0
-    (shop.folder / "data/.DS_Store").unlink()
+    (shop.folder / "data/dump.sql").unlink()
     assert shop.up(db=["./data:/d"]).code == 1
 
 
@@ -172,3 +172,74 @@ def test_volumes_of_the_previous_release_stay_apart_until_asked(shop: ComposeFol
     shop.up(ALLOW, web=volumes)
     assert "does not see" not in shop.up(web=volumes).err
     assert "/all/uploads" in shop.mounts("web")
+
+
+@pytest.mark.parametrize("file", [".DS_Store", "._.DS_Store", "Thumbs.db", "uploads/desktop.ini"])
+def test_what_a_file_manager_leaves_changes_nothing(shop: ComposeFolder, file: str) -> None:
+    shop.up(**NESTED)
+    shop.write(f"data/{file}")
+    assert shop.up("--dry-run", **NESTED).code == 0
+
+
+def test_the_refusal_names_the_cause_when_a_folder_is_not_sent(shop: ComposeFolder) -> None:
+    shop.up(db=["./data:/d"])
+    (shop.folder / "data/dumps").mkdir(parents=True)
+    assert "only while it is missing or empty" in shop.up(db=["./data:/d"]).err
+
+
+@pytest.mark.parametrize("file", ["unrelated", "data/uploads/.gitkeep"])
+def test_a_deployed_folder_without_files_becomes_a_volume_only_when_asked(shop: ComposeFolder, file: str) -> None:
+    (shop.folder / "data/uploads").mkdir(parents=True)
+    shop.write(file)
+    shop.write("settings")
+    services: dict[str, Any] = {"backup": ["./data:/all", "./settings:/settings", "/tmp:/tmp"]}
+    shop.up(**services)  # while nothing mounts the subfolder, the spec is that of 0.2
+    had = shop.mounts("backup")
+    services["web"] = NESTED["web"]
+    plan = shop.up("--dry-run", "--remove-orphans", "backup", **services)
+    assert (plan.code, "shop_backup keeps" in plan.err) == (0, True)
+    assert (shop.up(**services).code, shop.mounts("backup")) == (0, had)
+    assert shop.up(ALLOW, **services).code == 0
+    assert shop.mounts("backup")["/all/uploads"] == shop.mounts("web")["/uploads"]
+
+
+def test_another_folder_does_not_pass_for_the_deployed_one(shop: ComposeFolder) -> None:
+    (shop.folder / "data/uploads").mkdir(parents=True)
+    shop.up(db=["./data:/d"])
+    assert shop.up(db=["./fresh:/d"]).code == 1
+
+
+@pytest.mark.parametrize("flag", ["--remove-orphans", ALLOW])
+@pytest.mark.parametrize("volume", ["data:/d", "./data:/d", "/srv/d:/d"])
+def test_a_renamed_service_does_not_start_next_to_its_old_self(shop: ComposeFolder, volume: str, flag: str) -> None:
+    shop.up(db=[volume])
+    refused = shop.up(redis=[volume])
+    assert (refused.code, flag in refused.err) == (1, True)
+    assert shop.up(flag, redis=[volume]).code == 0
+    assert shop.up(redis=[volume]).code == 0
+
+
+@pytest.mark.parametrize("volume", ["data:/d:ro", "data:/source"])
+def test_another_file_may_add_a_service_that_shares_a_volume(shop: ComposeFolder, volume: str) -> None:
+    shop.up(db=["data:/d"])
+    assert shop.up(backup=[volume]).code == 0
+
+
+def test_a_stopped_orphan_is_no_second_writer(shop: ComposeFolder, swarm: Run) -> None:
+    shop.up(db=["data:/d"])
+    assert swarm("stop", "-p", "shop").code == 0
+    assert shop.up(redis=["data:/d"]).code == 0
+
+
+def test_nesting_does_not_ask_for_volumes_of_two_nodes(shop: ComposeFolder) -> None:
+    shop.up(web=NESTED["web"], backup=["other:/other"])
+    assert len(shop.nodes("web", "backup")) == 2
+    said = shop.up("--detach", web=NESTED["web"], backup=["other:/other", "./data:/all"]).err
+    assert "move it to the node of shop_other" in said
+    assert "/all/uploads" not in shop.mounts("backup")
+
+
+def test_a_sent_folder_warns_that_it_keeps_no_data(shop: ComposeFolder) -> None:
+    shop.write("data/README")
+    assert "lost with the container" in shop.up(db=["./data:/d"]).err
+    assert "lost with the container" not in shop.up("--dry-run", db=["./data/README:/d/README"]).err

@@ -148,3 +148,10 @@ def test_no_change_of_constraints_leaves_it_behind_in_silence(shop: ComposeFolde
     for command in ("stack rollback shop", "service rollback shop_db"):
         assert "may no longer run on n2" in swarm(*command.split()).err
     assert shop.nodes("db") == {"n2"}
+
+
+def test_config_says_that_the_folder_is_on_a_node(shop: ComposeFolder, swarm: Run) -> None:
+    shop.up("--dry-run", db=[*DATA, "/etc/localtime:/etc/localtime:ro"])
+    said = swarm("config", "-f", str(shop.folder / "compose.yaml")).err
+    assert "/srv/app" in said
+    assert "/etc/localtime" not in said

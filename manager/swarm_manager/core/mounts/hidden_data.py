@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from swarm_api.kinds import SERVICE
 from swarm_api.spec.host_paths import canonical, data_folder, with_parents
+from swarm_api.spec.project_folders import is_volume_for
 from swarm_api.spec.written_data import is_local, is_of_one_task
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
@@ -68,8 +69,12 @@ def hidden_data(view: View, service: str, old: ContainerSpec, new: ContainerSpec
             is_hidden = had.text != gets.text and _holds_data(view, service, had.mount)
         if is_hidden:
             cause = " (a folder of the project is a volume only while it is missing or empty)"
-            hint = cause if _SENT_FILES in (had.text, gets.text) else ""
+            hint = cause if _SENT_FILES in (had.text, gets.text) or _is_same_folder(had.mount, gets.mount) else ""
             yield f"At {path}, service {service} gets {gets.text} in place of {had.text}{hint}."
+
+
+def _is_same_folder(volume: Mount | None, bind: Mount | None) -> bool:
+    return volume is not None and bind is not None and is_volume_for(volume.source, bind.source)
 
 
 def data_left_behind(

@@ -40,7 +40,8 @@ def with_nested_mounts(
             is_used = nested.mount.source in mounted or nodes_of_volume(view, nested.mount.source)
             if nested.service in had and not is_used:  # nothing restarts for a service that may never run
                 continue
-            remedy = _obstacle(view, nested, is_new=nested.service not in had, may_hide=request.allow_mount_changes)
+            container, is_new = containers[nested.service], nested.service not in had
+            remedy = _obstacle(view, nested, container, is_new=is_new, may_hide=request.allow_mount_changes)
         if remedy is None:
             containers[nested.service].mounts.append(nested.mount)
         else:
@@ -51,13 +52,15 @@ def with_nested_mounts(
     return completed
 
 
-def _obstacle(view: View, nested: NestedMount, *, is_new: bool, may_hide: bool) -> str | None:
+def _obstacle(view: View, nested: NestedMount, container: ContainerSpec, *, is_new: bool, may_hide: bool) -> str | None:
     """Say what the user has to do before the volume can be nested."""
     if cluster_version(view.cluster) < Release(0, 3):  # earlier nodes make no mount point in a read-only volume
         return "finalize the cluster's upgrade, and deploy again"
     inner, outer = nodes_of_volume(view, nested.mount.source), nodes_of_volume(view, nested.outer_volume)
-    if inner and outer and inner.isdisjoint(outer):
-        return f"move it to the node of {nested.outer_volume}, and deploy with --allow-mount-changes"
+    for mount in container.mounts:
+        nodes = nodes_of_volume(view, mount.source)
+        if inner and nodes and inner.isdisjoint(nodes):  # no node could run the service
+            return f"move it to the node of {mount.source}, and deploy with --allow-mount-changes"
     is_outer_in_use = bool(outer) if nested.outer_volume else not is_new
     if inner and is_outer_in_use and not may_hide:
         return "--allow-mount-changes mounts it over what the service has there now"
