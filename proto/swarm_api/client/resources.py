@@ -288,7 +288,7 @@ class Services(Collection[Service, ServiceSpec]):
         """
         request = api.ChangeServicesRequest(stack=stack, stop_grace_period=_duration(grace_s), request_id=new_id())
         request.action = from_label(api.ChangeServicesRequest.Action, action)
-        for name in services:
+        for name in [services] if isinstance(services, str) else services:
             request.targets.add(service=name, replicas=services[name] if isinstance(services, Mapping) else None)
         if not self._connection.is_finalized():
             from swarm_api.client.compat.service_actions import change_services

@@ -163,6 +163,7 @@ def load(
     `is_for_convert`: leave what is wrong with services to `convert`, which reports it along with all other problems.
     `files`: where every file is read, and the variables unless `environ` has them.
     """
+    paths = [paths] if paths and isinstance(paths, str) else paths
     paths, variables = _files_and_variables(paths, env_files, files.environ if environ is None else environ, files)
     folder = _folder_of(paths, files)
     reading = _Reading(OtherFiles(files))

@@ -4,6 +4,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from swarm_api.client.client import Client
+from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.load import Project
@@ -44,7 +45,10 @@ def deploy(
     request = conversion.request
     request.folder = bytes(project.folder.resolve()).decode(errors="replace")
     request.allow_mount_changes = allow_mount_changes
-    request.recreate.extend(name_in_stack(stack, short) for short in recreate)
+    for short in [recreate] if isinstance(recreate, str) else recreate:
+        if short not in project.services:
+            raise ComposeError(f"The project has no service '{short}' to recreate; use its name in the compose file.")
+        request.recreate.append(name_in_stack(stack, short))
     for wanted in conversion.builds:
         request.builds.add(service=wanted.service, may_pull=wanted.is_named and not (build or wanted.is_forced))
     builds = [] if build is False else _due_builds(client, conversion, progress, everything=bool(build))
