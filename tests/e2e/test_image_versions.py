@@ -1,12 +1,19 @@
-"""All tasks of a service run one image, and it is the one that the user last provided or went back to."""
+"""All tasks of a service run one image, and it is the one that the user last provided or went back to.
 
+With TESTBED_ENGINE=26 or 28, n2 has the containerd store.
+"""
+
+import os
 from pathlib import Path
 
 import pytest
 import yaml
+from swarm_api.images.image_names import pinned_name
 
 from testbed.cluster import Testbed
+from testbed.images.catalogue import load
 from testbed.images.random_layers import make_image
+from testbed.registry import Registry
 from testbed.swarm import Swarm
 from tests.e2e.test_builds import Project
 
@@ -14,6 +21,9 @@ from tests.e2e.test_builds import Project
 @pytest.fixture(scope="module")
 def swarm(testbed: Testbed) -> Swarm:
     cluster = Swarm(testbed.renew(2, ["busybox:local"]), managers=1)
+    if os.environ.get("TESTBED_ENGINE"):
+        cluster.hosts[1].engine.use_containerd_store()
+        load(cluster.hosts[1:], ["busybox:local"])
     cluster.form()
     return cluster
 
@@ -32,6 +42,22 @@ def test_a_tag_that_moves_changes_tasks_only_with_a_deploy(swarm: Swarm, tmp_pat
     project.write("n2", image="moving")
     project.cli("up")
     assert project.read("/name")["n2"] == "moving:2 of n1"
+
+
+def test_the_registry_stands_in_for_a_managers_lost_copy(swarm: Swarm, tmp_path: Path) -> None:
+    manager = swarm.hosts[0]
+    registry = Registry(manager, 5000, tmp_path)
+    registry.start(tls=True)
+    registry.be_trusted_by(swarm.hosts)
+    make_image(manager, name := f"{registry.address}/lost:1", 0)
+    manager.run(["docker", "push", name])
+    image_id = manager.engine.request("GET", f"/images/{name}/json")["Id"]
+    flags = ("--replicas", "0", "--init", "--constraint", "node.hostname==n2")
+    swarm.cli("service", "create", "--name", "lost", *flags, name, "sleep", "3600")
+    manager.run(["docker", "rmi", name])
+    swarm.cli("service", "scale", "lost=1")
+    assert swarm.cli("exec", "lost", "cat", "/name").stdout == f"{name} of n1"
+    assert pinned_name(name, image_id) in swarm.hosts[1].engine.images()
 
 
 def test_a_base_follows_its_user_to_another_builder(swarm: Swarm, tmp_path: Path) -> None:

@@ -67,7 +67,7 @@ class FakeEngine:
 
     def create(self, order: CreateOrder) -> Container:
         self._note(f"create {order.task.id}")
-        if not self.images.issuperset(needed_images(order.task.spec.container)):
+        if not all(map(self.has_image, needed_images(order.task.spec.container))):
             raise ImageMissingError("no such image")
         self.orders.append(order)
         made = Container(f"c-{order.task.id}", order.task.id, Phase.CREATED)
@@ -76,6 +76,9 @@ class FakeEngine:
 
     def has_image(self, image: str) -> bool:
         return image in self.images
+
+    def resolve(self, image: str, sources: Sequence[RegistrySource]) -> str:
+        raise RefusedError(f"none of {len(sources)} registries has {image}")
 
     def pull(self, image: str, sources: Sequence[RegistrySource], progress: Callable[[str], object]) -> None:
         self._note(f"pull {image}")

@@ -21,7 +21,7 @@ from swarm_worker.net.errors import Problem
 from swarm_worker.tasks import agent
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
-from swarm_worker.tasks.executor import ProvideImage, only_pull
+from swarm_worker.tasks.executor import PinCopy, ProvideImage, no_copy, only_pull
 from swarm_worker.tasks.runtime import UnavailableError
 
 from tests.unit.worker.fakes import FakeEngine, FakeNetwork, FilesOnDisk
@@ -39,6 +39,7 @@ class Node:
         network: FakeNetwork,
         provide: ProvideImage = only_pull,
         provide_by_pull: ProvideImage = only_pull,
+        pin_copy: PinCopy = no_copy,
     ) -> None:
         self.engine, self.network = engine, network
         self.agent = Agent(
@@ -50,6 +51,7 @@ class Node:
             cluster_id="cl",
             provide_image=provide,
             provide_by_pull=provide_by_pull,
+            pin_copy=pin_copy,
         )
         self.sequence = 0
 
@@ -72,8 +74,9 @@ async def at_work(
     engine: FakeEngine | None = None,
     provide: ProvideImage = only_pull,
     provide_by_pull: ProvideImage = only_pull,
+    pin_copy: PinCopy = no_copy,
 ) -> AsyncIterator[Node]:
-    worker = Node(folder, engine or FakeEngine(), FakeNetwork(), provide, provide_by_pull)
+    worker = Node(folder, engine or FakeEngine(), FakeNetwork(), provide, provide_by_pull, pin_copy)
     running = asyncio.create_task(worker.agent.run())
     await asyncio.wait_for(worker.agent.described.wait(), 10)
     try:

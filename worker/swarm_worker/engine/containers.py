@@ -86,6 +86,10 @@ class DockerRuntime:
         """See `Runtime.has_image`."""
         return DockerImages(self._api).inspect(image) is not None
 
+    def resolve(self, image: str, sources: Sequence[RegistrySource]) -> str:
+        """See `Runtime.resolve`."""
+        return registry.resolve(self._api, image, sources)
+
     def pull(self, image: str, sources: Sequence[RegistrySource], progress: Callable[[str], object]) -> None:
         """See `Runtime.pull`."""
         registry.pull(self._api, image, sources, progress)

@@ -6,8 +6,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from weakref import WeakValueDictionary
 
+import structlog
 from swarm_api.images.image_archive import sizes_of
-from swarm_api.images.image_names import digest_of
+from swarm_api.images.image_names import digest_in, digest_of
 from swarm_api.images_pb2 import (
     ImageManifest,
     ImageOnNode,
@@ -28,6 +29,8 @@ from swarm_worker.images.plain_layers import require_distinct_layers, require_pl
 from swarm_worker.images.store import Export, ImageStore, in_thread
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 from swarm_worker.transfers.service import Transfers
+
+log = structlog.get_logger(__name__)
 
 
 class ImageService:
@@ -57,6 +60,18 @@ class ImageService:
         with suppress(NotFoundError):  # creating the container tells
             if before is None or before.engine_id != (await in_thread(self.store.get, name)).engine_id:
                 await in_thread(self.store.manage, name)
+
+    async def pin_copy(self, name: str, pinned: str) -> bool:
+        """See `tasks.executor.PinCopy`."""
+        try:
+            if (await self.LookUpImage(ImageOnNode(name=name))).id != digest_in(pinned):
+                return False
+            await in_thread(self.store.name, digest_in(pinned), pinned)
+        except (CallError, OSError, NotFoundError, RefusedError) as error:
+            log.info("an image cannot be compared with a pin", image=name, reason=str(error))
+            return False
+        await self.describe()
+        return True
 
     async def fetch(
         self, image_id: str, sources: Sequence[TransferSource], progress: Progress, *, is_trusted: bool = True

@@ -75,6 +75,10 @@ class Images:
         """The same, but always by the pull."""
         await self.service.adopt_pulled(name, pull)
 
+    async def pin_copy(self, name: str, pinned: str) -> bool:
+        """See `tasks.executor.PinCopy`."""
+        return await self.service.pin_copy(name, pinned)
+
     def identify(self, images: Iterable[ReportedImage]) -> None:
         """Replace the engine's ids by the cluster's, which differ with the containerd store."""
         for image in images if self._config.images_dir.exists() else ():

@@ -80,6 +80,7 @@ class NodeServices:
             cluster_id=node.cluster_id,
             provide_image=self._images.provide,
             provide_by_pull=self._images.provide_by_pull,
+            pin_copy=self._images.pin_copy,
             identify_images=self._images.identify,
         )
         self._containers: ContainerService | None = None

@@ -27,7 +27,7 @@ from swarm_worker.core.reports import PendingReports
 from swarm_worker.manager_link.barrier import Barrier
 from swarm_worker.net.reconciler import Network, NetworkReconciler
 from swarm_worker.tasks.assignments_file import AssignmentsFile
-from swarm_worker.tasks.executor import FileContent, ProvideImage, TaskExecutor, only_pull
+from swarm_worker.tasks.executor import FileContent, PinCopy, ProvideImage, TaskExecutor, no_copy, only_pull
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import Runtime, RuntimeEvent
 
@@ -54,6 +54,7 @@ class Agent:
         clock: Callable[[], float] = time.time,
         provide_image: ProvideImage = only_pull,
         provide_by_pull: ProvideImage = only_pull,
+        pin_copy: PinCopy = no_copy,
         identify_images: Callable[[Iterable[ReportedImage]], None] = lambda _: None,
     ) -> None:
         self.assignments = AssignmentSet()
@@ -84,6 +85,7 @@ class Agent:
             cluster_id=cluster_id,
             provide_image=provide_image,
             provide_by_pull=provide_by_pull,
+            pin_copy=pin_copy,
         )
         self._timers: dict[str, asyncio.Task[None]] = {}
         self._background: set[asyncio.Task[None]] = set()

@@ -12,7 +12,7 @@ from typing import Protocol, TypeVar
 from weakref import WeakValueDictionary
 
 import structlog
-from swarm_api.images.image_names import local_name, needed_images, parse_image
+from swarm_api.images.image_names import digest_in, local_name, needed_images, parse_image, pinned_name
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.runtime.background_tasks import SharedTasks
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
@@ -62,6 +62,16 @@ async def only_pull(_image: str, pull: Callable[[], Awaitable[None]], _progress:
     await pull()
 
 
+#: Takes the name of an image and a pinned name. If that image is on the node and has the id in the pin, it gets the
+#: pinned name too. Returns whether it did.
+PinCopy = Callable[[str, str], Awaitable[bool]]
+
+
+async def no_copy(_image: str, _pinned: str) -> bool:
+    """`PinCopy` without an image store."""
+    return False
+
+
 class FileContent(Protocol):
     """A secret or config: SecretAssignment and ConfigAssignment both match."""
 
@@ -97,6 +107,7 @@ class TaskExecutor:
         cluster_id: str,
         provide_image: ProvideImage,
         provide_by_pull: ProvideImage,
+        pin_copy: PinCopy = no_copy,
     ) -> None:
         """`content` returns a secret or config by its key, `node` this node's description; `post` takes progress."""
         self._runtime = runtime
@@ -114,6 +125,7 @@ class TaskExecutor:
         self._pull_turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by image
         self._provide_image = provide_image
         self._provide_by_pull = provide_by_pull  # always pulls
+        self._pin_copy = pin_copy
         self._providing: dict[tuple[str, str], tuple[asyncio.Future[None], list[str]]] = {}  # with the tasks that wait
 
     async def run(self, effect: effects.EngineEffect) -> Event:
@@ -206,12 +218,46 @@ class TaskExecutor:
         def progress(text: str) -> None:
             self._report_fetch(waiting, text)
 
+        async def obtain() -> None:
+            is_pinned_tag = image == local_name(spec) != spec.image and not digest_in(spec.image)
+            if is_pinned_tag and await self._pin_copy(spec.image, image):
+                return
+            try:
+                await provide(image, pull, progress)
+            except RefusedError as refusal:
+                if not is_pinned_tag or spec.pull_policy == ContainerSpec.PULL_POLICY_NEVER:
+                    raise
+                await self._pull_by_tag(waiting, spec, refusal)
+
         if key not in self._providing:
-            self._providing[key] = (asyncio.ensure_future(provide(image, pull, progress)), [])
+            self._providing[key] = (asyncio.ensure_future(obtain()), [])
             self._providing[key][0].add_done_callback(lambda _: self._providing.pop(key))
         work, waiting = self._providing[key]
         waiting.append(task.id)
         await asyncio.shield(work)
+
+    async def _pull_by_tag(self, task_ids: Sequence[str], spec: ContainerSpec, refusal: RefusedError) -> None:
+        """Look for a pinned image behind its tag, because no registry serves an image by its id.
+
+        The tag itself stays as it is on this node: on a manager's machine it would decide the next deploy.
+        """
+        sources = self._sources_for(task_ids, spec.image)
+        try:
+            digest = await self._run_in(self._pulls, self._runtime.resolve, spec.image, sources)
+        except RefusedError:
+            raise refusal from None
+        if (latest := pinned_name(spec.image, digest)) == local_name(spec):  # that pull has just failed
+            raise refusal
+        if not await self._run_in(self._starts, self._runtime.has_image, latest):
+            pull = functools.partial(self._pull, task_ids, latest)
+            await self._provide_by_pull(latest, pull, functools.partial(self._report_fetch, task_ids))
+        if not await self._pin_copy(latest, local_name(spec)):
+            raise RefusedError(f"{refusal}; its registry has another image named {spec.image}")
+
+    def _sources_for(self, task_ids: Sequence[str], image: str) -> Sequence[RegistrySource]:
+        sources = next(filter(None, map(self._sources, task_ids)), ())  # a task that is gone has no login
+        is_elsewhere = sources and sources[-1].host != parse_image(image).registry  # as a mounted image may be
+        return () if is_elsewhere else sources
 
     def _report_fetch(self, task_ids: Sequence[str], text: str) -> None:
         for task_id in task_ids:
@@ -261,10 +307,7 @@ class TaskExecutor:
         """Pull for tasks of one service."""
         for task_id in task_ids:
             self._post(PullAdvanced(task_id, is_complete=False))
-        sources = next(filter(None, map(self._sources, task_ids)), ())  # a task that is gone has no login
-        if sources and sources[-1].host != parse_image(image).registry:  # a mounted image from elsewhere
-            sources = ()
-
+        sources = self._sources_for(task_ids, image)
         loop = asyncio.get_running_loop()
 
         def progress(text: str) -> None:

@@ -104,6 +104,9 @@ class Runtime(Protocol):
     def has_image(self, image: str) -> bool:
         """Whether the engine has an image of this name or id."""
 
+    def resolve(self, image: str, sources: Sequence[RegistrySource]) -> str:
+        """The digest of the image at the first source that has it. RefusedError says why there is none."""
+
     def pull(self, image: str, sources: Sequence[RegistrySource], progress: Callable[[str], object]) -> None:
         """Pull the image from the first source that has it; may take minutes. RefusedError says why it failed.
 
