@@ -4,23 +4,24 @@ import asyncio
 from contextlib import aclosing, suppress
 
 from swarm_api.builds_pb2 import BuildStart
-from swarm_api.images.image_names import digest_in, digest_of, listed_name, pinned_name
+from swarm_api.images.image_names import digest_in, digest_of, listed_name, parse_image, pinned_name
 from swarm_api.images.notes import INPUTS_LABEL, noted_digest
 from swarm_api.images_pb2 import FindImageResponse
 from swarm_api.naming import node_name
 from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
 from swarm_api.objects_pb2 import Node
+from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 
 from swarm_manager.control.image_notes import note_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import RefusedError
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.images import FETCH_TIMEOUT_S
 
 
 async def inputs_of(nodes: NodeCalls, start: BuildStart, builder: Node) -> str:
-    """The digest of the context, the options, the platform and the builder's base images; empty if one is unknown.
+    """The digest of the context, the options, the platform and the base images; empty if one is unknown.
 
     As in BuildKit's cache, secrets do not count.
     """
@@ -32,11 +33,23 @@ async def inputs_of(nodes: NodeCalls, start: BuildStart, builder: Node) -> str:
     recipe.options.platform = start.options.platform or builder.description.platform.architecture
     for base in sorted(start.base_images):
         if not digest_in(base):
-            claims = await sources.survey(nodes, [builder.id], listed_name(base))
-            if not claims:
+            if not (version := await _version_of(nodes, start, builder, base)):
                 return ""
-            recipe.base_images.append(f"{base}@{claims[builder.id]}")
+            recipe.base_images.append(f"{base}@{version}")
     return digest_of(recipe.SerializeToString(deterministic=True))
+
+
+async def _version_of(nodes: NodeCalls, start: BuildStart, builder: Node, base: str) -> str:
+    """What BuildKit would take for a base: the builder's image, else the registry's. Empty if that is unknown."""
+    claims = await sources.survey(nodes, [builder.id], listed_name(base))
+    if not claims or claims[builder.id]:
+        return claims.get(builder.id, "")
+    request = ResolveImageRequest(image=base)
+    request.sources.sources.extend(source for source in start.registries if source.host == parse_image(base).registry)
+    with suppress(*sources.NODE_ERRORS):
+        async with asyncio.timeout(sources.ANSWER_TIMEOUT_S):
+            return ResolveImageResponse.FromString(await answer_of(nodes, builder.id, "ResolveImage", request)).digest
+    return ""
 
 
 async def earlier_result(view: View, nodes: NodeCalls, start: BuildStart, inputs: str) -> str:

@@ -142,9 +142,9 @@ def _copies(view: View, name: str, claims: sources.Claims) -> Copies:
     ids = {node_id: sources.reported_id(view, node_id, name) for node_id in view.nodes} | dict(claims)
     others = (node for node in view.nodes.values() if sources.is_manager(node) or not trusted)
     claimed = frozenset(ids[node.id] for node in others) - trusted - {""}
-    served = {_platform(node) for node in view.nodes.values() if ids[node.id] in trusted}
-    described = (node for node in view.nodes.values() if node.description.platform.architecture)
-    return Copies(trusted, claimed, served.issuperset(map(_platform, described)))
+    served = ({_platform(node) for node in view.nodes.values() if ids[node.id] == copy} for copy in trusted)
+    platforms = {_platform(node) for node in view.nodes.values() if node.description.platform.architecture}
+    return Copies(trusted, claimed, any(map(platforms.issubset, served)))
 
 
 def _platform(node: Node) -> tuple[str, str]:

@@ -31,7 +31,7 @@ class Copies(NamedTuple):
 
     trusted: frozenset[str] = frozenset()  # on the managers' machines that answer
     claimed: frozenset[str] = frozenset()  # reported by the other managers; by workers if no manager has the name
-    is_portable: bool = True  # nodes of every platform in the cluster have a trusted one
+    is_portable: bool = True  # nodes of every platform in the cluster have the same trusted one
 
 
 class Resolved(NamedTuple):
@@ -190,21 +190,31 @@ class _Chooser:
             seen.knows_ids &= choice.digest == self._had
             return False
         has_new = self._wish.is_refresh or not copies.trusted.issubset(seen.ids)
-        if copies.trusted and has_new and not is_noted:
+        if copies.trusted and not copies.is_portable and not is_noted:
+            self._mind_platforms(has_new=has_new)
+        elif copies.trusted and has_new and not is_noted:
             if len(copies.trusted) > 1:
                 self._warn(f"Managers have different images named {self._image}; push the right one to all nodes.")
                 return True
-            if copies.is_portable and self._may_replace():
+            if self._may_replace():
                 (choice.digest,) = copies.trusted
-            elif not copies.is_portable and (seen.ids or choice.digest):
-                self._warn(f"Not all platforms have the new image {self._image}; give each version a tag of its own.")
-            elif copies.is_portable and not choice.digest:
+            elif not choice.digest:
                 self._warn(f"Its tasks may run different images; update it with the image {self._image} to pin it.")
         elif not copies.trusted and not choice.digest and seen.ids and not copies.claimed.issubset(seen.ids):
             self._warn(f"A worker has another image named {self._image} now; push the right one to all nodes.")
         if copies.trusted or not seen.knows_ids:
             seen.ids[:], seen.knows_ids = sorted(copies.trusted | copies.claimed), True
         return bool(copies.trusted)
+
+    def _mind_platforms(self, *, has_new: bool) -> None:
+        """Choose when the managers' image is not on all platforms. Unlike a tag, an id stands for only one of them."""
+        wish, choice = self._wish, self._choice
+        if wish.is_refresh and not wish.given:
+            choice.digest = ""
+        elif has_new and (choice.seen.ids or choice.digest):
+            self._warn(f"Not all platforms have the new image {self._image}; give each version a tag of its own.")
+        elif choice.digest in choice.seen.ids and wish.build is None:
+            self._warn(f"Not all platforms have that image; update it with the image {self._image} to unpin it.")
 
     def _may_replace(self) -> bool:
         """Whether the managers' image surely is new. In doubt no task is replaced: it may run that image already."""

@@ -68,7 +68,9 @@ class Nodes:
                 return ResolveImageResponse(digest=self.registry[name])
             case "BuildImage":
                 start = BuildImageRequest.FromString(request).start
-                self.builds.append((start.image, [images[listed_name(base)] for base in start.base_images]))
+                self.builds.append(
+                    (start.image, [(self.registry | images)[listed_name(base)] for base in start.base_images])
+                )
                 digest = digest_of(repr(self.builds).encode())
                 images[listed_name(start.image)] = images[pinned_name(start.image, digest)] = digest
                 return BuildImageResponse(digest=digest)
@@ -181,6 +183,35 @@ def test_an_image_is_not_forced_on_another_platform(cluster: ServedCluster, node
     cluster.put(node)
     ok(swarm, "service create -d debian")
     assert pin(cluster, "debian") == ""
+
+
+def test_a_pin_can_be_given_up_for_a_platform_that_joins_later(cluster: ServedCluster, swarm: Run) -> None:
+    write("web: {image: debian}")
+    ok(swarm, "up")
+    cluster.add_node("n2")
+    (node := cluster.node("n2")).description.platform.architecture = "riscv64"
+    cluster.put(node)
+    assert ("to unpin it" in swarm("up").err, pin(cluster)) == (True, BASE)
+    ok(swarm, "service update --image debian shop_web")
+    assert ("platforms" in swarm("up").err, pin(cluster)) == (False, "")
+
+
+def test_managers_of_two_platforms_need_not_agree(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
+    cluster.add_node("n2", role=NODE_ROLE_MANAGER)
+    for name, architecture in (("n1", "amd64"), ("n2", "riscv64")):
+        (node := cluster.node(name)).description.platform.architecture = architecture
+        cluster.put(node)
+    nodes.images["n2"]["debian:latest"] = TWO
+    write("web: {image: debian}")
+    assert ("different images" in swarm("up").err, pin(cluster)) == (False, "")
+
+
+def test_a_base_that_moves_in_its_registry_is_built_on(nodes: Nodes, swarm: Run) -> None:
+    write("web: {build: {dockerfile_inline: 'FROM python:3'}}")
+    for published in (ONE, ONE, TWO):
+        nodes.registry["python:3"] = published
+        ok(swarm, "build")
+    assert nodes.builds == [("shop-web", [ONE]), ("shop-web", [TWO])]
 
 
 def test_the_first_deploy_after_an_upgrade_restarts_nothing(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
