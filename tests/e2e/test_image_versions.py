@@ -1,6 +1,6 @@
 """All tasks of a service run one image, and it is the one that the user last provided or went back to.
 
-With TESTBED_ENGINE=26 or 28, n2 has the containerd store.
+With TESTBED_ENGINE=28, n2 has the containerd store.
 """
 
 import os
@@ -15,6 +15,7 @@ from testbed.images.catalogue import load
 from testbed.images.random_layers import make_image
 from testbed.registry import Registry
 from testbed.swarm import Swarm
+from tests.e2e.spreading import outcome
 from tests.e2e.test_builds import Project
 
 
@@ -52,12 +53,15 @@ def test_the_registry_stands_in_for_a_managers_lost_copy(swarm: Swarm, tmp_path:
     make_image(manager, name := f"{registry.address}/lost:1", 0)
     manager.run(["docker", "push", name])
     image_id = manager.engine.request("GET", f"/images/{name}/json")["Id"]
-    flags = ("--replicas", "0", "--init", "--constraint", "node.hostname==n2")
+    flags = ("--replicas", "0", "--init", "--restart-condition", "none", "--constraint", "node.hostname==n2")
     swarm.cli("service", "create", "--name", "lost", *flags, name, "sleep", "3600")
     manager.run(["docker", "rmi", name])
-    swarm.cli("service", "scale", "lost=1")
+    swarm.cli("service", "scale", "--detach", "lost=1")
+    assert outcome(swarm, "lost") == "running"
     assert swarm.cli("exec", "lost", "cat", "/name").stdout == f"{name} of n1"
-    assert pinned_name(name, image_id) in swarm.hosts[1].engine.images()
+    assert pinned_name(name, image_id) in [container["Image"] for container in swarm.hosts[1].engine.containers()]
+    leftover = swarm.hosts[1].run(["docker", "rmi", f"{name.removesuffix(':1')}@{image_id}"], check=False)
+    assert "No such image" in leftover.stderr
 
 
 def test_a_base_follows_its_user_to_another_builder(swarm: Swarm, tmp_path: Path) -> None:

@@ -27,6 +27,17 @@ class BadImageError(OSError):
     """An archive or a config is not that of an image; the text is a part of a sentence."""
 
 
+class HollowImageError(BadImageError):
+    """An archive names its config but lacks it.
+
+    The containerd store writes such archives of an image whose pull left out a layer that was unpacked already.
+    """
+
+    def __init__(self, text: str, image_id: str) -> None:
+        super().__init__(text)
+        self.image_id = image_id
+
+
 class Blob(NamedTuple):
     """A file in the containerd store. A compressed layer has the digest and size of its compressed form."""
 
@@ -75,8 +86,11 @@ class SavedImage:
         self._path = path
         with self._member("manifest.json") as index:
             entry = json.loads(index.read(MAX_MANIFEST_BYTES))[0]
-            with self._member(entry["Config"]) as file:
-                self.config = file.read(MAX_MANIFEST_BYTES)
+            try:
+                with self._member(entry["Config"]) as file:
+                    self.config = file.read(MAX_MANIFEST_BYTES)
+            except BadImageError as error:
+                raise HollowImageError(str(error), f"sha256:{Path(entry['Config']).stem}") from error
             self._members = dict(zip(layers_of(self.config), entry["Layers"] or (), strict=True))
 
     def manifest(self) -> ImageManifest:

@@ -1,5 +1,8 @@
 """A task that is pinned to the id of a manager's image starts although no other node supplies that image."""
 
+import io
+import json
+import tarfile
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, cast
@@ -43,6 +46,17 @@ class ContainerdImages(MemoryEngine):
         return loadable(Content(self._layer.read_bytes()).config, {self.layers[engine_id][0]: self._layer})
 
 
+class HollowImages(ContainerdImages):
+    """Its pull has left out a layer, so its export has only the index."""
+
+    def save(self, _engine_id: str) -> Iterator[bytes]:
+        index = json.dumps([{"Config": f"blobs/{Content(self._layer.read_bytes()).id.replace(':', '/')}"}]).encode()
+        (header := tarfile.TarInfo("manifest.json")).size = len(index)
+        with tarfile.open(fileobj=(archive := io.BytesIO()), mode="w") as writer:
+            writer.addfile(header, io.BytesIO(index))
+        yield archive.getvalue()
+
+
 class Engine(FakeEngine):
     """Pulls from a registry that, like all of them, serves no image by its id."""
 
@@ -62,9 +76,9 @@ class Engine(FakeEngine):
         self._store.put(self._published, image)
 
 
-@pytest.fixture(params=["classic", "containerd"])
+@pytest.fixture(params=[MemoryEngine, ContainerdImages, HollowImages])
 def store(request: pytest.FixtureRequest, tmp_path: Path) -> MemoryEngine:
-    return MemoryEngine() if request.param == "classic" else ContainerdImages(tmp_path)
+    return MemoryEngine() if request.param is MemoryEngine else request.param(tmp_path)
 
 
 async def outcome(folder: Path, store: MemoryEngine, published: Content | None, **settings: Any) -> str:

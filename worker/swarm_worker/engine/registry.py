@@ -48,11 +48,17 @@ def pull(
     name = parse_image(image)
 
     def pull_as(remote: str, auth: Auth) -> None:
-        with (
-            api.call(PULL_IDLE_TIMEOUT_S) as client,
-            contextlib.closing(client.pull(remote, stream=True, decode=True, auth_config=auth)) as lines,
-        ):
-            _follow(lines if progress is None else reported(lines, progress))
+        try:
+            with (
+                api.call(PULL_IDLE_TIMEOUT_S) as client,
+                contextlib.closing(client.pull(remote, stream=True, decode=True, auth_config=auth)) as lines,
+            ):
+                _follow(lines if progress is None else reported(lines, progress))
+        except EngineError as error:
+            if "unexpected media type" in str(error):  # asked for an id, containerd stores the config as an image
+                with contextlib.suppress(EngineError):
+                    _untag(api, remote)
+            raise
         if "@" not in image:
             _tag(api, remote, image)
         if remote != name.at(name.registry):

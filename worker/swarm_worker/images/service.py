@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from weakref import WeakValueDictionary
 
 import structlog
-from swarm_api.images.image_archive import sizes_of
+from swarm_api.images.image_archive import HollowImageError, sizes_of
 from swarm_api.images.image_names import digest_in, digest_of
 from swarm_api.images_pb2 import (
     ImageManifest,
@@ -64,14 +64,22 @@ class ImageService:
     async def pin_copy(self, name: str, pinned: str) -> bool:
         """See `tasks.executor.PinCopy`."""
         try:
-            if (await self.LookUpImage(ImageOnNode(name=name))).id != digest_in(pinned):
+            found = await in_thread(self.store.find, name)
+            if found is None or await self._id_to_run(found.engine_id) != digest_in(pinned):
                 return False
-            await in_thread(self.store.name, digest_in(pinned), pinned)
+            await in_thread(self.store.name, found.engine_id, pinned)
         except (CallError, OSError, NotFoundError, RefusedError) as error:
             log.info("an image cannot be compared with a pin", image=name, reason=str(error))
             return False
         await self.describe()
         return True
+
+    async def _id_to_run(self, engine_id: str) -> str:
+        """The id of an image, also of one that this node can run but not pass on."""
+        try:
+            return (await self.LookUpImage(ImageOnNode(name=engine_id))).id
+        except HollowImageError as error:
+            return error.image_id
 
     async def fetch(
         self, image_id: str, sources: Sequence[TransferSource], progress: Progress, *, is_trusted: bool = True
