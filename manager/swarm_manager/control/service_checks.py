@@ -152,7 +152,7 @@ def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) 
     """Refuse new privileges only: under a stricter policy, a service that has them can still be scaled.
 
     Another image, command or hook would have them too, which is equivalent to entering the container
-    (containers/entry.py). So a changed container keeps them only if the caller may change policies.
+    (relay/entry.py). So a changed container keeps them only if the caller may change policies.
     """
     name = spec.annotations.name
     policy, bind_roots = policy_of(view.cluster, name)
