@@ -5,7 +5,7 @@ the deployment, as configs.  A change of a file then updates the services that m
 
     a file, or a folder with a few small files    carried to the nodes, read-only
     a folder that is missing or empty             a named volume: it is for data of the container
-    anything larger, and sockets                  a path of the node, as an absolute path is; the user is warned
+    anything else                                 a path of the node, as an absolute path is; the user is warned
 """
 
 import os

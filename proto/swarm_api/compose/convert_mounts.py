@@ -173,16 +173,21 @@ def _carry(
         return []
     references = carried.carry(source, mount.target, folder, mounted)
     if references is None:
-        place.warnings.add(
-            place.position,
-            f"is too large to send to the nodes, or not a regular file: {source} must exist on the node of each task.",
-        )
+        reason = _why_not_carried(source, carried)
+        place.warnings.add(place.position, f"{reason}: {source} must exist on the node of each task.")
     else:
         if not mount.read_only:
             loss = "" if carried.files.is_file(source) else " Files added there are lost with the container."
             place.warnings.add(place.position, f"is sent to the nodes; containers see it read-only.{loss}")
         mount.Clear()
     return references or []
+
+
+def _why_not_carried(source: Path, carried: CarriedFiles) -> str:
+    has_subfolders = any(folders for _, folders, _ in carried.files.walk(source))
+    if has_subfolders and not any(names for _, _, names in carried.files.walk(source)):
+        return "has only empty subfolders, which are not sent to the nodes"
+    return "is too large to send to the nodes, or not a regular file"
 
 
 def _require_sent(mount: Mount, carried: CarriedFiles, folders: DataFolders, place: Section) -> None:

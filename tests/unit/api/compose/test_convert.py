@@ -278,6 +278,12 @@ def test_a_folder_with_a_broken_link_stays_a_path_of_the_node(converted: Convert
     assert "is too large to send to the nodes, or not a regular file" in warning
 
 
+def test_a_folder_of_empty_subfolders_is_not_called_too_large(converted: Convert, tmp_path: Path) -> None:
+    (tmp_path / "data" / "cache" / "pages").mkdir(parents=True)
+    (warning,) = converted("services: {web: {image: x, volumes: ['./data:/data']}}").warnings
+    assert f"has only empty subfolders, which are not sent to the nodes: {tmp_path}/data must exist" in warning
+
+
 def test_files_of_the_project_are_carried_to_the_nodes(converted: Convert, tmp_path: Path) -> None:
     (tmp_path / "app.conf").write_text("a = 1")
     (tmp_path / "site" / "css").mkdir(parents=True)
