@@ -1,6 +1,8 @@
 """Folders of a project and of the nodes, on real engines."""
 
+from collections.abc import Iterator
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -40,11 +42,17 @@ def test_nested_folders_of_the_project_outlast_a_stray_file(swarm: Swarm, tmp_pa
     assert swarm.cli("exec", "own_backup", "ls", "/all/uploads").stdout == "photo\n"
 
 
-def test_a_folder_is_made_on_one_node_never_deleted_and_found_again(swarm: Swarm, tmp_path: Path) -> None:
-    file, disk = tmp_path / "compose.yaml", tmp_path / "disk"
-    disk.mkdir()
-    for host in swarm.hosts:  # they share the machine's other folders
-        host.run(["mount", "-t", "tmpfs", "disk", str(disk)])
+@pytest.fixture
+def disk(hosts: list[Host]) -> Iterator[Path]:
+    """A folder with other content on each host. `tmp_path` may be in /dev/shm, where the cluster places nothing."""
+    with TemporaryDirectory(dir="/tmp") as folder:
+        for host in hosts:
+            host.run(["mount", "-t", "tmpfs", "disk", folder])
+        yield Path(folder)
+
+
+def test_a_folder_is_made_on_one_node_never_deleted_and_found_again(swarm: Swarm, disk: Path, tmp_path: Path) -> None:
+    file = tmp_path / "compose.yaml"
     file.write_text(FILE.replace("FOLDER", f"{disk}/data"))
     said = swarm.cli("up", "-f", file, "-p", "bound").stdout
     (home,) = (host.name for host in swarm.hosts if host.run(["ls", str(disk)]).stdout)
