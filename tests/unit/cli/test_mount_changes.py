@@ -1,6 +1,8 @@
 """No deploy takes data out of the sight of a service in silence, and nested folders stay nested."""
 
+from collections.abc import Iterator
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
@@ -22,8 +24,9 @@ pytestmark = pytest.mark.long
 
 
 @pytest.fixture
-def shop(tmp_path: Path, cluster: ServedCluster, swarm: Run) -> ComposeFolder:
-    return ComposeFolder(tmp_path, cluster, swarm)
+def shop(cluster: ServedCluster, swarm: Run) -> Iterator[ComposeFolder]:
+    with TemporaryDirectory(dir="/tmp") as folder:  # `tmp_path` may be in /dev/shm, where no path counts as data
+        yield ComposeFolder(Path(folder), cluster, swarm)
 
 
 @pytest.mark.parametrize("is_removed_between", [False, True])
