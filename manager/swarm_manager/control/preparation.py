@@ -11,7 +11,6 @@ from typing import Any, Generic, TypeVar
 
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, UpdateServiceRequest
 from swarm_api.objects_pb2 import SeenImages
-from swarm_api.specs_pb2 import ServiceSpec
 
 from swarm_manager.control.resource import ResourceServicer
 from swarm_manager.core.mounts.findings import Survey
@@ -32,13 +31,6 @@ class Prepared(Generic[R]):
     seen_images: dict[str, SeenImages] = field(default_factory=dict)  # by the service's name
     missing_images: list[str] = field(default_factory=list)  # names of services, for the reply
     mount_survey: Survey | None = None  # what the nodes have of the folders and volumes of a deploy
-
-    @property
-    def specs(self) -> Sequence[ServiceSpec]:
-        """The specs of the services in the request."""
-        if isinstance(self.request, DeployStackRequest):
-            return self.request.services
-        return [self.request.spec] if self.request.HasField("spec") else []
 
 
 #: Edits the request or adds findings; raises ManagerError to refuse.  Neither the specs nor the caller's permission
