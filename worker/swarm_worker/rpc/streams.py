@@ -15,7 +15,7 @@ Resize = Callable[[TerminalSize], Awaitable[object]]
 
 _DETACH = b"\x10\x11"  # Ctrl-P Ctrl-Q; some engines end the process with the connection when they see it
 _RESIZE_AGAIN_S = 0.02
-_RESIZE_ATTEMPTS = 100
+_RESIZE_ATTEMPTS = 500  # a busy engine takes many seconds to start a container
 
 
 async def outputs(reader: asyncio.StreamReader, *, terminal: bool) -> AsyncGenerator[ProcessOutput, None]:
@@ -48,6 +48,7 @@ class Input:
         self._has_terminal = start.HasField("terminal")
         self._latest_size = start.terminal
         self._resizing = asyncio.Lock()  # the engine may complete concurrent requests in any order
+        self._sized = asyncio.Event()
         self._last = b""
         self._tasks: list[asyncio.Task[None]] = []
         self.detached = False
@@ -74,6 +75,8 @@ class Input:
                     self._writer.close()
                     return
                 if one.stdin and self._has_stdin:
+                    if self._has_terminal:  # a typed command may read the size only once
+                        await self._sized.wait()
                     self._writer.write(one.stdin)
                     await self._writer.drain()
             if self._has_stdin and self._passes_end:
@@ -91,8 +94,9 @@ class Input:
         """Older engines take no size with the request, and refuse one until the process runs."""
         for _ in range(_RESIZE_ATTEMPTS):
             if await self._try_resize():
-                return
+                break
             await asyncio.sleep(_RESIZE_AGAIN_S)
+        self._sized.set()
 
     async def _try_resize(self) -> bool:
         try:
