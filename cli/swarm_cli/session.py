@@ -58,13 +58,15 @@ class Session:
         """Another client for the same cluster, as each thread needs its own."""
         from swarm_api.client.client import Client
 
-        return Client.connect(
+        client = Client.connect(
             self.managers,
             context=self.context,
             state_dir=self.state_dir,
             run_dir=self.run_dir,
             stale=self.stale,
         )
+        client.connection.overtime_s = _MAX_BUDGET_S
+        return client
 
     @staticmethod
     def _print_staleness(client: "Client") -> None:

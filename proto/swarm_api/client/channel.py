@@ -13,6 +13,9 @@ Theory of operation
     After a failed round, each address is examined without gRPC (`probe`).  Problems that a retry cannot solve, such as
     a server of another cluster or a rejected certificate, end the call immediately.  A probe that times out proves
     little on a busy machine, so it never outweighs what a manager has said.
+
+    The budget is short, so that users soon learn that no manager answers.  Managers that live and are only slow can be
+    given overtime.  It ends as soon as one of them says that there is no leader.
 """
 
 import contextlib
@@ -129,6 +132,8 @@ class ManagerConnection:
         self.endpoints = endpoints
         self._budget_s = budget_s
         self.first_budget_s = budget_s  # of the first call that names none: a program may have little time left
+        self.overtime_s = 0.0  # for slow managers, in the calls that name no budget
+        self._was_answered = False
         self._stale = stale
         self.on_answer: Callable[[], None] = lambda: None
         self.trusted_ca = ""  # what the last manager said that clients should trust (`trust_digest`); empty: nothing
@@ -156,13 +161,16 @@ class ManagerConnection:
         budget_s: float | None = None,
         *,
         attempt_s: float = _ATTEMPT_TIMEOUT_S,
+        overtime_s: float = 0.0,
     ) -> _Response:
         """The response of the first manager that answers.  One of several is given `attempt_s` seconds.
+
+        Managers that are only slow get `overtime_s` seconds beyond the budget.
 
         Raises NoManagerError after `budget_s` seconds (OutcomeUnknownError for a write that may have been applied),
         CertificateRefusedError when all managers reject our certificate, and RequestError when a manager refuses.
         """
-        return self._call(lambda index: method(self.stub(index)), request, budget_s, attempt_s)
+        return self._call(lambda index: method(self.stub(index)), request, budget_s, attempt_s, overtime_s)
 
     def call_on(
         self,
@@ -204,6 +212,7 @@ class ManagerConnection:
         request: _Request,
         budget_s: float | None,
         attempt_s: float = _ATTEMPT_TIMEOUT_S,
+        overtime_s: float = 0.0,
     ) -> _Response:
         self.refuse_new_feature(request)
         if self._stale and "stale" in request.DESCRIPTOR.fields_by_name:
@@ -211,7 +220,8 @@ class ManagerConnection:
         is_write = "request_id" in request.DESCRIPTOR.fields_by_name
         if budget_s is None:
             budget_s, self.first_budget_s = self.first_budget_s, self._budget_s
-        attempts = _Attempts(self.endpoints, budget_s, is_write=is_write)
+            overtime_s = max(overtime_s, self.overtime_s)
+        attempts = _Attempts(self.endpoints, budget_s, overtime_s, is_write=is_write, was_answered=self._was_answered)
         while True:
             for index in self._order(attempts):
                 try:
@@ -227,6 +237,7 @@ class ManagerConnection:
                     attempts.note(index, error)
                 else:
                     self._preferred = index
+                    self._was_answered = True
                     self.trusted_ca = _trusted_ca(call)
                     self.on_answer()
                     return response
@@ -314,13 +325,18 @@ def _is_from_manager(error: grpc.RpcError) -> bool:
 class _Attempts:
     """The failed attempts of a call, and the time left for more."""
 
-    def __init__(self, endpoints: tuple[Endpoint, ...], budget_s: float, *, is_write: bool) -> None:
+    def __init__(
+        self, endpoints: tuple[Endpoint, ...], budget_s: float, overtime_s: float, *, is_write: bool, was_answered: bool
+    ) -> None:
         self._endpoints = endpoints
         self._budget_s = budget_s
+        self._overtime_s = overtime_s
+        self._was_answered = was_answered  # in an earlier call
+        self._slow: set[int] = set()  # endpoints whose latest attempt only took too long
+        self._leaderless: set[int] = set()  # endpoints whose latest answer was that no manager leads
         self._is_write = is_write
         self._in_doubt = False  # an attempt without a response may have been applied
         self._started = time.monotonic()
-        self.deadline = self._started + budget_s
         self._backoff_s = _BACKOFF_S[0]
         self._errors: dict[int, str] = {}
         self._answers: dict[int, str] = {}  # the last error that each manager itself sent
@@ -329,14 +345,24 @@ class _Attempts:
         self.excluded: set[int] = set()  # endpoints on which another attempt cannot succeed
         self._needs_user = False  # another manager does not take the request from a node
 
+    @property
+    def deadline(self) -> float:
+        """When the call is given up, as things stand."""
+        are_slow = self._slow - self.excluded and not self._leaderless
+        return self._started + self._budget_s + (self._overtime_s if are_slow else 0)
+
     def timeout_s(self, attempt_s: float) -> float:
         """How long the next attempt may take."""
-        left = max(self.deadline - time.monotonic(), 0.001)
+        now = time.monotonic()
+        left = max(self.deadline - now, 0.001)
+        if now > self._started + self._budget_s:  # a slow leader would never finish within attempts of the same length
+            attempt_s = max(attempt_s, now - self._started)
         return left if len(self._endpoints) == 1 else min(left, attempt_s)
 
     def note(self, index: int, error: grpc.RpcError) -> None:
         """Record an endpoint's error; raise the final error when the time is up."""
         self._in_doubt = self._in_doubt or (self._is_write and may_be_done(error))
+        self._note_pace(index, error)
         said = error.details() or error.code().name
         if _is_from_manager(error):
             self._answers[index] = said
@@ -346,6 +372,17 @@ class _Attempts:
             self._errors[index] = said  # keep a reason rather than "Deadline Exceeded"
         if not self._has_time():
             raise self._conclusion() from None
+
+    def _note_pace(self, index: int, error: grpc.RpcError) -> None:
+        self._slow.discard(index)
+        if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+            if self._was_answered:
+                self._slow.add(index)
+        elif _is_from_manager(error) and not may_be_done(error):
+            self._leaderless.add(index)
+        elif _is_from_manager(error) and self._is_write:  # a leader has taken it, and has not committed it yet
+            self._leaderless.clear()
+            self._slow.add(index)
 
     def needs_this_nodes_manager(self, index: int, error: grpc.RpcError) -> bool:
         """Whether another manager refused what root may do through the socket of this node's own manager.
@@ -373,8 +410,8 @@ class _Attempts:
         self._unexplained.clear()
         now = time.monotonic()
         refused = all(found.outcome is ProbeOutcome.REFUSED for found in self._probes.values())
-        timeout_s = min(self._budget_s, _REFUSED_TIMEOUT_S) if refused else self._budget_s
-        if now >= self._started + timeout_s or len(self.excluded) == len(self._endpoints):
+        give_up_at = min(self.deadline, self._started + _REFUSED_TIMEOUT_S) if refused else self.deadline
+        if now >= give_up_at or len(self.excluded) == len(self._endpoints):
             raise self._conclusion()
         time.sleep(min(self._backoff_s, max(self.deadline - now, 0)))
         self._backoff_s = min(self._backoff_s * 2, _BACKOFF_S[1])
@@ -449,8 +486,9 @@ class _Attempts:
         said = said.rstrip(".")
         if said == "Deadline Exceeded":
             said = "it does not answer in time (it is overloaded, or waits for a quorum)"
+        allowed_s = self.deadline - self._started
         return (
-            f"The managers cannot serve the request within {self._budget_s:.0f} s: {self._endpoints[index].address} "
+            f"The managers cannot serve the request within {allowed_s:.0f} s: {self._endpoints[index].address} "
             f"says: {said}; check with 'swarm-cli info' that a majority of the managers is running."
         )
 

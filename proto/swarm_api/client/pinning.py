@@ -5,6 +5,8 @@ from typing import Any
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, UpdateServiceRequest
 
+_MOUNT_SURVEY_S = 5.0  # the leader waits this long for a silent node before it decides a deploy
+
 
 def call_pinning(
     connection: ManagerConnection, rpc: str, request: DeployStackRequest | CreateServiceRequest | UpdateServiceRequest
@@ -15,7 +17,8 @@ def call_pinning(
 
         return images.call_pinning(connection, rpc, request)
     request.await_images = True
+    overtime_s = _MOUNT_SURVEY_S if isinstance(request, DeployStackRequest) else 0
     while True:
-        response: Any = connection.call(lambda stub: getattr(stub, rpc), request)
+        response: Any = connection.call(lambda stub: getattr(stub, rpc), request, overtime_s=overtime_s)
         if not response.images_pending:
             return response

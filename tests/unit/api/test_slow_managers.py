@@ -1,4 +1,4 @@
-"""What the client concludes when a busy manager is too slow for its probe."""
+"""What the client concludes when a busy manager is too slow for its probe or its budget."""
 
 import contextlib
 import select
@@ -12,7 +12,9 @@ from swarm_api.addresses import split_address
 from swarm_api.client.access import Endpoint
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import NOTHING_DONE, NoManagerError
-from swarm_api.control_pb2 import ListRequest
+from swarm_api.control_pb2 import CreateSecretRequest, ListRequest
+from swarm_api.ids import new_id
+from swarm_api.security.trust_digest import TRUSTED_CA
 from swarm_manager.rpc.status import StatusError
 
 from tests.unit.api.conftest import Start
@@ -52,3 +54,40 @@ def test_a_manager_that_accepts_connections_is_not_called_unreachable(endpoints:
         connection = ManagerConnection(endpoints(f"127.0.0.1:{slow.getsockname()[1]}"), budget_s=0.3)
         with pytest.raises(NoManagerError, match=r"^No manager answers in time: .*overloaded.*quorum"):
             connection.call(lambda stub: stub.ListNodes, ListRequest())
+
+
+LATE = StatusError(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
+UNCOMMITTED = StatusError(grpc.StatusCode.UNAVAILABLE, "It is not committed yet.", ((TRUSTED_CA, "digest"),))
+NO_QUORUM = StatusError(grpc.StatusCode.UNAVAILABLE, "A quorum is 2.", (NOTHING_DONE,))
+MORE_THAN_THE_BUDGET = 8  # failures: the pauses between them alone take over two seconds
+
+
+def create_secret(connection: ManagerConnection) -> None:
+    request = CreateSecretRequest(spec={"annotations": {"name": "key"}, "data": b"x"}, request_id=new_id())
+    connection.call(lambda stub: stub.CreateSecret, request, budget_s=2, overtime_s=60)
+
+
+@pytest.mark.parametrize("slowness", [LATE, UNCOMMITTED], ids=["late", "uncommitted"])
+def test_a_manager_that_lives_and_is_slow_gets_overtime(start: Start, endpoints: Endpoints, slowness) -> None:
+    manager = start()
+    connection = ManagerConnection(endpoints(manager.address), budget_s=60)
+    connection.cluster_version()
+    manager.cluster.fails_next = [slowness] * MORE_THAN_THE_BUDGET
+    create_secret(connection)
+    assert len(manager.cluster.snapshot.secrets) == 1
+
+
+def test_a_manager_that_never_answered_gets_no_overtime(start: Start, endpoints: Endpoints) -> None:
+    manager = start()
+    manager.cluster.fails_next = [LATE] * MORE_THAN_THE_BUDGET
+    with pytest.raises(NoManagerError):
+        create_secret(ManagerConnection(endpoints(manager.address)))
+
+
+def test_the_overtime_ends_when_a_manager_says_that_there_is_no_quorum(start: Start, endpoints: Endpoints) -> None:
+    manager = start()
+    connection = ManagerConnection(endpoints(manager.address), budget_s=60)
+    connection.cluster_version()
+    manager.cluster.fails_next = [*[LATE] * MORE_THAN_THE_BUDGET, NO_QUORUM]
+    with pytest.raises(NoManagerError, match="A quorum is 2"):
+        create_secret(connection)
