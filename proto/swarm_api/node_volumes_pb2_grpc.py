@@ -40,6 +40,11 @@ class NodeVolumesStub:
                 request_serializer=swarm__api_dot_node__volumes__pb2.InspectMountSourcesRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_node__volumes__pb2.MountSources.FromString,
                 _registered_method=True)
+        self.IdentifyData = channel.unary_unary(
+                '/swarm.v1.NodeVolumes/IdentifyData',
+                request_serializer=swarm__api_dot_node__volumes__pb2.IdentifyDataRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_node__volumes__pb2.IdentifyDataResponse.FromString,
+                _registered_method=True)
         self.MeasureVolume = channel.unary_unary(
                 '/swarm.v1.NodeVolumes/MeasureVolume',
                 request_serializer=swarm__api_dot_node__volumes__pb2.VolumeCopy.SerializeToString,
@@ -82,6 +87,13 @@ class NodeVolumesServicer:
 
     def InspectMountSources(self, request, context):
         """Which of these paths and volumes the node has.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def IdentifyData(self, request, context):
+        """Which copies of these volumes and folders the node has. A volume without an id gets one.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -144,6 +156,11 @@ def add_NodeVolumesServicer_to_server(servicer, server):
                     servicer.InspectMountSources,
                     request_deserializer=swarm__api_dot_node__volumes__pb2.InspectMountSourcesRequest.FromString,
                     response_serializer=swarm__api_dot_node__volumes__pb2.MountSources.SerializeToString,
+            ),
+            'IdentifyData': grpc.unary_unary_rpc_method_handler(
+                    servicer.IdentifyData,
+                    request_deserializer=swarm__api_dot_node__volumes__pb2.IdentifyDataRequest.FromString,
+                    response_serializer=swarm__api_dot_node__volumes__pb2.IdentifyDataResponse.SerializeToString,
             ),
             'MeasureVolume': grpc.unary_unary_rpc_method_handler(
                     servicer.MeasureVolume,
@@ -208,6 +225,33 @@ class NodeVolumes:
             '/swarm.v1.NodeVolumes/InspectMountSources',
             swarm__api_dot_node__volumes__pb2.InspectMountSourcesRequest.SerializeToString,
             swarm__api_dot_node__volumes__pb2.MountSources.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def IdentifyData(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeVolumes/IdentifyData',
+            swarm__api_dot_node__volumes__pb2.IdentifyDataRequest.SerializeToString,
+            swarm__api_dot_node__volumes__pb2.IdentifyDataResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -34,6 +34,8 @@ class NodeVolumesStub:
     def __new__(cls, channel: _aio.Channel) -> NodeVolumesAsyncStub: ...
     InspectMountSources: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.InspectMountSourcesRequest, _node_volumes_pb2.MountSources]
     """Which of these paths and volumes the node has."""
+    IdentifyData: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.IdentifyDataRequest, _node_volumes_pb2.IdentifyDataResponse]
+    """Which copies of these volumes and folders the node has. A volume without an id gets one."""
     MeasureVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]
     """NOT_FOUND: the node lacks the volume. FAILED_PRECONDITION: it is not a plain folder of the engine."""
     AdmitVolume: _grpc.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]
@@ -56,6 +58,8 @@ class NodeVolumesAsyncStub(NodeVolumesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     InspectMountSources: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.InspectMountSourcesRequest, _node_volumes_pb2.MountSources]  # type: ignore[assignment]
     """Which of these paths and volumes the node has."""
+    IdentifyData: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.IdentifyDataRequest, _node_volumes_pb2.IdentifyDataResponse]  # type: ignore[assignment]
+    """Which copies of these volumes and folders the node has. A volume without an id gets one."""
     MeasureVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]  # type: ignore[assignment]
     """NOT_FOUND: the node lacks the volume. FAILED_PRECONDITION: it is not a plain folder of the engine."""
     AdmitVolume: _aio.UnaryUnaryMultiCallable[_node_volumes_pb2.VolumeCopy, _node_volumes_pb2.VolumeCopy]  # type: ignore[assignment]
@@ -81,6 +85,14 @@ class NodeVolumesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_node_volumes_pb2.MountSources, _abc.Awaitable[_node_volumes_pb2.MountSources]]:
         """Which of these paths and volumes the node has."""
+
+    @_abc_1.abstractmethod
+    def IdentifyData(
+        self,
+        request: _node_volumes_pb2.IdentifyDataRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_node_volumes_pb2.IdentifyDataResponse, _abc.Awaitable[_node_volumes_pb2.IdentifyDataResponse]]:
+        """Which copies of these volumes and folders the node has. A volume without an id gets one."""
 
     @_abc_1.abstractmethod
     def MeasureVolume(

@@ -644,6 +644,8 @@ class TaskStatus(_message.Message):
         """in each of its networks"""
         WAITING_FOR_SERVICES: TaskStatus._WaitingFor.ValueType  # 3
         """that its own depends on"""
+        WAITING_FOR_DATA: TaskStatus._WaitingFor.ValueType  # 100
+        """that are lost: they have to come back, or a user has to decide"""
 
     class WaitingFor(_WaitingFor, metaclass=_WaitingForEnumTypeWrapper): ...
     WAITING_FOR_NOTHING: TaskStatus.WaitingFor.ValueType  # 0
@@ -653,6 +655,8 @@ class TaskStatus(_message.Message):
     """in each of its networks"""
     WAITING_FOR_SERVICES: TaskStatus.WaitingFor.ValueType  # 3
     """that its own depends on"""
+    WAITING_FOR_DATA: TaskStatus.WaitingFor.ValueType  # 100
+    """that are lost: they have to come back, or a user has to decide"""
 
     class _Pull:
         ValueType = _typing.NewType("ValueType", _builtins.int)
@@ -681,6 +685,7 @@ class TaskStatus(_message.Message):
     WAITING_FOR_FIELD_NUMBER: _builtins.int
     PULL_FIELD_NUMBER: _builtins.int
     UNHEALTHY_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     message: _builtins.str
     """what happened last"""
@@ -708,6 +713,10 @@ class TaskStatus(_message.Message):
     def states(self) -> _containers.RepeatedCompositeFieldContainer[Global___StateSince]:
         """The states so far, oldest first, by the manager's clock. States that passed between two reports are missing."""
 
+    @_builtins.property
+    def data(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.FoundData]:
+        """what its node has in place of `Task.data`, while that keeps it from starting"""
+
     def __init__(
         self,
         *,
@@ -723,10 +732,11 @@ class TaskStatus(_message.Message):
         waiting_for: Global___TaskStatus.WaitingFor.ValueType = ...,
         pull: Global___TaskStatus.Pull.ValueType = ...,
         unhealthy: _builtins.bool = ...,
+        data: _abc.Iterable[_types_pb2.FoundData] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_by", b"applied_by", "container", b"container", "err", b"err", "host_ports", b"host_ports", "message", b"message", "pull", b"pull", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_by", b"applied_by", "container", b"container", "data", b"data", "err", b"err", "host_ports", b"host_ports", "message", b"message", "pull", b"pull", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -761,6 +771,7 @@ class Task(_message.Message):
     SHARES_NETWORK_OF_FIELD_NUMBER: _builtins.int
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     FOLDERS_TO_MAKE_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     slot: _builtins.int
@@ -815,6 +826,10 @@ class Task(_message.Message):
     def folders_to_make(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The paths of its binds that its node makes if they are missing; set when it is placed."""
 
+    @_builtins.property
+    def data(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.ExpectedData]:
+        """What its node must find before it starts the task; set when it is placed."""
+
     def __init__(
         self,
         *,
@@ -841,10 +856,11 @@ class Task(_message.Message):
         shares_network_of: _builtins.str = ...,
         stop_grace_period: _duration_pb2.Duration | None = ...,
         folders_to_make: _abc.Iterable[_builtins.str] | None = ...,
+        data: _abc.Iterable[_types_pb2.ExpectedData] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "on_only_node", b"on_only_node", "replaces", b"replaces", "restricted", b"restricted", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "on_only_node", b"on_only_node", "replaces", b"replaces", "restricted", b"restricted", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1660,10 +1676,45 @@ class Volume(_message.Message):
 
         DESCRIPTOR: _descriptor.Descriptor
 
+        class _State:
+            ValueType = _typing.NewType("ValueType", _builtins.int)
+            V: _TypeAlias = ValueType  # noqa: Y015
+
+        class _StateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[Volume.NodeData._State.ValueType], _builtins.type):
+            DESCRIPTOR: _descriptor.EnumDescriptor
+            STATE_UNCHECKED: Volume.NodeData._State.ValueType  # 0
+            """recorded by a user, or before 0.3. With `users` it counts as PRESENT"""
+            STATE_PLANNED: Volume.NodeData._State.ValueType  # 1
+            """the node is to make it; no task has started with it"""
+            STATE_PRESENT: Volume.NodeData._State.ValueType  # 2
+            STATE_MISSING: Volume.NodeData._State.ValueType  # 3
+            """the node had it, and now has nothing or something else under its name"""
+            STATE_OCCUPIED: Volume.NodeData._State.ValueType  # 4
+            """it was PLANNED, but the node still has a copy that the cluster gave up"""
+
+        class State(_State, metaclass=_StateEnumTypeWrapper): ...
+        STATE_UNCHECKED: Volume.NodeData.State.ValueType  # 0
+        """recorded by a user, or before 0.3. With `users` it counts as PRESENT"""
+        STATE_PLANNED: Volume.NodeData.State.ValueType  # 1
+        """the node is to make it; no task has started with it"""
+        STATE_PRESENT: Volume.NodeData.State.ValueType  # 2
+        STATE_MISSING: Volume.NodeData.State.ValueType  # 3
+        """the node had it, and now has nothing or something else under its name"""
+        STATE_OCCUPIED: Volume.NodeData.State.ValueType  # 4
+        """it was PLANNED, but the node still has a copy that the cluster gave up"""
+
         NODE_ID_FIELD_NUMBER: _builtins.int
         USERS_FIELD_NUMBER: _builtins.int
         CREATED_AT_FIELD_NUMBER: _builtins.int
+        STATE_FIELD_NUMBER: _builtins.int
+        ID_FIELD_NUMBER: _builtins.int
+        NODE_NAME_FIELD_NUMBER: _builtins.int
         node_id: _builtins.str
+        state: Global___Volume.NodeData.State.ValueType
+        id: _builtins.str
+        """See FoundData.id; empty: whatever the node has. While PLANNED or OCCUPIED, what the id is to begin with."""
+        node_name: _builtins.str
+        """when it was last seen: the record outlives its node"""
         @_builtins.property
         def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """tasks that write them, each as SERVICE/SLOT; of earlier services, too"""
@@ -1676,10 +1727,13 @@ class Volume(_message.Message):
             node_id: _builtins.str = ...,
             users: _abc.Iterable[_builtins.str] | None = ...,
             created_at: _timestamp_pb2.Timestamp | None = ...,
+            state: Global___Volume.NodeData.State.ValueType = ...,
+            id: _builtins.str = ...,
+            node_name: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "node_id", b"node_id", "users", b"users"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "id", b"id", "node_id", b"node_id", "node_name", b"node_name", "state", b"state", "users", b"users"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -32,6 +32,7 @@ _WAITING_FOR = {
     TaskStatus.WAITING_FOR_NODE: "waits for a node",
     TaskStatus.WAITING_FOR_ADDRESS: "waits for an address",
     TaskStatus.WAITING_FOR_SERVICES: "waits for other services",
+    TaskStatus.WAITING_FOR_DATA: "waits for its data",
 }
 
 

@@ -1,0 +1,39 @@
+"""What the state knows of one copy of a volume or folder: a `Volume.NodeData`."""
+
+from swarm_api.objects_pb2 import Volume
+
+from swarm_manager.core.state.snapshot import View
+
+Copy = Volume.NodeData
+
+
+def copy_on(volume: Volume | None, node_id: str) -> Copy | None:
+    """Return the volume's copy on a node."""
+    return next((copy for copy in volume.data if copy.node_id == node_id), None) if volume else None
+
+
+def holds_data(copy: Copy) -> bool:
+    """Say whether the copy exists or did, so that an empty one must not take its place."""
+    if copy.state == Copy.STATE_UNCHECKED:
+        return bool(copy.users)
+    return copy.state in (Copy.STATE_PRESENT, Copy.STATE_MISSING)
+
+
+def is_lost(view: View, copy: Copy) -> bool:
+    """Say whether it held data, and has vanished from its node or was removed with it."""
+    return copy.state == Copy.STATE_MISSING or (copy.node_id not in view.nodes and holds_data(copy))
+
+
+def copies_of(view: View, volume: Volume | None) -> list[Copy]:
+    """Return the copies that count: all but those of removed nodes that never held data."""
+    return [copy for copy in volume.data if copy.node_id in view.nodes or holds_data(copy)] if volume else []
+
+
+def place_of(view: View, copy: Copy) -> str:
+    """Name the copy's node, also a removed one."""
+    return view.name_of_node(copy.node_id) if copy.node_id in view.nodes else copy.node_name or copy.node_id
+
+
+def adopt(copy: Copy, node_id: str) -> None:
+    """Let what this node has under the volume's name be the copy: after a move, a restore, or on a user's word."""
+    copy.node_id, copy.state, copy.id, copy.node_name = node_id, Copy.STATE_PRESENT, "", ""
