@@ -11,12 +11,8 @@ Theory of operation
     other nodes must learn that a task is about to stop before it does.
 
     A node's silence counts only while this event loop was able to hear it.  A loop that runs late (frozen, starved or
-    overloaded) has unread heartbeats, so the time by which it was late is subtracted (`tick`).  Otherwise a busy leader
-    would declare a thousand nodes down at once, and be busier still when they return.
-
-    A new leader does not know when the last one heard from a node, so silence starts at zero for all.  Nodes return
-    one after another, and each return resets the silence of those still missing, for at most `_RETURN_S`.  A thousand
-    nodes need ten seconds: a shorter limit would move the tasks of the last ones while they still run.
+    overloaded) has unread heartbeats, so the time by which it was late is subtracted (`tick`).  What follows from
+    silence is decided in core/cluster/liveness.py.
 
     Heartbeats say which message the node has applied.  So the leader knows since when each node is behind, and a task
     is started only when the nodes know it, and stopped only when none sends it connections any more (`wait_applied`,
@@ -31,13 +27,14 @@ import asyncio
 import contextlib
 import secrets
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from math import inf
 
 from swarm_api.dispatcher_pb2 import Dial, ManagerPeer
 from swarm_api.specs_pb2 import NodeSpec
 
+from swarm_manager.core.cluster.liveness import Liveness
 from swarm_manager.core.dispatch import NodeAssignments
 from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotFoundError, NotLeaderError, RefusedError
 
@@ -48,7 +45,6 @@ _FEW_NODES = 10  # that are sent everything at once
 _MAX_UNAPPLIED = 256  # messages that are remembered for a node that confirms none
 _POLL_INTERVAL_S = 0.05
 _LOOP_LAG_S = 0.05  # a loop that was later than this may have taken old heartbeats for new ones
-_RETURN_S = 30.0  # how long after its start a leader extends the time of missing nodes when others return
 
 
 @dataclass(eq=False, slots=True)
@@ -104,15 +100,14 @@ class Sessions:
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._sessions: dict[str, NodeSession] = {}
-        self._last_seen: dict[str, float] = {}
         self._behind: dict[str, float] = {}  # since when a node whose session has ended may have missed changes
         self._restarted: dict[str, float] = {}  # when a node came back from a restart that it had announced
         self._superseded: dict[str, set[int]] = {}
         self._began = 0.0
-        self._last_return = 0.0
         self._last_tick = 0.0
         self._late_s = 0.0  # by which the event loop was late, in total
         self._latest_s = 0.0  # that `_steady_s` has returned
+        self.liveness = Liveness(0.0)
         self.term: int | None = None  # None: this manager does not lead
 
     @property
@@ -124,8 +119,7 @@ class Sessions:
         """This manager has become the leader."""
         self.term = term
         self._last_tick = self._clock()
-        self._began, self._last_return = self._steady_s(), self._attentive_s()
-        self._last_seen.clear()
+        self._began, self.liveness = self._steady_s(), Liveness(self._attentive_s())
         self._behind.clear()
         self._restarted.clear()
         self._superseded.clear()
@@ -136,6 +130,21 @@ class Sessions:
         for session in list(self._sessions.values()):
             session.end(reason)
         self._sessions.clear()
+
+    @contextlib.contextmanager
+    def admitting(self, node_id: str) -> Iterator[None]:
+        """While a node waits for its session, it sends no heartbeats and yet is not silent."""
+        liveness, is_refused = self.liveness, False
+        liveness.knocked(node_id)
+        try:
+            yield
+        except RefusedError:
+            is_refused = True  # a clone that keeps asking must not keep a dead node alive
+            raise
+        finally:
+            liveness.answered(node_id)
+            if not is_refused:
+                liveness.heard(node_id, self._attentive_s())
 
     def open(self, node_id: str, boot_id: int, *, has_restarted: bool = False) -> NodeSession:
         """Open a session for the node, in place of the one it had."""
@@ -149,15 +158,12 @@ class Sessions:
         elif old is not None:
             self._superseded.setdefault(node_id, set()).add(old.boot_id)
             old.end(_superseded(node_id))
-        now = self._attentive_s()
         session = NodeSession(secrets.token_hex(12), node_id, boot_id)
         session.unsent_since = min(self._steady_s(), self._behind_since(node_id))
         if has_restarted:
             self._restarted[node_id] = self._steady_s()
         self._sessions[node_id] = session
-        if node_id not in self._last_seen:
-            self._last_return = min(now, self._began + _RETURN_S)
-        self._last_seen[node_id] = now
+        self.liveness.heard(node_id, self._attentive_s())
         return session
 
     def close(self, session: NodeSession) -> None:
@@ -171,7 +177,7 @@ class Sessions:
         session = self._sessions.get(node_id)
         if session is None or session.id != session_id:
             raise NotFoundError("The session is not known any more; open a new one.")
-        self._last_seen[node_id] = self._attentive_s()
+        self.liveness.heard(node_id, self._attentive_s())
         return session
 
     def drop(self, node_id: str, reason: ManagerError) -> None:
@@ -245,16 +251,15 @@ class Sessions:
         normal_s = 0.0 if count < _FEW_NODES else min(count * _INTERVAL_PER_NODE_S, _MAX_INTERVAL_S)
         return normal_s * _URGENT_SHARE, normal_s
 
-    def tick(self, expected_s: float) -> None:
-        """Call this every `expected_s`, so that the time by which this loop was late does not count as silence."""
+    def tick(self, expected_s: float) -> float:
+        """Call this every `expected_s`, so that this loop's lateness is no silence. Returns the time for `liveness`."""
         now = self._clock()
         late_s = max(0.0, now - self._last_tick - expected_s)
         self._last_tick = now
         self._late_s += late_s
-        if late_s > _LOOP_LAG_S:  # signs of life from before this tick must not lie in the future of the clock
-            latest = self._attentive_s()
-            self._last_seen = {node_id: min(latest, seen) for node_id, seen in self._last_seen.items()}
-            self._last_return = min(latest, self._last_return)
+        if late_s > _LOOP_LAG_S:
+            self.liveness.stalled(late_s, now - self._late_s)
+        return now - self._late_s
 
     def _attentive_s(self) -> float:
         """The time of a clock that stops while this loop is late."""
@@ -267,7 +272,7 @@ class Sessions:
 
     def silence_s(self, node_id: str) -> float:
         """How long the node has been silent, as far as this leader can know."""
-        return max(0.0, self._attentive_s() - self._last_seen.get(node_id, self._last_return))
+        return self.liveness.silence_s(node_id, self._attentive_s())
 
 
 def _superseded(node_id: str) -> RefusedError:

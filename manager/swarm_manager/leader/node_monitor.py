@@ -3,27 +3,24 @@
 import asyncio
 
 import structlog
-from swarm_api.objects_pb2 import Node
-from swarm_api.types_pb2 import NodeState
 
-from swarm_manager.core.cluster import absence
-from swarm_manager.core.cluster.heartbeats import down_after_ns
-from swarm_manager.core.cluster.reset import return_period_is_over
+from swarm_manager.core.cluster.liveness import Verdict
 from swarm_manager.core.state.snapshot import Snapshot
-from swarm_manager.core.state.times import SECOND_NS, ns
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import NotFoundError
 from swarm_manager.pace import until_next
-from swarm_manager.store.change_sets import change_set
+from swarm_manager.store.change_sets import change_set, split_changes
 from swarm_manager.store.interface import Store
 from swarm_manager.store.lookup import shown_name
+from swarm_manager.store.managers import health
 
 _log = structlog.get_logger("nodes")
 _POLL_INTERVAL_S = 0.5  # at most; a node's time may end earlier
+_MIN_INTERVAL_PER_NODE_S = 0.0002  # a check reads all nodes, so not each of thousands can have its own
 
 
 class NodeMonitor:
-    """Declares a node DOWN when the leader has not heard from it for too long (core/cluster/absence.py)."""
+    """Commits what core/cluster/liveness.py decides."""
 
     def __init__(self, store: Store, sessions: Sessions) -> None:
         self._store = store
@@ -31,31 +28,30 @@ class NodeMonitor:
 
     async def run(self, term: int) -> None:
         """Check all nodes regularly, and each at the end of its time, until cancelled."""
-        wait_s = 0.0
+        wait_s, crowd = 0.0, 0
         while True:
             await asyncio.sleep(wait_s)
-            self._sessions.tick(wait_s)
-            snapshot, now = self._store.snapshot, self._store.clock.read().now
-            limit_s = down_after_ns(snapshot) / SECOND_NS
-            watched = {NodeState.NODE_STATE_READY}
-            if return_period_is_over(snapshot, ns(now)):
-                watched.add(NodeState.NODE_STATE_DISCONNECTED)
-            there = [node for node in snapshot.nodes.values() if node.status.state in watched]
-            left_s = {node.id: limit_s - self._sessions.silence_s(node.id) for node in there}
-            silent = [node for node in there if left_s[node.id] <= 0 and not absence.is_excused(node, now)]
-            if silent:
-                await self._declare_down(snapshot, silent, term)
-            elif ended := [one for node in snapshot.nodes.values() for one in absence.overdue(snapshot, node, now)]:
-                await self._store.propose(change_set(ended), term)
-            wait_s = min([until_next(_POLL_INTERVAL_S), *(one_s for one_s in left_s.values() if one_s > 0)])
+            now_s = self._sessions.tick(wait_s)
+            snapshot = self._store.snapshot
+            unreachable = [member.node_id for member in health(self._store.raft) if not member.is_reachable]
+            verdict = self._sessions.liveness.judge(snapshot, self._store.clock.read().now, now_s, unreachable)
+            if verdict.crowd and not crowd:
+                _log.warning("many nodes are silent at once, and get more time", nodes=verdict.crowd)
+            crowd = verdict.crowd
+            await self._commit(snapshot, verdict, term)
+            wait_s = min(until_next(_POLL_INTERVAL_S), verdict.next_in_s)
+            wait_s = max(wait_s, _MIN_INTERVAL_PER_NODE_S * len(snapshot.nodes))
 
-    async def _declare_down(self, snapshot: Snapshot, silent: list[Node], term: int) -> None:
-        now = self._store.clock.read().now
-        changes = []
-        for node in silent:
-            silence_s = self._sessions.silence_s(node.id)
-            _log.warning("node is down", node=shown_name(node), silence_s=round(silence_s, 1))
-            self._sessions.drop(node.id, NotFoundError("The node was silent for too long."))
-            changes += absence.silent(snapshot, node, now)
-        # A conflict means that the node has changed meanwhile.  If it is still silent, the next check finds it.
-        await self._store.propose(change_set(changes), term)
+    async def _commit(self, snapshot: Snapshot, verdict: Verdict, term: int) -> None:
+        for changes in split_changes(verdict.changes):
+            lost = [snapshot.nodes[change.id] for change in changes if change.id in verdict.lost]
+            for node in lost:
+                silence_s = self._sessions.silence_s(node.id)
+                _log.warning("node is down", node=shown_name(node), silence_s=round(silence_s, 1))
+            try:
+                # A conflict means that a node has changed meanwhile.  If it is still silent, the next check finds it.
+                await self._store.propose(change_set(changes), term)
+            finally:
+                # Not before: only a new session makes a node ready, so one opened during the commit must end, too.
+                for node in lost:
+                    self._sessions.drop(node.id, NotFoundError("The node was silent for too long."))

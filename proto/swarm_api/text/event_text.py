@@ -36,6 +36,7 @@ _OF_NODE = {
     "join": Action("joined"),
     "ready": Action("is ready"),
     "down": Action("is down", _ERROR),
+    "give-up": Action("keeps its tasks no longer", _WARNING),
     "disconnect": Action("is disconnected", _WARNING),
     "engine-down": Action("cannot run tasks", _ERROR),
     "engine-up": Action("can run tasks again"),

@@ -3,6 +3,7 @@
     a crash                        DOWN after `node_down_after`; its tasks are replaced at once
     its daemon said that it stops  READY for `restart_grace`: its containers serve without the daemon
     it is in maintenance           DOWN as after a crash, so it gets no traffic; its tasks wait for `maintenance_grace`
+    many fall silent at once       DOWN a little later; their tasks are replaced in waves (mass_silence.py)
 
 The end of a grace period is in the state (`NodeStatus.expected_by`), so it holds through a change of the leader.
 """
@@ -15,9 +16,12 @@ from swarm_api.states import is_restarting
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY
 
+from swarm_manager.core.cluster.mass_silence import HOLD_S
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.status import node_expected
+from swarm_manager.core.state.status import HELD, node_expected
 from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
+
+_SILENT = "It sends no heartbeats."
 
 
 def announced(view: View, node_id: str, now: Timestamp) -> list[Change]:
@@ -34,13 +38,15 @@ def is_excused(node: Node, now: Timestamp) -> bool:
     return node.status.HasField("expected_by") and ns(now) < ns(node.status.expected_by)
 
 
-def silent(view: View, node: Node, now: Timestamp) -> list[Change]:
+def silent(view: View, node: Node, now: Timestamp, *, is_one_of_many: bool = False) -> list[Change]:
     """The changes when a node has been silent for too long."""
     spec, grace_ns = _settings(view), 0
     if node.spec.availability == NODE_AVAILABILITY_MAINTENANCE:
         is_set = spec.HasField("maintenance_grace")
         grace_ns = duration_ns(spec.maintenance_grace) if is_set else seconds_ns(MAINTENANCE_GRACE_S)
-    reason = "Its daemon was stopped." if is_restarting(node) else "It sends no heartbeats."
+    elif is_one_of_many:
+        return node_expected(view, node.id, NODE_STATE_DOWN, HELD, now, seconds_ns(HOLD_S))
+    reason = "Its daemon was stopped." if is_restarting(node) else _SILENT
     return node_expected(view, node.id, NODE_STATE_DOWN, reason, now, grace_ns)
 
 
@@ -48,7 +54,8 @@ def overdue(view: View, node: Node, now: Timestamp) -> list[Change]:
     """The changes when the node's grace period has ended; else none."""
     if not node.status.HasField("expected_by") or is_excused(node, now):
         return []
-    return node_expected(view, node.id, node.status.state, node.status.message, now, 0)
+    reason = _SILENT if node.status.message == HELD else node.status.message
+    return node_expected(view, node.id, node.status.state, reason, now, 0)
 
 
 def _settings(view: View) -> ClusterSpec:

@@ -15,6 +15,7 @@ from swarm_api.text.durations import duration
 from swarm_api.types_pb2 import NodeState, PortConfig
 
 from swarm_manager.core.allocate.port_ledger import cluster_ports, listening_node, purpose
+from swarm_manager.core.cluster.mass_silence import about_held_nodes
 from swarm_manager.core.cluster.quorum import Health, dead_to_remove
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.state.objects import port_key, port_text, published_ports
@@ -116,6 +117,7 @@ def _of_nodes(view: View, members: Iterable[Health], now_ns: int, clocks: Clocks
 def _of_cluster(view: View, members: list[Health], now_ns: int, clocks: Clocks) -> Iterator[Problem]:
     yield from (Problem("quorum", text) for text in _about_quorum(members))
     yield from (Problem("manager_dead", text) for text in _about_autopilot(view, members))
+    yield from (Problem("mass_silence", text) for text in about_held_nodes(view))
     yield from (Problem("clock", text) for text in _about_step(clocks))
     yield from (Problem("ca_rotation", text) for text in _about_ca(view, now_ns))
     if view.nodes and not is_finalized(view) and not nodes_behind(view):

@@ -11,6 +11,7 @@ from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.status import is_held
 
 _AVAILABILITY = {
     NodeAvailability.NODE_AVAILABILITY_ACTIVE: "activate",
@@ -35,6 +36,8 @@ def events_of_node(view: View, old: Node | None, new: Node) -> Iterator[ClusterE
         yield _new_state(view, new)
     elif is_restarting(new) != is_restarting(old):
         yield ClusterEvent(action="daemon-stop" if is_restarting(new) else "daemon-start")
+    elif is_held(old) and not is_held(new):
+        yield ClusterEvent(action="give-up")
     if new.description.engine_error != old.description.engine_error:
         problem = new.description.engine_error
         yield ClusterEvent(action="engine-down" if problem else "engine-up", reason=problem.rstrip("."))

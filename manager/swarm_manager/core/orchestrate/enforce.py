@@ -20,6 +20,7 @@ from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.schedule.volumes import must_release_volume
 from swarm_manager.core.state.objects import is_assigned
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.status import is_held
 
 
 class Stay(Enum):
@@ -56,7 +57,7 @@ class NodeRules:
         if node is None:
             return Stay.LOST
         if node.status.state == NodeState.NODE_STATE_DOWN:
-            waits = is_rebooting(node) and not has_lost_partner(view, task)
+            waits = (is_rebooting(node) or is_held(node)) and not has_lost_partner(view, task)
             return Stay.MAY_STAY if self._keeps_disconnected or waits else Stay.LOST
         if has_lost_partner(view, task):
             return Stay.LOST

@@ -14,6 +14,7 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.states import LEFT_IN_0_1, may_advance
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_DRAIN,
     TASK_STATE_RUNNING,
     NodeState,
 )
@@ -23,6 +24,9 @@ from swarm_manager.core.state.node_names import name_node
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, readable_ns
+
+#: Marks a held node.  A leader of 0.2 rewrites the message when the node returns, but would never clear a new field.
+HELD = "It fell silent with many others, so its tasks are replaced slowly."
 
 
 def merge_reports(view: View, node_id: str, reports: Iterable[TaskReport], now: Timestamp) -> list[Change]:
@@ -126,6 +130,12 @@ def node_expected(
     if grace_ns:
         new.status.expected_by.FromNanoseconds(readable_ns(ns(now) + grace_ns))
     return _update(node, new)
+
+
+def is_held(node: Node) -> bool:
+    """Whether the node was lost with many others, and its tasks wait for their turn (core/cluster/mass_silence.py)."""
+    is_marked = node.status.HasField("expected_by") and node.status.message == HELD
+    return is_marked and node.spec.availability != NODE_AVAILABILITY_DRAIN
 
 
 def _set_state(node: Node, state: NodeState.ValueType, message: str, now: Timestamp) -> None:
