@@ -489,3 +489,24 @@ async def test_a_manager_that_stays_dead_is_demoted_when_asked_for(monkeypatch: 
     await until(lambda: len(store.proposed) == before + 2)
     loop.cancel()
     assert all(store.snapshot.nodes[f"m{n}"].spec.role == NodeRole.NODE_ROLE_MANAGER for n in (1, 2, 3))
+
+
+async def test_a_leader_that_was_cut_off_itself_waits_for_its_links(monkeypatch: pytest.MonkeyPatch) -> None:
+    store, settings = MemoryStore(), cluster()
+    settings.spec.remove_dead_managers_after.FromSeconds(3600)
+    store.put(settings, *(node(f"m{n}", NodeRole.NODE_ROLE_MANAGER) for n in (1, 2, 3, 4)))
+    checks = 0
+
+    def before_check(_interval_s: float) -> float:
+        nonlocal checks
+        checks += 1
+        for name in ("m2", "m3", "m4"):
+            is_linked = name != "m4" or checks > 3
+            store.members[name] = MemberStatus(name, "", voter=True, reachable=is_linked, unreachable_s=7200.0)
+        return 0.0
+
+    monkeypatch.setattr(autopilot_module, "until_next", before_check)
+    loop = asyncio.ensure_future(Autopilot(store).run(1))
+    await until(lambda: checks > 20)
+    loop.cancel()
+    assert store.snapshot.nodes["m4"].spec.role == NodeRole.NODE_ROLE_MANAGER
