@@ -5,7 +5,7 @@ Each kind of caller adds its own options, and finds the right manager in its own
     clients     client/channel.py                   Any manager will do, because followers forward requests. Users wait
                                                     for the response, so all attempts end within seconds.
     workers     swarm_worker/manager_link/          A session needs the leader itself. Heartbeats tell whether it lives,
-                                                    so keepalive pings would only cost; its tunnels have them.
+                                                    and keepalive tells a broken link from a slow leader.
     managers    swarm_manager/rpc/peer_channels.py  Raft names the leader. Keepalive must notice a cut link before the
                                                     caller of the forwarded request gives up.
 """

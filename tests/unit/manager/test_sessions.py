@@ -94,6 +94,18 @@ def test_a_node_that_was_heard_by_a_late_loop_is_not_silent(sessions: Sessions, 
     assert sessions.silence_s("n1") == pytest.approx(4.0), "and from then on it counts as for any other"
 
 
+def test_the_wait_for_a_session_is_no_silence_unless_a_clone_waits(sessions: Sessions, clock: Clock) -> None:
+    sessions.open("n1", 1)
+    with sessions.admitting("n1"):
+        sessions.open("n1", 2)
+        clock.now += 60
+        assert sessions.silence_s("n1") == 0
+    clock.now += 2
+    with pytest.raises(RefusedError), sessions.admitting("n1"):
+        sessions.open("n1", 1)
+    assert sessions.silence_s("n1") == 2
+
+
 def test_the_same_daemon_reopens_its_session(sessions: Sessions) -> None:
     old = sessions.open("n1", 1)
     new = sessions.open("n1", 1)

@@ -240,6 +240,14 @@ async def test_a_leader_that_is_late_keeps_its_session_while_the_others_say_it_l
 
 
 @pytest.mark.usefixtures("impatient")
+async def test_a_leader_that_is_late_by_many_periods_keeps_its_session(tmp_path: Path) -> None:
+    async with a_leader_that_is_late(tmp_path) as (leader, follower):
+        asked, sessions = follower.asked_who_leads, len(leader.requests)
+        await follower.until(lambda: follower.asked_who_leads > asked + 6)
+        assert len(leader.requests) == sessions
+
+
+@pytest.mark.usefixtures("impatient")
 async def test_a_leader_that_is_late_for_too_long_is_left_even_if_the_others_name_it(tmp_path: Path) -> None:
     async with a_leader_that_is_late(tmp_path) as (leader, follower):
         await leader.until(lambda: len(leader.requests) > 1)

@@ -25,7 +25,7 @@ def open_channel(
     address: str, credentials: NodeCredentials, connect_timeout_s: float = CONNECT_TIMEOUT_S
 ) -> grpc.aio.Channel:
     """A channel to the manager at HOST:PORT. It connects with its first call."""
-    options = channel_options(*_OPTIONS, connect_timeout_s=connect_timeout_s)
+    options = channel_options(*_OPTIONS, *keepalive(5, 5), connect_timeout_s=connect_timeout_s)
     return grpc.aio.secure_channel(address, tls_credentials(credentials), options)
 
 

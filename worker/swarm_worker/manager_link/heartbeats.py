@@ -3,7 +3,8 @@
 A heartbeat that stays unanswered means that the leader is gone, or that it is busy.  If a thousand nodes left a leader
 whenever it is late by a second, it would have a thousand sessions to open, be late by more, and never catch up.  So a
 node asks another manager before it leaves: the others know from Raft whether the leader is alive.  Unless they name
-another leader the session is kept for a while: only this node's connection to the leader may be broken.
+another leader the session is kept.  A broken connection ends it sooner, through the channel's keepalive: the kernel of
+a slow leader still acknowledges what it is sent.
 
 A heartbeat also says which message the node has applied.  Tasks wait for that before they start, so it goes out early.
 """
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
 
 TIMEOUT_PERIODS = 1.4  # heartbeat periods without an answer before another manager is asked
 MIN_TIMEOUT_S = 1.0
-MAX_TIMEOUTS = 4  # in a row, while the other managers name the same leader
+MAX_TIMEOUTS = 20  # in a row, while the other managers name the same leader
 QUERY_TIMEOUT_S = 0.5  # for another manager to say who leads
 
 
