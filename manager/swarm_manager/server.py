@@ -41,6 +41,7 @@ from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotLeaderError, 
 from swarm_manager.leader.announcement import Announcement
 from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.ca_rotation import CaRotator
+from swarm_manager.leader.data_finder import DataFinder
 from swarm_manager.leader.loops import LeaderLoops
 from swarm_manager.leader.node_monitor import NodeMonitor
 from swarm_manager.leader.planner_loop import PlannerLoop
@@ -290,6 +291,7 @@ class Manager:
                 "reports": self._reports.run,
                 "autopilot": Autopilot(store).run,
                 "volumes": VolumeMover(store, self._tunnels).run,
+                "data": DataFinder(store, self._tunnels).run,
                 "ca": CaRotator(store).run,
                 "managers": ManagerReconciler(store, store, sessions).run,
             },

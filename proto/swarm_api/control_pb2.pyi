@@ -863,7 +863,7 @@ class ServiceProgress(_message.Message):
         VERDICT_CONVERGED: ServiceProgress._Verdict.ValueType  # 2
         """all tasks run with the present spec or have finished; also a canary that waits, and a schedule"""
         VERDICT_FAILED: ServiceProgress._Verdict.ValueType  # 3
-        """tasks failed and are not tried again"""
+        """tasks failed and are not tried again, or their data are lost"""
         VERDICT_STOPPED: ServiceProgress._Verdict.ValueType  # 4
         """it was stopped or scaled to 0 and has no container left, or its schedule is suspended"""
         VERDICT_PAUSED: ServiceProgress._Verdict.ValueType  # 5
@@ -885,7 +885,7 @@ class ServiceProgress(_message.Message):
     VERDICT_CONVERGED: ServiceProgress.Verdict.ValueType  # 2
     """all tasks run with the present spec or have finished; also a canary that waits, and a schedule"""
     VERDICT_FAILED: ServiceProgress.Verdict.ValueType  # 3
-    """tasks failed and are not tried again"""
+    """tasks failed and are not tried again, or their data are lost"""
     VERDICT_STOPPED: ServiceProgress.Verdict.ValueType  # 4
     """it was stopped or scaled to 0 and has no container left, or its schedule is suspended"""
     VERDICT_PAUSED: ServiceProgress.Verdict.ValueType  # 5
@@ -912,6 +912,7 @@ class ServiceProgress(_message.Message):
     STOPPING_FIELD_NUMBER: _builtins.int
     TIME_TO_STOP_FIELD_NUMBER: _builtins.int
     DOWN_NODES_FIELD_NUMBER: _builtins.int
+    WITHOUT_DATA_FIELD_NUMBER: _builtins.int
     wanted: _builtins.int
     running: _builtins.int
     completed: _builtins.int
@@ -935,6 +936,8 @@ class ServiceProgress(_message.Message):
     """up-to-date tasks that have not yet run for long enough to be trusted"""
     stopping: _builtins.int
     """of a stopped or removed service: tasks that have not ended, on nodes that are up"""
+    without_data: _builtins.int
+    """tasks that wait for lost data"""
     @_builtins.property
     def time_to_stop(self) -> _duration_pb2.Duration:
         """the longest time that one of those may take, once it is their turn"""
@@ -961,10 +964,11 @@ class ServiceProgress(_message.Message):
         stopping: _builtins.int = ...,
         time_to_stop: _duration_pb2.Duration | None = ...,
         down_nodes: _abc.Iterable[_builtins.str] | None = ...,
+        without_data: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["time_to_stop", b"time_to_stop"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "misplaced", b"misplaced", "paused", b"paused", "reason", b"reason", "running", b"running", "settling", b"settling", "stopping", b"stopping", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "waiting_for", b"waiting_for", "wanted", b"wanted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "misplaced", b"misplaced", "paused", b"paused", "reason", b"reason", "running", b"running", "settling", b"settling", "stopping", b"stopping", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "waiting_for", b"waiting_for", "wanted", b"wanted", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

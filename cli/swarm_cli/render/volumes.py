@@ -12,6 +12,7 @@ from swarm_cli.render.units import ago, size
 
 _COLUMNS = (Column("NAME"), Column("NODES"), Column("USED BY"), Column("DRIVER", rank=2), Column("CREATED", rank=1))
 _SIZE_COLUMNS = (Column("NAME"), Column("NODE"), Column("SIZE"))
+_STATES = {Volume.NodeData.STATE_MISSING: " (missing)", Volume.NodeData.STATE_OCCUPIED: " (given-up copy)"}
 _PHASES = {VolumeMove.PHASE_CHECKING: "checking both nodes", VolumeMove.PHASE_STOPPING: "stopping its tasks"}
 
 
@@ -45,8 +46,14 @@ def move_text(move: VolumeMove) -> str:
     return f"{_PHASES.get(move.phase, copied)}; {move.message}".removesuffix("; ")
 
 
+def _place(copy: Volume.NodeData, nodes: Mapping[str, str]) -> str:
+    if nodes and copy.node_id not in nodes:  # a user who may not list nodes knows none
+        return f"{copy.node_name or copy.node_id} (node removed)"
+    return nodes.get(copy.node_id, copy.node_id) + _STATES.get(copy.state, "")
+
+
 def _places(volume: Volume, nodes: Mapping[str, str]) -> str:
-    text = ", ".join(sorted(nodes.get(data.node_id, data.node_id) for data in volume.data))
+    text = ", ".join(sorted(_place(data, nodes) for data in volume.data))
     if is_moving(volume):
         text += f" (to {nodes.get(volume.move.target_node_id, 'a removed node')}: {move_text(volume.move)})"
     if volume.HasField("removal"):

@@ -25,6 +25,8 @@ from swarm_manager.core.allocate.allocator import allocate_network, allocate_tas
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
 from swarm_manager.core.orchestrate.data_waits import DataWaits
 from swarm_manager.core.orchestrate.dirty import FREED
+from swarm_manager.core.orchestrate.found_data import judge_reports
+from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.reap import reap_networks
 from swarm_manager.core.orchestrate.rebalance import rebalance, wants_moves
 from swarm_manager.core.orchestrate.service import orchestrate
@@ -118,6 +120,8 @@ def plan(
     for network_id in sorted(scope.networks):
         if (network := txn.networks.get(network_id)) is not None:
             allocate_network(txn, network)
+    for service_id in sorted(scope.services) if snapshot.volumes else ():
+        judge_reports(txn, service_id)
     active = scope.services - hold_dependencies(txn, scope.services)
     for service_id in sorted(active):
         orchestrate(txn, service_id)
@@ -204,6 +208,8 @@ def _ready_to_place(txn: PlanningTransaction, waiting: Iterable[Task]) -> Iterat
             reasons[service_id] = "" if service is None else waits_for(txn, service)
         if reason := reasons[service_id] or data_waits.reason(task):
             txn.set_waiting(task, TaskStatus.WAITING_FOR_SERVICES, reason)
+        elif reason := lost_data(txn, task):
+            txn.set_waiting(task, TaskStatus.WAITING_FOR_DATA, reason)
         elif (allocated := allocate_task(txn, task, full)) is not None:
             bound, reason = with_partner(txn, allocated)
             if reason:

@@ -29,6 +29,7 @@ def shorten_reports(request: UpdateTaskStatusRequest) -> None:
         if report.ByteSize() > MAX_STATUS_BYTES:
             report.DiscardUnknownFields()  # those of a later version are kept otherwise
             report.status.ClearField("host_ports")
+            del report.status.data[1:]  # the node reports the others when this one is judged
 
 
 def shorten_texts(message: Message) -> None:

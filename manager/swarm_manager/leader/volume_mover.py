@@ -21,9 +21,14 @@ from swarm_api.states import is_moving
 from swarm_api.transfers_pb2 import TransferSource
 
 from swarm_manager.core.orchestrate.volume_moves import fail, finish, obstacles, volumes_of_move, writers
+from swarm_manager.core.schedule.copies import (
+    BLOCKED,
+    copy_on,
+)
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import ManagerError, NotFoundError, RefusedError, TooOldError, UnavailableError
+from swarm_manager.leader.data_finder import identify
 from swarm_manager.leader.volume_remover import VolumeRemover
 from swarm_manager.relay.transfers import located
 from swarm_manager.rpc.status import StatusError
@@ -150,6 +155,7 @@ class VolumeMover:
 
     async def _check(self, volumes: Sequence[Volume]) -> None:
         move, total_bytes, news = volumes[0].move, 0, {}
+        await self._refuse_missing(volumes)
         for volume in volumes:
             found = await self._measure(move.source_node_id, volume)
             total_bytes = min(total_bytes + found.size_bytes, _MAX_BYTES)
@@ -159,6 +165,15 @@ class VolumeMover:
                 phase=VolumeMove.PHASE_STOPPING, source_copy_id=found.id[: len(move.id)], size_bytes=found.size_bytes
             )
         await self._note(move, news)
+
+    async def _refuse_missing(self, volumes: Sequence[Volume]) -> None:
+        """The target's copy becomes the volume, so it must not be made from another one of the same name."""
+        view, source = self._store.snapshot, volumes[0].move.source_node_id
+        names = [name_of(volume) for volume in volumes if (copy := copy_on(volume, source)) and copy.id]
+        for volume in await identify(view, self._nodes, source, names) if names else ():
+            if (copy := copy_on(volume, source)) and copy.state in BLOCKED:
+                await self._commit([volume])
+                raise RefusedError(f"Node {view.name_of_node(source)} no longer has the data of {name_of(volume)}.")
 
     async def _copy(self, volume: Volume) -> None:
         """Return when the target has the whole volume on its disk."""

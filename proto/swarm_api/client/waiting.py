@@ -131,6 +131,8 @@ def raise_failure(service: Service, progress: ServiceProgress) -> None:
                 f"Service {name}{why}; see {show}, then update it again, 'swarm-cli service resume {name}' or "
                 f"'swarm-cli service rollback {name}'."
             )
+        case ServiceProgress.VERDICT_FAILED if progress.without_data:
+            raise TasksFailedError(f"Service {name} waits for its data{why}.")
         case ServiceProgress.VERDICT_FAILED if is_job(service.spec):
             raise TasksFailedError(
                 f"The job {name} failed: {progress.completed} of {progress.wanted} tasks completed{why}; "

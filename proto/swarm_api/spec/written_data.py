@@ -8,6 +8,8 @@ from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import Mount, UpdateConfig
 
+#: The `FoundData.id` of what exists, and cannot be told from another of its name.
+NO_IDENTITY = "-"
 #: Options by which the driver `local` mounts a filesystem that all nodes reach.
 _SHARED_TYPES = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs"})
 #: No later task finds the data of a volume with such a name.

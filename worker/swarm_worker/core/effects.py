@@ -4,6 +4,15 @@ from dataclasses import dataclass
 
 from swarm_api.objects_pb2 import Task, TaskStatus
 from swarm_api.specs_pb2 import Hook
+from swarm_api.types_pb2 import ExpectedData
+
+
+@dataclass(frozen=True, slots=True)
+class Identify:
+    """Look at the task's volumes and folders. Answer: DataFound, or StepRefused or StepDeferred for IDENTIFY."""
+
+    task_id: str
+    expected: tuple[ExpectedData, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,5 +94,5 @@ class Resync:
     """List the containers again soon: the records may be wrong. Answer: EngineUp or EngineDown."""
 
 
-EngineEffect = Prepare | Start | RunHooks | Signal | Remove
+EngineEffect = Identify | Prepare | Start | RunHooks | Signal | Remove
 Effect = EngineEffect | Report | StartTimer | AwaitNodes | Forget | Resync

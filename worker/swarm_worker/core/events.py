@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from swarm_api.objects_pb2 import Task
+from swarm_api.types_pb2 import FoundData
 
 
 class Phase(Enum):
@@ -53,6 +54,7 @@ class Step(Enum):
     START = auto()
     SIGNAL = auto()
     REMOVE = auto()
+    IDENTIFY = auto()  # volumes, folders
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +112,14 @@ class StepDone:
     task_id: str
     step: Step
     container: Container | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class DataFound:
+    """The answer to Identify, with an entry for each name."""
+
+    task_id: str
+    found: tuple[FoundData, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,6 +242,7 @@ Event = (
     | EngineUp
     | EngineDown
     | StepDone
+    | DataFound
     | StepRefused
     | StepDeferred
     | ProcessEnded

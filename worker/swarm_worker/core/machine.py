@@ -37,6 +37,7 @@ class Machine:
             events.EngineUp: self._on_engine_up,
             events.EngineDown: self._on_engine_down,
             events.StepDone: self._on_done,
+            events.DataFound: self._on_data,
             events.StepRefused: self._on_refused,
             events.StepDeferred: self._on_deferred,
             events.ProcessEnded: self._on_process_ended,
@@ -89,6 +90,8 @@ class Machine:
         elif task.desired_state != record.task.desired_state:
             record.network_generation = event.generation
         grace_s = record.grace_s if record.stop in (Stop.IN_HOOKS, Stop.SIGNALED) else None
+        if task.data != record.task.data:
+            record.unexpected_data = ()
         record.task, record.assigned = task, True
         record.writes = record.writes or written_data(task.spec)
         if grace_s is not None and task.HasField("stop_grace_period") and record.grace_s != grace_s:
@@ -165,6 +168,15 @@ class Machine:
         elif event.container:
             record.container = _newer(record.container, event.container)
         return self._plan([event.task_id])
+
+    def _on_data(self, event: events.DataFound) -> list[Effect]:
+        record = self.records.get(event.task_id)
+        if record is None or record.current_step is not Step.IDENTIFY:
+            return []
+        record.current_step, record.found_data = None, event.found
+        effects = self._plan([event.task_id])
+        record.found_data = None
+        return effects
 
     def _on_pull(self, event: events.PullAdvanced) -> list[Effect]:
         record = self.records.get(event.task_id)

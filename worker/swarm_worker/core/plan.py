@@ -34,6 +34,7 @@ from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core.effects import AwaitNodes, Prepare, Remove, RunHooks, Signal, Start
 from swarm_worker.core.events import Container, Health, Phase, Step
+from swarm_worker.core.expected_data import check_data, wait_for_manager
 from swarm_worker.core.one_writer import wait_for_predecessor
 from swarm_worker.core.record import Addresses, PostStart, Stop, TaskRecord
 
@@ -91,9 +92,9 @@ def _prepare(record: TaskRecord, context: NodeContext) -> None:
     if record.started or record.state >= TaskState.TASK_STATE_STARTING:
         record.advance(TaskState.TASK_STATE_FAILED, "gone", "its container is gone: another program removed it")
     elif context.confirmed and not record.awaits_listing:
-        missing = _missing_requirement(record, context)
+        missing = _missing_requirement(record, context) or wait_for_manager(record)
         record.advance(TaskState.TASK_STATE_PREPARING, missing or "preparing")
-        if not missing:
+        if not missing and check_data(record):
             record.current_step = Step.PREPARE
             record.pending_effects.append(Prepare(record.task))
 
@@ -130,13 +131,13 @@ def _start(record: TaskRecord, container: Container, context: NodeContext) -> No
     if record.half_made:
         _remove(record, container)
         return
-    waiting = _missing_network(record, context) or _busy_data(record, context)
+    waiting = _missing_network(record, context) or _busy_data(record, context) or wait_for_manager(record)
     record.advance(TaskState.TASK_STATE_READY, waiting or "prepared")
     if waiting or record.addresses is Addresses.AWAITED or (record.task.spec.one_off and not record.has_user):
         return
     if record.task.networks and (context.networking_is_late or context.network_generation < record.network_generation):
         return  # the firewall does not know its addresses yet, and would drop its first packets
-    if record.task.desired_state == TaskState.TASK_STATE_RUNNING and not record.awaits_listing:
+    if record.task.desired_state == TaskState.TASK_STATE_RUNNING and not record.awaits_listing and check_data(record):
         record.advance(TaskState.TASK_STATE_STARTING, "starting")
         record.current_step, record.started = Step.START, True
         record.pending_effects.append(Start(record.task.id, container.id))

@@ -9,7 +9,7 @@ from enum import Enum, auto
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
 from swarm_api.objects_pb2 import Task, TaskStatus
 from swarm_api.states import TERMINAL, WANTED
-from swarm_api.types_pb2 import PortConfig, TaskState
+from swarm_api.types_pb2 import FoundData, PortConfig, TaskState
 
 from swarm_worker.core.effects import Effect, Report, StartTimer
 from swarm_worker.core.events import Container, Health, Phase, Step
@@ -64,6 +64,8 @@ class TaskRecord:
     started: bool = False  # a start was requested: there will be no second container
     process_ended: bool = False  # whatever the engine says so far
     writes: frozenset[str] = frozenset()  # the `written_data` of its spec, which an ended task is sent without
+    found_data: tuple[FoundData, ...] | None = None  # only while the answer to Identify is handled
+    unexpected_data: tuple[FoundData, ...] = ()  # what differs from `task.data`, until the manager changes those
     timer: int = 0  # number of the latest one
     pending_effects: list[Effect] = field(default_factory=list)
 
@@ -121,6 +123,7 @@ class TaskRecord:
         """The observed status, without a timestamp."""
         status = TaskStatus(state=self.state, message=self.message, err=self.err)  # type: ignore[arg-type]  # enum's int
         status.pull, status.unhealthy = self.pull, self.unhealthy
+        status.data.extend(self.unexpected_data)
         if container := self.container:
             status.container.container_id, status.container.pid = container.id, container.pid
             status.container.exit_code, status.container.oom_killed = container.exit_code, container.oom_killed

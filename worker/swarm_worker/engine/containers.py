@@ -82,6 +82,12 @@ class DockerRuntime:
         name, writes = naming.stable_task_name(order.task), written_data(order.task.spec)
         return Container(container_id, order.task.id, Phase.CREATED, task_name=name, writes=writes)
 
+    def volume_folder(self, name: str) -> str:
+        """See `Runtime.volume_folder`."""
+        with self._api.call(SHORT_TIMEOUT_S) as client:
+            volume = client.inspect_volume(name)
+        return str(volume["Mountpoint"])
+
     def has_image(self, image: str) -> bool:
         """See `Runtime.has_image`."""
         return DockerImages(self._api).inspect(image) is not None

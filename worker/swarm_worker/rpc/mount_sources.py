@@ -9,19 +9,26 @@ from functools import cached_property
 from pathlib import Path
 
 from swarm_api.files.machine_files import on_machine, real_path, runs_in_image
-from swarm_api.node_volumes_pb2 import InspectMountSourcesRequest, MountSources
+from swarm_api.node_volumes_pb2 import (
+    IdentifyDataRequest,
+    IdentifyDataResponse,
+    InspectMountSourcesRequest,
+    MountSources,
+)
 from swarm_api.spec.host_paths import with_parents
+from swarm_api.types_pb2 import FoundData
 
 from swarm_worker.engine.calls import volumes
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import NotFoundError
+from swarm_worker.volumes.identity import identify_folder, identify_volume
 
 _SHARED_TYPES = re.compile(r"nfs4?|cifs|smb3|ceph|lustre|gfs2|ocfs2|fuse\.(glusterfs|ceph-fuse|sshfs|juicefs|rclone)")
 _ESCAPE = re.compile(r"\\([0-7]{3})")
 
 
 class MountSourceRpcs(ContainerRpcs):
-    """InspectMountSources."""
+    """InspectMountSources, IdentifyData."""
 
     async def InspectMountSources(self, request: InspectMountSourcesRequest) -> MountSources:
         """Look for the paths and the volumes, and change nothing."""
@@ -31,6 +38,19 @@ class MountSourceRpcs(ContainerRpcs):
                 settings = await volumes.settings(self._engine, name)
                 found.volumes[name].CopyFrom(settings)
         return found
+
+    async def IdentifyData(self, request: IdentifyDataRequest) -> IdentifyDataResponse:
+        """Say which copies of the volumes and folders this node has."""
+        return IdentifyDataResponse(found=[await self._identify(name, request.cluster_id) for name in request.names])
+
+    async def _identify(self, name: str, cluster_id: str) -> FoundData:
+        if name.startswith("/"):
+            return await asyncio.get_running_loop().run_in_executor(self._path_threads, identify_folder, name)
+        try:
+            volume = await volumes.inspect(self._engine, name)
+        except NotFoundError:
+            return FoundData(name=name)
+        return await asyncio.to_thread(identify_volume, name, volume.mountpoint, cluster_id)
 
     @cached_property
     def _path_threads(self) -> ThreadPoolExecutor:

@@ -17,11 +17,12 @@ from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.runtime.background_tasks import SharedTasks
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
 from swarm_api.specs_pb2 import ContainerSpec, Hook
-from swarm_api.types_pb2 import RegistrySource
+from swarm_api.types_pb2 import ExpectedData, FoundData, RegistrySource
 
 from swarm_worker.core import effects
 from swarm_worker.core.events import (
     Container,
+    DataFound,
     Event,
     FetchAdvanced,
     HooksEnded,
@@ -38,10 +39,12 @@ from swarm_worker.tasks.runtime import (
     CreateOrder,
     EngineError,
     ImageMissingError,
+    NotFoundError,
     RefusedError,
     Runtime,
     UnavailableError,
 )
+from swarm_worker.volumes.identity import identify_folder, identify_volume
 
 MAX_PARALLEL_STARTS = 8
 MAX_PARALLEL_STOPS = 4
@@ -131,6 +134,9 @@ class TaskExecutor:
     async def run(self, effect: effects.EngineEffect) -> Event:
         """Carry out an effect; the event tells the outcome."""
         match effect:
+            case effects.Identify(task_id, expected):
+                found = self._run_in(self._starts, lambda: DataFound(task_id, tuple(map(self._identify, expected))))
+                return await _outcome(task_id, Step.IDENTIFY, found)
             case effects.Prepare(task):
                 return await _outcome(task.id, Step.PREPARE, self._prepare(task))
             case effects.Start(task_id, container_id):
@@ -184,6 +190,15 @@ class TaskExecutor:
             work.cancel()
         for pool in (self._starts, self._stops, self._pulls):
             pool.shutdown(wait=False, cancel_futures=True)
+
+    def _identify(self, expected: ExpectedData) -> FoundData:
+        if expected.name.startswith("/"):
+            return identify_folder(expected.name)
+        try:
+            folder = self._runtime.volume_folder(expected.name)
+        except NotFoundError:
+            return FoundData(name=expected.name)
+        return identify_volume(expected.name, folder, self._cluster_id, expected.id if expected.is_new else "")
 
     async def _prepare(self, assigned: Task) -> Container:
         node = await self._node()
@@ -356,14 +371,14 @@ def _file_data(content: FileContent, values: Values) -> bytes:
         raise RefusedError(f"In {content.name} {error}.") from error
 
 
-async def _outcome(task_id: str, step: Step, work: Awaitable[Container | None]) -> Event:
+async def _outcome(task_id: str, step: Step, work: Awaitable[Container | DataFound | None]) -> Event:
     """Wait for a step and turn its result, or its error, into the event for the core."""
     try:
-        container = await work
+        result = await work
     except UnavailableError as error:
         return StepDeferred(task_id, step, str(error))
     except EngineError as error:
         return StepRefused(task_id, step, str(error))
     except OSError as error:
         return StepRefused(task_id, step, f"the node failed: {error}")
-    return StepDone(task_id, step, container)
+    return result if isinstance(result, DataFound) else StepDone(task_id, step, result)

@@ -101,6 +101,9 @@ class Runtime(Protocol):
         adopted if it was started, and replaced if it was not.
         """
 
+    def volume_folder(self, name: str) -> str:
+        """Return the folder at which the engine has a volume's files.  Raises NotFoundError for a missing volume."""
+
     def has_image(self, image: str) -> bool:
         """Whether the engine has an image of this name or id."""
 

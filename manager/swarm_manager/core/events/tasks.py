@@ -60,7 +60,9 @@ def events_of_tasks(view: View, tasks: Iterable[Task]) -> Iterator[ClusterEvent]
 
 
 def _waits(task: Task) -> bool:
-    return task.status.waiting_for == TaskStatus.WAITING_FOR_NODE and bool(task.status.err)
+    return task.status.waiting_for in (TaskStatus.WAITING_FOR_NODE, TaskStatus.WAITING_FOR_DATA) and bool(
+        task.status.err
+    )
 
 
 def _pull(view: View, old: Task, task: Task) -> Iterator[ClusterEvent]:

@@ -31,6 +31,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING
 from swarm_manager.core.mounts.findings import Findings, Survey
 from swarm_manager.core.mounts.hidden_data import may_have_run
 from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, holds_data, place_of
 from swarm_manager.core.schedule.filters import admits, filters_for
 from swarm_manager.core.schedule.folders import folder_user, recorded_nodes
 from swarm_manager.core.schedule.nodes import NodeInfo, demand_of
@@ -83,7 +84,7 @@ def folder_record(view: View, path: str, places: Mapping[str, Nodes], now: Times
     """Return the folder's record with these services on these nodes.  A new record has no id."""
     record = copy_of(view.named(VOLUME, path) or Volume())
     record.spec.annotations.name = path
-    created = {data.node_id: copy_of(data.created_at) for data in record.data}
+    known = {data.node_id: copy_of(data) for data in record.data}
     users = {data.node_id: set(data.users) - set(map(folder_user, places)) for data in record.data}
     for service, nodes in places.items():
         for node_id in nodes:
@@ -91,7 +92,8 @@ def folder_record(view: View, path: str, places: Mapping[str, Nodes], now: Times
     del record.data[:]
     for node_id, names in sorted(users.items()):
         if names:
-            record.data.add(node_id=node_id, users=sorted(names), created_at=created.get(node_id, now))
+            record.data.append(known.get(node_id) or Copy(node_id=node_id, created_at=now, state=Copy.STATE_PLANNED))
+            record.data[-1].users[:] = sorted(names)
     return record
 
 
@@ -163,6 +165,7 @@ class _FolderPlacer:
             if nodes is None:
                 continue
             for path in member.writes:
+                self._object_if_lost(name_of(member.service), path)
                 is_held = path in member.sources
                 self.places.setdefault(path, {})[name_of(member.service)] = nodes if is_held else frozenset()
                 if is_held:
@@ -299,9 +302,21 @@ class _FolderPlacer:
                 "have it."
             )
         is_there = bool(nodes & self._having(path) or nodes & had & self._silent)
+        copy = copy_on(self._view.named(VOLUME, path), min(nodes))
+        absent = "is missing" if copy is not None and holds_data(copy) else "is made"
         findings.notes.append(
-            f"The folder {path} {'is' if is_there else 'is made'} on {where}; service {name} runs only there."
+            f"The folder {path} {'is' if is_there else absent} on {where}; service {name} runs only there."
         )
+
+    def _object_if_lost(self, service: str, path: str) -> None:
+        own = [
+            copy for copy in copies_of(self._view, self._view.named(VOLUME, path)) if folder_user(service) in copy.users
+        ]
+        if own and not recorded_nodes(self._view, path, service):
+            self._findings.objections.append(
+                f"Service {service} does not get the folder {path} that it had on the removed node "
+                f"{place_of(self._view, own[0])}, unless that machine joins again first."
+            )
 
     def _warn_if_apart(self, chosen: Mapping[str, Sequence[Nodes]]) -> None:
         for path, own in chosen.items():

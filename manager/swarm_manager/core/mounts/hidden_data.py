@@ -17,6 +17,9 @@ from swarm_api.spec.written_data import is_local, is_of_one_task
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
 
+from swarm_manager.core.schedule.copies import (
+    copies_of,
+)
 from swarm_manager.core.schedule.volumes import records_of
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
@@ -108,7 +111,7 @@ def _mounts_of(service: str, container: ContainerSpec) -> Iterator[Mount]:
 
 def has_data(view: View, mount: Mount) -> bool:
     """Say whether the state knows of a node with data of the mount's volume or folder."""
-    return any(data.node_id in view.nodes for record in records_of(view, mount) for data in record.data)
+    return any(copies_of(view, record) for record in records_of(view, mount))
 
 
 def _holds_data(view: View, service: str, mount: Mount) -> bool:

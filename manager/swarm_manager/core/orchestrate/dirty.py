@@ -21,8 +21,10 @@ from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_STARTING
 
+from swarm_manager.core.orchestrate.found_data import awaits_judgement
 from swarm_manager.core.orchestrate.rebalance import wants_moves
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
+from swarm_manager.core.schedule.copies import BLOCKED
 from swarm_manager.core.schedule.volumes import closed_nodes
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import is_live
@@ -69,7 +71,8 @@ def _changes_stop_order(event: Event) -> bool:
 
 def _opened_or_closed(old: Volume, new: Volume) -> frozenset[str]:
     """The nodes whose tasks must release the volume, or that waiting tasks may get or do without now."""
-    placed = {data.node_id for data in old.data} ^ {data.node_id for data in new.data}
+    before, after = ({(copy.node_id, copy.state in BLOCKED) for copy in volume.data} for volume in (old, new))
+    placed = {node_id for node_id, _ in before ^ after}
     return (closed_nodes(old) ^ closed_nodes(new)) | placed
 
 
@@ -78,7 +81,7 @@ def _only_starts(event: Event, view: View) -> bool:
     old, new = event.old, event.new
     if not isinstance(old, Task) or not isinstance(new, Task) or old.desired_state != new.desired_state:
         return False
-    if not TASK_STATE_ASSIGNED <= old.status.state <= new.status.state <= TASK_STATE_RUNNING:
+    if not TASK_STATE_ASSIGNED <= old.status.state <= new.status.state <= TASK_STATE_RUNNING or awaits_judgement(new):
         return False
     return new.status.state < TASK_STATE_STARTING or not _is_waited_for(new, view)
 

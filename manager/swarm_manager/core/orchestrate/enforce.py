@@ -14,6 +14,7 @@ from swarm_api.types_pb2 import (
     NodeState,
 )
 
+from swarm_manager.core.orchestrate.found_data import lacks_data
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.schedule.network_faults import should_move
@@ -29,7 +30,7 @@ class Stay(Enum):
     MAY_STAY = "may stay"
     LOST = "lost"  # the node is down or removed, or the task's network ended with its partner: replace it at once
     MUST_LEAVE = "must leave"  # the node works, but does not admit the task any more
-    MUST_STOP = "must stop"  # a volume of the task is being moved
+    MUST_STOP = "must stop"  # a volume of the task is being moved, or its node did not find its data
 
 
 class NodeRules:
@@ -61,7 +62,7 @@ class NodeRules:
             return Stay.MAY_STAY if self._keeps_disconnected or waits else Stay.LOST
         if has_lost_partner(view, task):
             return Stay.LOST
-        if view.volumes and must_release_volume(view, task, node):
+        if lacks_data(task) or (view.volumes and must_release_volume(view, task, node)):
             return Stay.MUST_STOP
         if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.admit(node):
             return Stay.MUST_LEAVE

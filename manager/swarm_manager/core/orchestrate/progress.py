@@ -9,7 +9,7 @@ The verdict does not rely on the planner having seen the latest change: it is tr
 
 from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.naming import node_name
-from swarm_api.objects_pb2 import Service, Task, UpdateStatus
+from swarm_api.objects_pb2 import Service, Task, TaskStatus, UpdateStatus
 from swarm_api.spec.modes import is_job, is_stopped
 from swarm_api.states import is_wanted, message_of, problem_of, state_name
 from swarm_api.types_pb2 import (
@@ -23,6 +23,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.jobs import job_progress
+from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.reconciler import Slot, Test, restart_policy, slot_key
 from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import replicas_of
@@ -96,6 +97,7 @@ def _of_job(view: View, service: Service, wanted: list[Task]) -> ServiceProgress
     else:
         found.verdict = found.VERDICT_FAILED if _has_failed(found) else found.VERDICT_WAITING
         found.reason = found.waiting_for
+        _note_lost_data(view, current, found)
     return found
 
 
@@ -127,7 +129,16 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
         or _on_probation(view, settling, is_outdated),
     )
     found.verdict, found.reason = _verdict(service, found, len(wanted))
+    _note_lost_data(view, current, found)
     return found
+
+
+def _note_lost_data(view: View, current: list[Task], found: ServiceProgress) -> None:
+    """Waiting does not bring lost data back, so whoever waits for the service learns of them at once."""
+    waiting = (task for task in current if task.status.waiting_for == TaskStatus.WAITING_FOR_DATA)
+    reasons = sorted(filter(None, (lost_data(view, task) for task in waiting)))
+    if reasons and found.verdict == found.VERDICT_WAITING:
+        found.verdict, found.reason, found.without_data = found.VERDICT_FAILED, reasons[0], len(reasons)
 
 
 def _verdict(service: Service, found: ServiceProgress, tasks: int) -> _Verdict:

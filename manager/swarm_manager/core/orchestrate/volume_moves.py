@@ -24,6 +24,7 @@ from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job, is_on_every_node
 from swarm_api.spec.networks import shared_service
 
+from swarm_manager.core.schedule.copies import adopt
 from swarm_manager.core.schedule.filters import filters_for
 from swarm_manager.core.schedule.nodes import NodeInfo
 from swarm_manager.core.schedule.volumes import local_volumes
@@ -36,7 +37,7 @@ def finish(volume: Volume) -> None:
     move = volume.move
     for data in volume.data:
         if data.node_id == move.source_node_id:
-            data.node_id = move.target_node_id
+            adopt(data, move.target_node_id)
     for earlier in volume.leftovers:
         if (earlier.kept_node_id, earlier.kept_copy_id) == (move.source_node_id, move.source_copy_id):
             earlier.kept_node_id, earlier.kept_copy_id = move.target_node_id, move.id

@@ -1,10 +1,19 @@
 """What the state knows of one copy of a volume or folder: a `Volume.NodeData`."""
 
 from swarm_api.objects_pb2 import Volume
+from swarm_api.releases import Release, cluster_version
+from swarm_api.types_pb2 import ExpectedData
 
 from swarm_manager.core.state.snapshot import View
 
 Copy = Volume.NodeData
+#: The node does not have what the state says, so no task gets the volume there.
+BLOCKED = frozenset({Copy.STATE_MISSING, Copy.STATE_OCCUPIED})
+
+
+def checks_data(view: View) -> bool:
+    """Say whether all nodes and managers know the ids of copies: a leader of 0.2 would not keep them up to date."""
+    return cluster_version(view.cluster) >= Release(0, 3)
 
 
 def copy_on(volume: Volume | None, node_id: str) -> Copy | None:
@@ -22,6 +31,16 @@ def holds_data(copy: Copy) -> bool:
 def is_lost(view: View, copy: Copy) -> bool:
     """Say whether it held data, and has vanished from its node or was removed with it."""
     return copy.state == Copy.STATE_MISSING or (copy.node_id not in view.nodes and holds_data(copy))
+
+
+def is_usable(view: View, copy: Copy) -> bool:
+    """Say whether a task may get the copy whenever its node is up."""
+    return copy.node_id in view.nodes and copy.state not in BLOCKED
+
+
+def expectation(name: str, copy: Copy) -> ExpectedData:
+    """Return what the copy's node has to find."""
+    return ExpectedData(name=name, id=copy.id, is_new=not holds_data(copy))
 
 
 def copies_of(view: View, volume: Volume | None) -> list[Copy]:

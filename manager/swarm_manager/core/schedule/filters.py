@@ -22,7 +22,7 @@ from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.schedule.affinities import AffinityMatch, match_affinities, services_avoiding
 from swarm_manager.core.schedule.folders import nodes_with_folders
 from swarm_manager.core.schedule.nodes import NodeInfo, demand_of, host_port_keys, host_ports
-from swarm_manager.core.schedule.volumes import nodes_closed_to, nodes_with_data
+from swarm_manager.core.schedule.volumes import nodes_blocked_for, nodes_closed_to, nodes_with_data
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, port_key
 from swarm_manager.core.state.snapshot import View
 
@@ -70,6 +70,7 @@ def filters_for(
     filters += [_with_data(path, node_ids) for path, node_ids in nodes_with_folders(view, task)]
     filters += [_with_data(name, node_ids) for name, node_ids in nodes_with_data(view, task)]
     filters += [_without_move(name, node_ids) for name, node_ids in nodes_closed_to(view, task)]
+    filters += [_without_blocked(name, node_ids) for name, node_ids in nodes_blocked_for(view, task)]
     filters += [_free_port(view, key) for key in host_port_keys(task)]
     filters += _encryption(view, task)
     filters += _gateways(view, task, gateways or GatewayRoom(view))
@@ -157,6 +158,11 @@ def _with_data(volume: str, node_ids: frozenset[str]) -> Filter:
 def _without_move(volume: str, node_ids: frozenset[str]) -> Filter:
     words = f"busy with a move of volume {volume}"
     return Filter(lambda info: info.id not in node_ids, f"is {words}", f"are {words}", is_static=True)
+
+
+def _without_blocked(name: str, node_ids: frozenset[str]) -> Filter:
+    words = f"a missing or given-up copy of {name} (see 'swarm-cli volume ls')"
+    return Filter(lambda info: info.id not in node_ids, f"has {words}", f"have {words}", is_static=True)
 
 
 def _free_port(view: View, key: str) -> Filter:

@@ -12,7 +12,9 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.networks import sharing
 from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.types_pb2 import Mount
 
+from swarm_manager.core.schedule.copies import Copy, copies_of
 from swarm_manager.core.state.snapshot import View
 
 
@@ -33,10 +35,25 @@ def recorded_nodes(view: View, path: str, service: str | None = None) -> frozens
 def held_folders(view: View, service: str, spec: TaskSpec) -> Iterator[tuple[str, frozenset[str]]]:
     """Yield each folder that holds the service, with the nodes that have it."""
     for mount in spec.container.mounts:
-        if mount.bind_create_on_only_node and (path := data_folder(mount)):
-            user = service.rpartition("_run_")[0] if spec.one_off else service
-            if nodes := recorded_nodes(view, path, user):
+        if (path := _tracked_path(mount)) and (nodes := recorded_nodes(view, path, _owner(service, spec))):
+            # A pinned service follows its constraint, but not to a machine that took the name of a lost one.
+            is_held = mount.bind_create_on_only_node or all(map(view.node_is_gone, nodes))
+            if is_held:
                 yield path, nodes
+
+
+def folder_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
+    """Return the copies that the task's service has of the mount's folder, each with the path."""
+    path, user = _tracked_path(mount), folder_user(_owner(task.service_annotations.name, task.spec))
+    return [(path, copy) for copy in copies_of(view, view.named(VOLUME, path)) if user in copy.users]
+
+
+def _tracked_path(mount: Mount) -> str:
+    return data_folder(mount) if mount.bind_create_on_only_node or mount.bind_create_source else ""
+
+
+def _owner(service: str, spec: TaskSpec) -> str:
+    return service.rpartition("_run_")[0] if spec.one_off else service
 
 
 def nodes_with_folders(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:

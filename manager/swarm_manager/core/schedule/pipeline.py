@@ -25,7 +25,7 @@ from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
-from swarm_manager.core.schedule.volumes import has_local_volumes, node_with_folders, record_volumes
+from swarm_manager.core.schedule.volumes import expected_data, has_local_volumes, node_with_folders, record_volumes
 from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -112,9 +112,12 @@ class _Placer:
         self._finish_group(first)
 
     def _finish_group(self, first: Task) -> None:
+        if first.spec.container.mounts:
+            tasks = [task for assigned in self._group.values() for task in assigned.values()]
+            record_volumes(self._txn, tasks)
+            for task in tasks:
+                task.data.extend(expected_data(self._txn, task))
         self._txn.assign_tasks(self._group)
-        if has_local_volumes(first.spec):
-            record_volumes(self._txn, (task for assigned in self._group.values() for task in assigned.values()))
         self._group = {}
 
     def _info(self, node_id: str | None) -> NodeInfo | None:

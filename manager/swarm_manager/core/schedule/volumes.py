@@ -8,14 +8,13 @@ any node that has the data.  A further slot of a service gets its own volume, wh
 Volumes that one service mounts together have to be on one node, also when other services are the first to use them.
 
 The record is made when a task is assigned, and outlives the service: a stack that is removed and deployed again finds
-its data.  Only `volume rm` or the removal of the node ends it.
+its data.  It also outlives its node.  Only `volume rm` ends it, unless no task ever started with it.
 """
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from itertools import islice
-from typing import Any
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
@@ -25,11 +24,21 @@ from swarm_api.spec.templates import TemplateError, as_pattern, expand, expand_c
 from swarm_api.spec.validation_container import VOLUME_NAME
 from swarm_api.spec.written_data import is_local, written_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
-from swarm_api.states import is_moving
-from swarm_api.types_pb2 import TASK_STATE_REJECTED, Mount
+from swarm_api.states import is_moving, is_wanted
+from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_REJECTED, ExpectedData, Mount
 
-from swarm_manager.core.schedule.folders import held_folders
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.schedule.copies import (
+    BLOCKED,
+    Copy,
+    checks_data,
+    copies_of,
+    copy_on,
+    expectation,
+    holds_data,
+    is_usable,
+)
+from swarm_manager.core.schedule.folders import folder_copies, held_folders
+from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 
@@ -75,21 +84,74 @@ def _local_mounts(task: Task, node: Node) -> list[Mount]:
 def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
     """Each volume that decides where the task may run, with the nodes that have its data."""
     mounts = list(filter(is_local, task.spec.container.mounts))
-    is_new = bool(mounts)
     for mount in mounts:
-        names = _possible_names(view, task, mount.source)
-        data = [one for name in names for one in _data_of(view, name)]
-        is_new = is_new and not data
-        own = [one for one in data if user_of(task) in one.users]
-        own = own or [copy for copy in data if _is_left_to(view, copy, task)]
-        makes_its_own = any(
-            user.startswith(f"{task.service_annotations.name}/") for one in data for user in one.users[:1]
-        )
-        if own or (data and not makes_its_own):
-            name = names.pop() if len(names) == 1 else mount.source
-            yield name, frozenset(one.node_id for one in own or data)
-    if is_new and task.slot:
-        yield from islice(_places_of_companions(view, {mount.source for mount in mounts}), 1)
+        if needed := needed_copies(view, task, mount) if task.slot else _shared_copies(view, task, mount):
+            names = {name for name, _ in needed}
+            nodes = frozenset(copy.node_id for name, copy in needed if can_mount(view, task, name, copy))
+            yield names.pop() if len(names) == 1 else mount.source, nodes
+    if mounts and task.slot:
+        copies = (found for mount in mounts for found in _named_copies(view, task, mount))
+        if all(_is_abandoned(view, name, copy) for name, copy in copies):
+            yield from islice(_places_of_companions(view, {mount.source for mount in mounts}), 1)
+
+
+def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
+    """Return the copies of which the task must get one, with their volumes' names; none if it may begin a new one."""
+    found, user = _named_copies(view, task, mount), user_of(task)
+    own = [(name, copy) for name, copy in found if user in copy.users]
+    own = own or [(name, copy) for name, copy in found if _is_left_to(view, copy, task)]
+    if not task.slot:  # the slot of a global service is its machine
+        own = [(name, copy) for name, copy in own if _is_of_machine(view, copy, task.node_id)]
+    if not own:
+        return _shared_copies(view, task, mount)
+    return [] if all(_is_abandoned(view, name, copy) for name, copy in own) else own
+
+
+def _shared_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
+    """Return the copies of a volume that only other services have made."""
+    found = _named_copies(view, task, mount)
+    makers = (first for _, copy in found for first in copy.users[:1])
+    makes_its_own = any(maker.startswith(f"{task.service_annotations.name}/") for maker in makers)
+    return [] if makes_its_own or all(_is_abandoned(view, name, copy) for name, copy in found) else found
+
+
+def can_mount(view: View, task: Task, name: str, copy: Copy) -> bool:
+    """Say whether the task would get this copy on the copy's node, whose id or hostname may be part of the name."""
+    if not is_usable(view, copy):
+        return False
+    is_literal = any(mount.source == name for mount in task.spec.container.mounts)
+    return is_literal or name in local_volumes(task, view.nodes[copy.node_id])
+
+
+def _named_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
+    names = _possible_names(view, task, mount.source)
+    found = [(name, copy) for name in sorted(names) for copy in _data_of(view, name)]
+    if ".Node." in mount.source:  # also those that are named after what a node was called
+        former = sorted(set(map(name_of, records_of(view, mount))) - names)
+        if former:
+            others = (other.source for other in task.spec.container.mounts if other.source != mount.source)
+            taken = {name for source in others for name in _possible_names(view, task, source)}
+            copies = ((name, copy) for name in former if name not in taken for copy in _data_of(view, name))
+            found += [(name, copy) for name, copy in copies if user_of(task) in copy.users]
+    if mount.volume_driver_opts.get("type") == "tmpfs":  # nothing is lost with its node
+        return [(name, copy) for name, copy in found if copy.node_id in view.nodes]
+    return found
+
+
+def _is_of_machine(view: View, copy: Copy, node_id: str) -> bool:
+    """Say whether the copy is on this node, or was on a lost one whose hostname it has taken."""
+    if copy.node_id == node_id or node_id not in view.nodes:
+        return True
+    was_here = copy.node_name == view.nodes[node_id].description.hostname
+    return was_here and holds_data(copy) and view.node_is_gone(copy.node_id)
+
+
+def _is_abandoned(view: View, name: str, copy: Copy) -> bool:
+    """Say whether the scheduler chose the copy's node for tasks that never started with it, and never will."""
+    if copy.state != Copy.STATE_PLANNED or not copy.id:
+        return False
+    coming = (task for task in view.tasks_on_node(copy.node_id).values() if is_live(task) and is_wanted(task))
+    return not any(data.name == name for task in coming for data in task.data)
 
 
 def _is_left_to(view: View, data: Volume.NodeData, task: Task) -> bool:
@@ -102,7 +164,8 @@ def _places_of_companions(view: View, names: set[str]) -> Iterator[tuple[str, fr
     """Yield the volumes and folders next to which new volumes have to begin, with their nodes."""
     together = _mounted_with(view, names)
     for name in sorted(together):
-        if nodes := nodes_of_volume(view, name):
+        copies = (copy for copy in _data_of(view, name) if not _is_abandoned(view, name, copy))
+        if nodes := frozenset(copy.node_id for copy in copies if copy.node_id in view.nodes):
             yield name, nodes
     users = (
         service
@@ -131,6 +194,14 @@ def nodes_closed_to(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
                 yield name, closed
 
 
+def nodes_blocked_for(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
+    """Yield each volume and folder of the task that is missing or occupied somewhere, with these nodes."""
+    for mount in task.spec.container.mounts:
+        copies = _named_copies(view, task, mount) if is_local(mount) else folder_copies(view, task, mount)
+        if blocked := frozenset(copy.node_id for _, copy in copies if copy.state in BLOCKED):
+            yield mount.source, blocked
+
+
 def must_release_volume(view: View, task: Task, node: Node) -> bool:
     """Whether the task has a volume that is closed on its node."""
     if not has_local_volumes(task.spec):
@@ -141,7 +212,7 @@ def must_release_volume(view: View, task: Task, node: Node) -> bool:
 
 def nodes_of_volume(view: View, name: str) -> frozenset[str]:
     """Return the nodes that have data of the volume."""
-    return frozenset(data.node_id for data in _data_of(view, name))
+    return frozenset(data.node_id for data in _data_of(view, name) if data.node_id in view.nodes)
 
 
 def records_of(view: View, mount: Mount) -> list[Volume]:
@@ -154,8 +225,7 @@ def records_of(view: View, mount: Mount) -> list[Volume]:
 
 
 def _data_of(view: View, name: str) -> list[Volume.NodeData]:
-    volume = view.named(VOLUME, name)
-    return [one for one in volume.data if one.node_id in view.nodes] if volume is not None else []
+    return copies_of(view, view.named(VOLUME, name))
 
 
 def _mounted_with(view: View, names: set[str]) -> set[str]:
@@ -196,6 +266,18 @@ def record_volumes(txn: PlanningTransaction, tasks: Iterable[Task]) -> None:
             txn.put(OBJECT_KIND_VOLUME, _with_user(txn, known, mount, task))
 
 
+def expected_data(view: View, task: Task) -> list[ExpectedData]:
+    """Return what the task's node must find, once its volumes are recorded."""
+    if not checks_data(view):
+        return []
+    # A volume with options only names data that lie elsewhere, and the engine fails without them.
+    names = (mount.source for mount in _local_mounts(task, view.nodes[task.node_id]) if not mount.volume_driver_opts)
+    copies = {name: copy_on(view.named(VOLUME, name), task.node_id) for name in names}
+    for mount in task.spec.container.mounts:
+        copies |= {path: copy for path, copy in folder_copies(view, task, mount) if copy.node_id == task.node_id}
+    return [expectation(name, copy) for name, copy in copies.items() if copy is not None]
+
+
 def user_of(task: Task) -> str:
     """The task's slot, as a volume knows it: `shop_db/1`; of a global service `logs/*`."""
     return f"{task.service_annotations.name}/{task.slot or '*'}"
@@ -208,8 +290,14 @@ def _with_user(txn: PlanningTransaction, known: Volume, mount: Mount, task: Task
         volume.spec.annotations.name = mount.source
         volume.spec.annotations.labels.update(mount.volume_labels)
         volume.meta.created_at.CopyFrom(txn.now)
-    data: Any = next((one for one in volume.data if one.node_id == task.node_id), None)
+    is_checked = checks_data(txn) and not mount.volume_driver_opts and task.status.state == TASK_STATE_ASSIGNED
+    data = copy_on(volume, task.node_id)
     if data is None:
-        data = volume.data.add(node_id=task.node_id, created_at=txn.now)
+        replaced = (copy for copy in volume.data if len(volume.data) == 1 or user_of(task) in copy.users)
+        for copy in [copy for copy in replaced if _is_abandoned(txn, mount.source, copy)] if task.slot else ():
+            volume.data.remove(copy)
+        data = volume.data.add(node_id=task.node_id, created_at=txn.now, id=task.id if is_checked else "")
+    if is_checked and not holds_data(data):
+        data.state = Copy.STATE_PLANNED
     data.users.append(user_of(task))
     return volume

@@ -1,0 +1,60 @@
+"""What to ask nodes about data that no task is about to look at.  `leader/data_finder.py` asks them."""
+
+from bisect import bisect_left
+from collections.abc import Iterable
+
+from swarm_api.kinds import VOLUME, is_removed, name_of
+from swarm_api.objects_pb2 import Volume
+from swarm_api.states import has_engine, is_moving
+from swarm_api.types_pb2 import FoundData
+
+from swarm_manager.core.orchestrate.found_data import note_found, strays
+from swarm_manager.core.schedule.copies import (
+    BLOCKED,
+    Copy,
+    checks_data,
+    copy_on,
+)
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+
+def questions(view: View) -> dict[str, set[str]]:
+    """Return the names to look for, by node: copies that are blocked or lack an id, and those of lost nodes."""
+    if not view.volumes or not checks_data(view):
+        return {}
+    nodes = sorted(filter(has_engine, view.nodes.values()), key=lambda node: ns(node.meta.created_at))
+    by_address = {node.status.address: node for node in nodes}
+    asked: dict[str, set[str]] = {node.id: set() for node in nodes}
+    for volume in filter(_is_at_rest, view.volumes.values()):
+        node_ids = {copy.node_id for copy in volume.data if _is_in_doubt(copy)}
+        if lost := list(strays(view, volume)):
+            first = bisect_left(nodes, min(since for _, since, _ in lost), key=lambda node: ns(node.meta.created_at))
+            heirs = [*nodes[first:], *(by_address[address] for *_, address in lost if address in by_address)]
+            node_ids |= {node.id for node in heirs} - {copy.node_id for copy in volume.data}
+        for node_id in node_ids & asked.keys():
+            asked[node_id].add(name_of(volume))
+    return {node_id: names for node_id, names in asked.items() if names}
+
+
+def answered(view: View, node_id: str, answers: Iterable[FoundData]) -> list[Volume]:
+    """Return the volumes that a node's answers change.  `view` is the state from before it was asked."""
+    changed = []
+    for name, found in {found.name: found for found in answers}.items():
+        if (known := view.named(VOLUME, name)) is None:
+            continue
+        copy = copy_on(known, node_id)
+        if found.id or (copy is not None and copy.id):  # only a task can tell whether one without an id is needed
+            note_found(view, volume := copy_of(known), node_id, found)
+            if volume != known:
+                changed.append(volume)
+    return changed
+
+
+def _is_at_rest(volume: Volume) -> bool:
+    return not is_moving(volume) and not is_removed(volume)
+
+
+def _is_in_doubt(copy: Copy) -> bool:
+    return copy.state in BLOCKED or not copy.id

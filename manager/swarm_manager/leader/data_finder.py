@@ -1,0 +1,91 @@
+"""Asks nodes for data that are missing or were on a lost node (`core/orchestrate/data_search.py`)."""
+
+import asyncio
+from collections.abc import Collection
+from contextlib import suppress
+
+from google.protobuf.message import DecodeError
+from swarm_api.kinds import VOLUME
+from swarm_api.node_volumes_pb2 import IdentifyDataRequest, IdentifyDataResponse
+from swarm_api.objects_pb2 import Volume
+
+from swarm_manager.core.orchestrate.data_search import answered, questions
+from swarm_manager.core.schedule.copies import BLOCKED, copy_on
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
+from swarm_manager.errors import ManagerError, UnavailableError
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Store
+
+INTERVAL_S = 1.0
+_BLOCKED_INTERVAL_S = 3.0  # someone may be putting the data back
+_MAX_INTERVAL_S = 600.0
+_ANSWER_TIMEOUT_S = 30.0
+_MAX_CALLS = 8
+
+
+async def identify(view: View, nodes: NodeCalls, node_id: str, names: Collection[str]) -> list[Volume]:
+    """Ask a node what it has under these names, and return the records that have to change."""
+    request = IdentifyDataRequest(names=sorted(names), cluster_id=view.cluster.id if view.cluster else "")
+    try:
+        async with asyncio.timeout(_ANSWER_TIMEOUT_S):
+            answer = IdentifyDataResponse.FromString(await answer_of(nodes, node_id, "IdentifyData", request))
+    except (ManagerError, TimeoutError, DecodeError) as error:
+        raise UnavailableError(
+            f"Node {view.name_of_node(node_id)} does not say which data it has. {error}".strip()
+        ) from error
+    return answered(view, node_id, (found for found in answer.found if found.name in names))
+
+
+class DataFinder:
+    """Has a task for each node that there are questions for."""
+
+    def __init__(self, store: Store, nodes: NodeCalls) -> None:
+        self._store, self._nodes = store, nodes
+        self._turns = asyncio.Semaphore(_MAX_CALLS)
+
+    async def run(self, term: int) -> None:
+        """Work until cancelled."""
+        running: dict[tuple[str, frozenset[str], bool], asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as group:
+            while True:
+                view = self._store.snapshot
+                wanted = {
+                    (node_id, frozenset(names), _is_blocked(view, node_id, names))
+                    for node_id, names in questions(view).items()
+                }
+                for key in running.keys() - wanted:
+                    running.pop(key).cancel()
+                for key in wanted - running.keys():
+                    node_id, names, is_blocked = key
+                    max_interval_s = _BLOCKED_INTERVAL_S if is_blocked else _MAX_INTERVAL_S
+                    running[key] = group.create_task(self._keep_asking(node_id, names, max_interval_s, term))
+                while _has_same_questions(view, self._store.snapshot):  # noqa: ASYNC110 - many commits share one look
+                    await asyncio.sleep(INTERVAL_S)
+
+    async def _keep_asking(self, node_id: str, names: frozenset[str], max_interval_s: float, term: int) -> None:
+        interval_s = INTERVAL_S
+        while True:
+            with suppress(ManagerError):
+                async with self._turns:
+                    await self._ask(node_id, names, term)
+            interval_s = min(2 * interval_s, max_interval_s)
+            await asyncio.sleep(interval_s)
+
+    async def _ask(self, node_id: str, names: frozenset[str], term: int) -> None:
+        """A record that changed since the question conflicts with the answer, which may be out of date."""
+        if node_id not in (view := self._store.snapshot).nodes:
+            return
+        for volume in await identify(view, self._nodes, node_id, names):
+            changes = ChangeSetBuilder()
+            changes.update(volume)
+            await self._store.propose(changes.change_set, term)
+
+
+def _has_same_questions(old: View, new: View) -> bool:
+    return old.volumes is new.volumes and old.nodes is new.nodes and old.cluster is new.cluster
+
+
+def _is_blocked(view: View, node_id: str, names: Collection[str]) -> bool:
+    copies = (copy_on(view.named(VOLUME, name), node_id) for name in names)
+    return any(copy is not None and copy.state in BLOCKED for copy in copies)

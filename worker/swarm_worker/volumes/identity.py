@@ -1,0 +1,59 @@
+"""Tells a volume or folder of this machine from any other of the same name.
+
+A volume's id lies next to its files, in the folder that the engine deletes with it.  Unlike a label, it can be given
+to a volume that exists already.  It is the target of a symbolic link, which is made whole or not at all, only once,
+and without a block of the disk.  A folder belongs to its user, so its id is what the file system knows of it.
+"""
+
+import ctypes
+import os
+import struct
+from contextlib import suppress
+from pathlib import Path
+from urllib.parse import quote
+
+from swarm_api.files.atomic_file import sync_folder
+from swarm_api.files.machine_files import on_machine
+from swarm_api.ids import new_id
+from swarm_api.spec.written_data import NO_IDENTITY
+from swarm_api.types_pb2 import FoundData
+
+from swarm_worker.libc import checked, libc
+
+_AT_FDCWD, _STATX_INO, _STATX_BTIME = -100, 0x100, 0x800
+_STATX = struct.Struct("=I28xQ40xqI164x")  # the mask, the inode, and the seconds and nanoseconds of its birth
+
+
+def identify_volume(name: str, folder: str, cluster_id: str, prefix: str = "") -> FoundData:
+    """Identify a volume that the engine lists, with its files in `folder`.  A new id begins with `prefix`."""
+    with suppress(OSError):
+        # Otherwise it is a plugin's, or the engine is on another machine.
+        if folder.endswith(f"/volumes/{name}/_data") and on_machine(Path(folder).parents[1]).exists():
+            files = on_machine(Path(folder).parent) / "_data"
+            if not files.exists():
+                return FoundData(name=name)
+            mark = files.with_name(f"raftswarm.{quote(cluster_id, safe='')}")
+            with suppress(FileExistsError):
+                mark.symlink_to(prefix + new_id())
+            sync_folder(mark.parent)  # also if another thread has just made it
+            return FoundData(name=name, id=str(mark.readlink()), is_empty=_is_empty(files))
+    return FoundData(name=name, id=NO_IDENTITY)
+
+
+def identify_folder(path: str) -> FoundData:
+    """Identify what a bind of this path would mount."""
+    found, answer = on_machine(path), ctypes.create_string_buffer(_STATX.size)
+    try:
+        checked(libc.statx(_AT_FDCWD, bytes(found), 0, _STATX_INO | _STATX_BTIME, answer))
+        mask, inode, seconds, nanos = _STATX.unpack(answer)
+        identity = f"{inode}.{seconds}.{nanos}" if mask & _STATX_BTIME else NO_IDENTITY  # inodes are used again
+        return FoundData(name=path, id=identity, is_empty=found.is_dir() and _is_empty(found))
+    except PermissionError:  # as on a file server that distrusts root
+        return FoundData(name=path, id=NO_IDENTITY)
+    except OSError:
+        return FoundData(name=path)
+
+
+def _is_empty(folder: Path) -> bool:
+    with os.scandir(folder) as entries:
+        return all(entry.name == "lost+found" for entry in entries)
