@@ -232,7 +232,7 @@ class Manager:
             "Transfers": TransferRpcs(self._store, self._tunnels),
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
-            "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls),
+            "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "Ca": CaRpcs(self._store),
             "RaftMembership": MembershipRpcs(self._store, self._store),
             "Builds": BuildRpcs(self._store, self._tunnels, self._record_calls),

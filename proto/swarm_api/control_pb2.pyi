@@ -1971,10 +1971,13 @@ class DeleteVolumesRequest(_message.Message):
     VOLUMES_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
     force: _builtins.bool
     """forget the copies on nodes that are down; they stay on those disks"""
     request_id: _builtins.str
     """a repeated request with the same id is done once"""
+    node: _builtins.str
+    """only what this node, which may be removed, has under these names; the volumes stay"""
     @_builtins.property
     def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """ids or names"""
@@ -1985,10 +1988,11 @@ class DeleteVolumesRequest(_message.Message):
         volumes: _abc.Iterable[_builtins.str] | None = ...,
         force: _builtins.bool = ...,
         request_id: _builtins.str = ...,
+        node: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "request_id", b"request_id", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "node", b"node", "request_id", b"request_id", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2001,18 +2005,24 @@ class DeleteVolumesResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """each is deleted when GetVolume no longer finds it"""
+        """each is deleted when GetVolume no longer finds it; with `node`, when it has no `removal`"""
+
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """about the copies that stay on a disk"""
 
     def __init__(
         self,
         *,
         volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["volume_ids", b"volume_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["volume_ids", b"volume_ids", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2020,29 +2030,33 @@ Global___DeleteVolumesResponse: _TypeAlias = DeleteVolumesResponse  # noqa: Y015
 
 @_typing.final
 class PlaceVolumeRequest(_message.Message):
-    """Names a volume that is about to be restored."""
+    """Names a volume whose files a node has just been given."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """of the volume"""
     node: _builtins.str
-    """id or name; needed unless a node has data of the volume"""
+    """id or name"""
     request_id: _builtins.str
     """a repeated request with the same id is done once"""
+    source: _builtins.str
+    """the node of the copy that they replace; needed if several are out of reach"""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         node: _builtins.str = ...,
         request_id: _builtins.str = ...,
+        source: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "node", b"node", "request_id", b"request_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "node", b"node", "request_id", b"request_id", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2050,16 +2064,21 @@ Global___PlaceVolumeRequest: _TypeAlias = PlaceVolumeRequest  # noqa: Y015
 
 @_typing.final
 class PlaceVolumeResponse(_message.Message):
-    """Says that the volume exists and has a node."""
+    """Says that the volume's tasks get these files."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
+        *,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -607,7 +607,7 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def PlaceVolume(self, request, context):
-        """Prepares for Volumes.RestoreVolume: creates the volume if it is missing, and gives it the node if none has its data. It never copies.
+        """The last step of RestoreVolume, which calls it: records what a node has as the data of a volume, and creates that if it is missing.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

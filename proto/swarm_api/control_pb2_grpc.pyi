@@ -94,7 +94,7 @@ class ControlStub:
     FAILED_PRECONDITION, and nothing is deleted: one is in use, is being moved, or has data on a node that is down.
     """
     PlaceVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.PlaceVolumeRequest, _control_pb2.PlaceVolumeResponse]
-    """Prepares for Volumes.RestoreVolume: creates the volume if it is missing, and gives it the node if none has its data. It never copies."""
+    """The last step of RestoreVolume, which calls it: records what a node has as the data of a volume, and creates that if it is missing."""
     ListSecrets: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListSecretsResponse]
     GetSecret: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetSecretResponse]
     CreateSecret: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateSecretRequest, _control_pb2.CreateSecretResponse]
@@ -207,7 +207,7 @@ class ControlAsyncStub(ControlStub):
     FAILED_PRECONDITION, and nothing is deleted: one is in use, is being moved, or has data on a node that is down.
     """
     PlaceVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.PlaceVolumeRequest, _control_pb2.PlaceVolumeResponse]  # type: ignore[assignment]
-    """Prepares for Volumes.RestoreVolume: creates the volume if it is missing, and gives it the node if none has its data. It never copies."""
+    """The last step of RestoreVolume, which calls it: records what a node has as the data of a volume, and creates that if it is missing."""
     ListSecrets: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListSecretsResponse]  # type: ignore[assignment]
     GetSecret: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetSecretResponse]  # type: ignore[assignment]
     CreateSecret: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateSecretRequest, _control_pb2.CreateSecretResponse]  # type: ignore[assignment]
@@ -527,7 +527,7 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.PlaceVolumeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.PlaceVolumeResponse, _abc.Awaitable[_control_pb2.PlaceVolumeResponse]]:
-        """Prepares for Volumes.RestoreVolume: creates the volume if it is missing, and gives it the node if none has its data. It never copies."""
+        """The last step of RestoreVolume, which calls it: records what a node has as the data of a volume, and creates that if it is missing."""
 
     @_abc_1.abstractmethod
     def ListSecrets(

@@ -31,6 +31,7 @@ NEW_FEATURES: dict[str, str] = {
     "RemoveStackRequest.remove_orphans": "Taking a project down in one request",
     "RemoveStackRequest.remove_volumes": "Deleting volumes in the background",
     "RemoveStackRequest.services": "Taking a project down in one request",
+    "RestoreVolumeRequest.source": "Replacing a lost copy of a volume",
     "SignalServicesRequest": "A signal for whole services",
     "UpdateConfig.allow_overlap": "Overlapping tasks on one volume",
     "WaitServicesRequest": "Waiting on the manager",

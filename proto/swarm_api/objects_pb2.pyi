@@ -1829,6 +1829,7 @@ class Volume(_message.Message):
         FORCE_FIELD_NUMBER: _builtins.int
         BEGUN_FIELD_NUMBER: _builtins.int
         MESSAGE_FIELD_NUMBER: _builtins.int
+        KEEPS_VOLUME_FIELD_NUMBER: _builtins.int
         id: _builtins.str
         """tells it from an earlier one"""
         force: _builtins.bool
@@ -1837,6 +1838,8 @@ class Volume(_message.Message):
         """the wait for the next node and its tasks is over"""
         message: _builtins.str
         """what holds it up"""
+        keeps_volume: _builtins.bool
+        """only these copies go"""
         @_builtins.property
         def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """the nodes that have yet to delete their copy"""
@@ -1849,10 +1852,11 @@ class Volume(_message.Message):
             force: _builtins.bool = ...,
             begun: _builtins.bool = ...,
             message: _builtins.str = ...,
+            keeps_volume: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["begun", b"begun", "force", b"force", "id", b"id", "message", b"message", "node_ids", b"node_ids"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["begun", b"begun", "force", b"force", "id", b"id", "keeps_volume", b"keeps_volume", "message", b"message", "node_ids", b"node_ids"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

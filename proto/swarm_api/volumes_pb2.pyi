@@ -220,6 +220,7 @@ class RestoreVolumeRequest(_message.Message):
     REPLACE_FIELD_NUMBER: _builtins.int
     CHUNK_FIELD_NUMBER: _builtins.int
     PRIVILEGED_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """this and all but the chunk: in the first request, which has no chunk"""
     node: _builtins.str
@@ -228,6 +229,8 @@ class RestoreVolumeRequest(_message.Message):
     """else the volume has to be empty"""
     privileged: _builtins.bool
     """set by the manager: files may have attributes that only a privileged container can set"""
+    source: _builtins.str
+    """the node of the copy to replace; needed if several are out of reach"""
     @_builtins.property
     def chunk(self) -> Global___VolumeChunk: ...
     def __init__(
@@ -238,10 +241,11 @@ class RestoreVolumeRequest(_message.Message):
         replace: _builtins.bool = ...,
         chunk: Global___VolumeChunk | None = ...,
         privileged: _builtins.bool = ...,
+        source: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "node", b"node", "privileged", b"privileged", "replace", b"replace", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "node", b"node", "privileged", b"privileged", "replace", b"replace", "source", b"source", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -251,12 +255,17 @@ Global___RestoreVolumeRequest: _TypeAlias = RestoreVolumeRequest  # noqa: Y015
 class RestoreVolumeResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
+        *,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -70,6 +70,7 @@ class VolumesServicer:
 
     def RestoreVolume(self, request_iterator, context):
         """Puts files into a volume that no task uses: all of them when the last chunk has arrived, else none.
+        On a node without data of the volume they replace a copy that is lost, or whose node is down.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -36,7 +36,9 @@ class VolumesStub:
     BackupVolume: _grpc.UnaryStreamMultiCallable[_volumes_pb2.BackupVolumeRequest, _volumes_pb2.VolumeChunk]
     """The files of a volume. FAILED_PRECONDITION, in place of the last answer: they changed while they were read."""
     RestoreVolume: _grpc.StreamUnaryMultiCallable[_volumes_pb2.RestoreVolumeRequest, _volumes_pb2.RestoreVolumeResponse]
-    """Puts files into a volume that no task uses: all of them when the last chunk has arrived, else none."""
+    """Puts files into a volume that no task uses: all of them when the last chunk has arrived, else none.
+    On a node without data of the volume they replace a copy that is lost, or whose node is down.
+    """
 
 @_typing.type_check_only
 class VolumesAsyncStub(VolumesStub):
@@ -46,7 +48,9 @@ class VolumesAsyncStub(VolumesStub):
     BackupVolume: _aio.UnaryStreamMultiCallable[_volumes_pb2.BackupVolumeRequest, _volumes_pb2.VolumeChunk]  # type: ignore[assignment]
     """The files of a volume. FAILED_PRECONDITION, in place of the last answer: they changed while they were read."""
     RestoreVolume: _aio.StreamUnaryMultiCallable[_volumes_pb2.RestoreVolumeRequest, _volumes_pb2.RestoreVolumeResponse]  # type: ignore[assignment]
-    """Puts files into a volume that no task uses: all of them when the last chunk has arrived, else none."""
+    """Puts files into a volume that no task uses: all of them when the last chunk has arrived, else none.
+    On a node without data of the volume they replace a copy that is lost, or whose node is down.
+    """
 
 class VolumesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -71,6 +75,8 @@ class VolumesServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_volumes_pb2.RestoreVolumeRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_volumes_pb2.RestoreVolumeResponse, _abc.Awaitable[_volumes_pb2.RestoreVolumeResponse]]:
-        """Puts files into a volume that no task uses: all of them when the last chunk has arrived, else none."""
+        """Puts files into a volume that no task uses: all of them when the last chunk has arrived, else none.
+        On a node without data of the volume they replace a copy that is lost, or whose node is down.
+        """
 
 def add_VolumesServicer_to_server(servicer: VolumesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

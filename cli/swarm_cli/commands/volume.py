@@ -105,9 +105,13 @@ def inspect(names: tuple[str, ...]) -> None:
 @volume.command("rm")
 @click.argument("names", nargs=-1, required=True, type=VOLUME, metavar="VOLUME...")
 @click.option("--force", "-f", is_flag=True, help="Also remove volumes with data on a node that is down.")
-def remove(names: tuple[str, ...], force: bool) -> None:
-    """Remove one or more unused volumes and their data."""
-    _remove_all(list(names), force=force)
+@click.option("--node", type=NODE, default="", help="Remove only the copy on this node.")
+def remove(names: tuple[str, ...], force: bool, node: str) -> None:
+    """Remove one or more unused volumes and their data.
+
+    A service that waits for a lost volume then starts with an empty one.
+    """
+    _remove_all(list(names), force=force, node=node)
 
 
 @volume.command("prune")
@@ -133,12 +137,12 @@ def prune(filters: dict[str, list[str]], yes: bool, named: bool) -> None:
         _remove_all([name for name in unused() if name in names], force=False)  # the answer may have taken long
 
 
-def _remove_all(names: list[str], *, force: bool) -> None:
+def _remove_all(names: list[str], *, force: bool, node: str = "") -> None:
     def act(name: str) -> None:
         removals = current().client.removals
-        for volume_id in removals.delete_volumes([name], force=force):
+        for volume_id in removals.delete_volumes([name], force=force, node=node, warn=warn):
             with goes_on_when_interrupted():
-                removals.wait_for_volume(volume_id, _HELD_UP_TIMEOUT_S)
+                removals.wait_for_volume(volume_id, _HELD_UP_TIMEOUT_S, one_copy=bool(node))
         echo(name)
 
     each(names, "removal", act)
@@ -206,16 +210,22 @@ def backup(name: str, file: str, node: str, live: bool, force: bool) -> None:
     "--node", type=NODE, default="", help="Node to restore to; required unless the volume has data on exactly one."
 )
 @click.option("--force", "-f", is_flag=True, help="Replace the volume's existing files.")
-def restore(name: str, file: IO[bytes], node: str, force: bool) -> None:
+@click.option("--from", "source", type=NODE, default="", help="Node whose lost copy to replace, if there are several.")
+def restore(name: str, file: IO[bytes], node: str, source: str, force: bool) -> None:
     """Restore a .tar.gz file into a volume that no task uses.
 
     The volume is created if it is missing. The restore is atomic. FILE may be - for standard input.
+
+    If the volume is lost or its node is down, name another with --node. Its tasks start there when all files are on
+    disk.
     """
     client, chunks = current().client, read_archive(file)
     try:
         first = next(chunks)  # a file that is not a backup creates no volume
         client.volumes.place(name, node)
-        client.volumes.restore(RestoreVolumeRequest(volume=name, node=node, replace=force), chain([first], chunks))
+        request = RestoreVolumeRequest(volume=name, node=node, source=source, replace=force)
+        for warning in client.volumes.restore(request, chain([first], chunks)):
+            warn(warning)
     except DamagedArchiveError as error:
         raise CliError(str(error)) from error
     except StreamBrokenError as error:

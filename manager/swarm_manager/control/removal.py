@@ -10,22 +10,17 @@ from swarm_api.control_pb2 import (
     RemoveStackResponse,
     StackChange,
 )
-from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, STACK, VOLUME, Stored, kind_of, name_of
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Service, Task, Volume
+from swarm_api.objects_pb2 import Service
 from swarm_api.spec.stack_parts import StackRemoval
-from swarm_api.states import is_folder, is_wanted
-from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import described, find, require, visible
 from swarm_manager.control.references import members_of, users_of
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_updates import with_grace
-from swarm_manager.control.volumes import refuse_moving, refuse_users
+from swarm_manager.control.volume_deletions import delete_copy, delete_volume
 from swarm_manager.control.writes import write
-from swarm_manager.core.orchestrate.volume_removal import holders, nodes_to_clear
-from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.servicers import ServicerBase
@@ -49,9 +44,13 @@ class RemovalRpcs(ServicerBase):
 
         def decide(view: View, changes: ChangeSetBuilder) -> DeleteVolumesResponse:
             volumes = {volume.id: volume for volume in (find(view, VOLUME, text) for text in request.volumes)}
+            response = DeleteVolumesResponse(volume_ids=[volume.id for volume in volumes.values()])
             for volume in volumes.values():
-                _delete_volume(view, changes, volume, force=request.force)
-            return DeleteVolumesResponse(volume_ids=list(volumes))
+                if request.node:
+                    response.warnings.extend(delete_copy(view, changes, volume, request.node, force=request.force))
+                else:
+                    response.warnings.extend(delete_volume(view, changes, volume, force=request.force))
+            return response
 
         return await write(self._store, request, DeleteVolumesResponse, decide)
 
@@ -76,7 +75,7 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
             response.changes.append(_kept(volume, reason))
             continue
         try:
-            _delete_volume(view, changes, volume, removed_services=removed)
+            delete_volume(view, changes, volume, removed_services=removed)
             response.changes.append(_removed(volume))
         except RefusedError as error:
             response.errors.append(str(error))
@@ -118,65 +117,3 @@ def _removed(obj: Stored) -> StackChange:
 
 def _kept(obj: Stored, reason: str) -> StackChange:
     return StackChange(kind=kind_of(obj).number, id=obj.id, name=name_of(obj), changed=reason)
-
-
-def _delete_volume(
-    view: View,
-    changes: ChangeSetBuilder,
-    volume: Volume,
-    *,
-    force: bool = False,
-    removed_services: Collection[str] = (),
-) -> None:
-    """Record the removal, or raise RefusedError. `removed_services` are those that the same commit removes."""
-
-    def stays(task: Task) -> bool:
-        service = view.services.get(task.service_id)
-        if service is None or service.pending_delete or name_of(service) in removed_services:
-            return False
-        return is_wanted(task)
-
-    require(view, ["remove"], VOLUME.noun, name_of(volume))
-    if volume.HasField("removal") and not force:
-        return
-    refuse_moving(view, volume)
-    node_ids = nodes_to_clear(view, volume)
-    if not force:
-        _refuse_unreachable_copies(view, volume, node_ids)
-    if is_folder(volume):  # it belongs to the machine, so it is only forgotten
-        changes.delete(volume)
-        return
-    refuse_users(
-        view,
-        volume,
-        [task for node_id in node_ids or view.nodes for task in holders(view, volume, node_id) if stays(task)],
-    )
-    if not node_ids:
-        changes.delete(volume)
-        return
-    marked = copy_of(volume)
-    marked.removal.CopyFrom(Volume.Removal(id=new_id(), node_ids=node_ids, force=force))
-    marked.removal_error = ""
-    changes.update(marked)
-
-
-def _refuse_unreachable_copies(view: View, volume: Volume, node_ids: Iterable[str]) -> None:
-    name = name_of(volume)
-    down = [
-        f"{view.name_of_node(node_id)}, which has data of it, is down"
-        for node_id in filter(view.node_is_gone, node_ids)
-    ]
-    busy = [
-        f"{view.name_of_node(leftover.node_id)} has yet to delete what a move left there"
-        for leftover in volume.leftovers
-        if leftover.node_id in view.nodes
-    ]
-    if obstacles := down or busy:
-        remedy = Remedy(
-            action="Wait for the node, or force the removal, which leaves that copy on its disk.",
-            cli=f"wait for it, or leave that copy on its disk with 'swarm-cli volume rm --force {name}'",
-            rpc="DeleteVolumes",
-            target=name,
-            field="force",
-        )
-        raise RefusedError(f"Volume {name} is kept: node {obstacles[0]}", remedy)

@@ -19,27 +19,37 @@ from swarm_api.control_pb2 import (
     RemoveResponse,
 )
 from swarm_api.ids import new_id
-from swarm_api.kinds import NODE, VOLUME, is_removed, name_of
-from swarm_api.objects_pb2 import Task, Volume, VolumeMove
+from swarm_api.kinds import VOLUME, is_removed, name_of
+from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.stack_parts import mounted_by, stands_for_folder
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import ServiceSpec, VolumeSpec
 from swarm_api.states import has_options, is_folder, is_moving
-from swarm_api.types_pb2 import Annotations, Mount, Remedy
+from swarm_api.types_pb2 import Mount, Remedy
 
 from swarm_manager.control.permitted import described, find, require, sees
 from swarm_manager.control.references import refuse_taken_name
 from swarm_manager.control.resource import ResourceServicer
+from swarm_manager.control.volume_checks import (
+    chosen_copy,
+    node_with_data,
+    refuse_busy,
+    refuse_folder,
+    refuse_removed,
+    refuse_taken_place,
+    refuse_used_volume,
+    target_node,
+)
+from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import check_spec, write
 from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move
-from swarm_manager.core.orchestrate.volume_removal import holders
-from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.schedule.copies import Copy, adopt, copies_of, is_lost
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, RefusedError
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.change_sets import ChangeSetBuilder
-from swarm_manager.store.lookup import first_few, name_in
 
 
 class VolumeRpcs(ResourceServicer):
@@ -66,9 +76,9 @@ class VolumeRpcs(ResourceServicer):
         return GetVolumeResponse(volume=await self._get(VOLUME, request))
 
     async def PlaceVolume(self, request: PlaceVolumeRequest) -> PlaceVolumeResponse:
-        """Create the volume if it is missing, and give it a node if none has its data."""
+        """Record a restore whose files are on the disk."""
         return await write(
-            self._store, request, PlaceVolumeResponse, lambda view, changes: _place(view, changes, request)
+            self._store, request, PlaceVolumeResponse, lambda view, changes: record_restore(view, changes, request)
         )
 
     async def MoveVolumes(self, request: MoveVolumesRequest) -> MoveVolumesResponse:
@@ -122,7 +132,7 @@ def require_known_volumes(view: View, names: Collection[str]) -> None:
     """
     for name in names:
         if (volume := view.named(VOLUME, name)) is not None and sees(view)(volume):
-            _refuse_removed(volume)
+            refuse_removed(volume)
     unrecorded = [name for name in names if view.named(VOLUME, name) is None and as_pattern(name) == name]
     if not unrecorded or cluster_version(view.cluster) < Release(0, 2):  # 0.1 has no `volume create`
         return
@@ -157,49 +167,28 @@ def take_volume_options(view: View, spec: ServiceSpec) -> None:
         mount.volume_driver_opts.update(volume.spec.driver_opts)
 
 
-def _place(view: View, changes: ChangeSetBuilder, request: PlaceVolumeRequest) -> PlaceVolumeResponse:
-    name = request.name
-    require(view, ["update"], VOLUME.noun, name)
-    known = view.named(VOLUME, name)
-    if known is not None and _places(view, known):
-        return PlaceVolumeResponse()
-    if not request.node:
-        remedy = Remedy(
-            action="Choose a node.", cli="choose one with --node", rpc="PlaceVolume", target=name, field="node"
-        )
-        raise RefusedError(f"No node has data of the volume {name} yet", remedy)
-    if known is None:
-        volume = _new_volume(view, VolumeSpec(annotations=Annotations(name=name)))
-        volume.data.add(node_id=_target(view, request.node), created_at=changes.now)
-        changes.create(volume)
-    else:
-        _move(view, changes, MoveVolumesRequest(volumes=[known.id], target=request.node))
-    return PlaceVolumeResponse()
-
-
-def _target(view: View, node: str) -> str:
-    target = find(view, NODE, node).id
-    if refusal := view.facts[target].refusal:
-        raise RefusedError(f"Node {view.name_of_node(target)} is {refusal}; choose one that takes tasks.")
-    return target
-
-
 def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) -> MoveVolumesResponse:
     named = {volume.id: copy_of(volume) for volume in (find(view, VOLUME, text) for text in request.volumes)}
-    target = _target(view, request.target)
+    target = target_node(view, request.target)
     move, moving = VolumeMove(id=new_id(), phase=VolumeMove.PHASE_CHECKING, target_node_id=target), []
     for volume in named.values():
         require(view, ["update"], VOLUME.noun, name_of(volume))
-        _refuse_folder(volume)
-        _refuse_busy(view, volume)
+        refuse_folder(volume)
+        refuse_busy(view, volume)
         if has_options(volume):
             raise RefusedError(f"Volume {name_of(volume)} has a driver or options; only plain volumes can be moved.")
-        if not _places(view, volume):
-            _refuse_taken_place(view, volume, target)
+        if not copies_of(view, volume):
+            refuse_taken_place(view, volume, target)
             volume.data.add(node_id=target, created_at=changes.now)
             changes.update(volume)
+        elif (
+            is_lost(view, copy := chosen_copy(view, volume, request.source, "--from"))
+            or copy.state == Copy.STATE_OCCUPIED
+        ):
+            _take_word(view, volume, copy, target)
+            changes.update(volume)
         elif (source := node_with_data(view, volume, request.source, "--from")) != target:
-            _refuse_taken_place(view, volume, target)
+            refuse_taken_place(view, volume, target)
             if move.source_node_id not in ("", source):
                 raise RefusedError("These volumes are on different nodes; move those of each node separately.")
             move.source_node_id = source
@@ -214,93 +203,13 @@ def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) ->
     return MoveVolumesResponse(move_id=move.id)
 
 
-def _refuse_folder(volume: Volume) -> None:
-    if is_folder(volume):
-        raise RefusedError(
-            f"{name_of(volume)} is a folder of a node, whose files the cluster leaves alone; copy them yourself, and "
-            "deploy with a constraint if its services are to use another node."
-        )
-
-
-def _refuse_taken_place(view: View, volume: Volume, node_id: str) -> None:
-    node, name = view.name_of_node(node_id), name_of(volume)
-    if node_id in _places(view, volume):
-        raise RefusedError(f"Node {node} has other data of the volume {name}; choose another node.")
-    if any(leftover.node_id == node_id for leftover in volume.leftovers):
-        raise RefusedError(f"Node {node} has yet to delete what an earlier move of {name} left there; try again later.")
-
-
-def _refuse_busy(view: View, volume: Volume) -> None:
-    refuse_moving(view, volume)
-    _refuse_removed(volume)
-
-
-def _refuse_removed(volume: Volume) -> None:
-    if is_removed(volume):
-        raise RefusedError(
-            f"Volume {name_of(volume)} is being deleted; wait until it is gone. {volume.removal.message}".strip()
-        )
-
-
-def refuse_moving(view: View, volume: Volume) -> None:
-    """Raise RefusedError while the volume is being moved."""
-    if is_moving(volume):
-        name, target = name_of(volume), view.name_of_node(volume.move.target_node_id)
-        raise RefusedError(
-            f"Volume {name} is being moved to {target}",
-            Remedy(
-                action="Wait, or cancel the move.",
-                cli=f"wait, or end that with 'swarm-cli volume cancel {name}'",
-                rpc="CancelVolumeMove",
-                target=name,
-            ),
-        )
-
-
-def _places(view: View, volume: Volume) -> list[str]:
-    return [data.node_id for data in volume.data if data.node_id in view.nodes]
-
-
-def node_with_data(view: View, volume: Volume, node: str, flag: str) -> str:
-    """The id of the node that `node` names, or of the only one with data; RefusedError unless it has them and is up."""
-    _refuse_folder(volume)
-    _refuse_removed(volume)
-    name, places = name_of(volume), _places(view, volume)
-    if not places:
-        raise RefusedError(f"No node has data of the volume {name}.")
-    chosen = find(view, NODE, node).id if node else places[0]
-    if chosen not in places or (len(places) > 1 and not node):
-        nodes = first_few(sorted(map(view.name_of_node, places)))
-        raise RefusedError(f"Volume {name} has data on {nodes}; name one of these with {flag}.")
-    if view.node_is_gone(chosen):
-        raise RefusedError(f"Node {view.name_of_node(chosen)}, which has the data of {name}, is down; bring it back.")
-    return chosen
+def _take_word(view: View, volume: Volume, copy: Copy, target: str) -> None:
+    """Believe the user that the target has a copy that the cluster has lost.  Its tasks wait if that is wrong."""
+    if copy.node_id != target:
+        refuse_taken_place(view, volume, target)
+    adopt(copy, target)
 
 
 def _remove_unused(snapshot: Snapshot, changes: ChangeSetBuilder, volume: Volume) -> None:
     refuse_used_volume(snapshot, volume)
     changes.delete(volume)
-
-
-def refuse_used_volume(view: View, volume: Volume) -> None:
-    """Raise RefusedError when a task has the volume, or is about to get it, or the volume is being moved."""
-    _refuse_busy(view, volume)
-    refuse_users(
-        view, volume, [task for node_id in view.nodes for task in holders(view, volume, node_id) if is_live(task)]
-    )
-
-
-def refuse_users(view: View, volume: Volume, users: list[Task]) -> None:
-    """Raise RefusedError if there are any, with the names of those that the caller may see."""
-    name = name_of(volume)
-    if users:
-        seen = sorted({name_in(view, task) for task in filter(sees(view), users)})
-        who = first_few(seen) or "tasks that you may not see"
-        raise RefusedError(
-            f"Volume {name} is used by {who}",
-            Remedy(
-                action="Stop the service first.",
-                cli="first stop the service ('swarm-cli service stop')",
-                rpc="ChangeServices",
-            ),
-        )

@@ -14,6 +14,7 @@ from swarm_api.ids import short_id
 from swarm_api.kinds import name_of
 from swarm_api.node_volumes_pb2 import EraseVolumeRequest, EraseVolumeResponse
 from swarm_api.objects_pb2 import Volume
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.volume_removal import clear_node, give_up, holders
 from swarm_manager.core.state.objects import copy_of, is_live
@@ -56,14 +57,22 @@ class VolumeRemover:
         if node_id not in view.nodes or (removal.force and view.node_is_gone(node_id)):
             await self._change(partial(clear_node, node_id=node_id))
         elif view.node_is_gone(node_id):
-            raise _NotYetError(f"Node {node}, which has data of it, is down.")
+            only = f"--node {node} " if removal.keeps_volume else ""
+            remedy = Remedy(
+                action="Wait, or force the removal.",
+                cli=f"wait, or leave that copy on its disk with 'swarm-cli volume rm --force {only}{name_of(volume)}'",
+            )
+            raise _NotYetError(f"Node {node}, which has data of it, is down", remedy)
         elif any(map(is_live, holders(view, volume, node_id))):
             raise _NotYetError(f"Its tasks on {node} have yet to stop.")
         elif not removal.begun:
             # A plan that did not know of the removal may be on its way. After this commit its tasks are seen above.
             await self._change(_begin)
         elif container := await self._erase(volume, node_id):
-            why = f"The container {short_id(container)} on {node}, which is not a task, uses it; remove that first."
+            held_by = short_id(container)
+            why = (
+                f"The container {held_by} on {node}, which is not a task, uses it; run 'docker rm -f {held_by}' there."
+            )
             await self._change(partial(give_up, why=why))
         else:
             await self._change(partial(clear_node, node_id=node_id))
@@ -73,7 +82,9 @@ class VolumeRemover:
         view = await self._store.read()  # another leader may have finished, and the name have new data
         if self._volume() is None:
             raise UnavailableError("The removal has ended.")
-        request = EraseVolumeRequest(volume=name_of(volume), keep_folder=not volume.data)
+        request = EraseVolumeRequest(
+            volume=name_of(volume), keep_folder=not (volume.data or volume.removal.keeps_volume)
+        )
         call = self._nodes.call(node_id, "EraseVolume", serialized(request))
         try:
             async with asyncio.timeout(_CALL_TIMEOUT_S), aclosing(call) as answers:

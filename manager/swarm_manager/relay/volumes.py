@@ -3,8 +3,10 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing
+from functools import partial
 
 from google.protobuf.message import DecodeError
+from swarm_api.control_pb2 import PlaceVolumeRequest, PlaceVolumeResponse
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_volumes_pb2 import VolumeCopy
 from swarm_api.objects_pb2 import Volume
@@ -13,14 +15,19 @@ from swarm_api.volumes_pb2 import (
     BackupVolumeRequest,
     ListVolumeSizesRequest,
     RestoreVolumeRequest,
+    RestoreVolumeResponse,
     VolumeSize,
 )
 
 from swarm_manager.control.permitted import find, may_be_privileged, require, visible
-from swarm_manager.control.volumes import node_with_data, refuse_used_volume
+from swarm_manager.control.volume_checks import node_with_data, refuse_used_volume
+from swarm_manager.control.volume_restores import RestorePlace, record_restore, restore_place, volume_to_restore
+from swarm_manager.control.writes import write
+from swarm_manager.core.cluster.upgrade import is_finalized
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
-from swarm_manager.errors import ManagerError, RefusedError
+from swarm_manager.errors import ManagerError, RefusedError, UnavailableError
 from swarm_manager.relay.fan_out import FanOut
+from swarm_manager.relay.service import Ask
 from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.store.interface import Store
@@ -31,7 +38,9 @@ MEASURE_TIMEOUT_S = 300.0  # for all volumes of a node
 class VolumeDataRpcs:
     """Every RPC of the Volumes service."""
 
-    def __init__(self, store: Store, nodes: NodeCalls, record: Record) -> None:
+    def __init__(self, store: Store, nodes: NodeCalls, record: Record, ask: Ask | None = None) -> None:
+        """`ask` takes a call to the leader; without it, this manager has to lead."""
+        self._ask = ask
         self._store = store
         self._nodes = nodes
         self._audit = UseAudit(store, record)
@@ -54,7 +63,10 @@ class VolumeDataRpcs:
 
     async def BackupVolume(self, request: BackupVolumeRequest) -> AsyncIterator[bytes]:
         """The files of a volume, for those who could also mount it."""
-        volume, node_id = await self._place(request.volume, request.node, "use")
+        view = await self._store.catch_up()
+        volume = find(view, VOLUME, request.volume)
+        self._require_throughout("use", volume)
+        node_id = node_with_data(view, volume, request.node, "--node")
         request.volume = name_of(volume)
         async with (
             self._audit.recorded(volume, verb="back up"),
@@ -63,30 +75,42 @@ class VolumeDataRpcs:
             async for answer in answers:
                 yield answer
 
-    async def RestoreVolume(self, requests: AsyncIterator[RestoreVolumeRequest]) -> bytes:
-        """Replace the files of a volume."""
+    async def RestoreVolume(self, requests: AsyncIterator[RestoreVolumeRequest]) -> RestoreVolumeResponse:
+        """Give a node the files of a volume, and only then record that it has them."""
         first = await anext(requests, RestoreVolumeRequest())
-        volume, node_id = await self._place(first.volume, first.node, "update")
-        refuse_used_volume(self._store.snapshot, volume)
-        first.volume, first.privileged = name_of(volume), may_be_privileged(self._store.snapshot, name_of(volume))
-        relayed = self._nodes.call(node_id, "RestoreVolume", serialized(first, requests), open_stream().over)
-        async with self._audit.recorded(volume, verb="restore"), aclosing(relayed) as answers:
-            answer = await anext(answers, b"")
-            if find(await self._store.catch_up(), VOLUME, volume.id).move.id != volume.move.id:
-                raise RefusedError(f"Volume {first.volume} was moved meanwhile; restore it again.")
-            return answer
-
-    async def _place(self, text: str, node: str, verb: str) -> tuple[Volume, str]:
-        """The volume and the id of the node with its data.  The call ends when the caller loses the permission."""
         view = await self._store.catch_up()
-        volume = find(view, VOLUME, text)
+        volume = volume_to_restore(view, first.volume)
+        self._require_throughout("update", volume)
+        if not is_finalized(view):  # a leader of 0.2 cannot record another place
+            node_with_data(view, volume, first.node, "--node")
+        place = restore_place(view, volume, first.node, first.source)
+        refuse_used_volume(view, volume, [place.node_id])
+        first.volume, first.privileged = name_of(volume), may_be_privileged(view, name_of(volume))
+        relayed = self._nodes.call(place.node_id, "RestoreVolume", serialized(first, requests), open_stream().over)
+        async with self._audit.recorded(volume, verb="restore"), aclosing(relayed) as answers:
+            if await anext(answers, None) is None:
+                raise UnavailableError(f"Node {view.name_of_node(place.node_id)} did not confirm the restore.")
+            view = await self._store.catch_up()
+            if view.volumes.get(volume.id, volume).move.id != volume.move.id:
+                raise RefusedError(f"Volume {first.volume} was moved meanwhile; restore it again.")
+            if not is_finalized(view):
+                return RestoreVolumeResponse()
+            return RestoreVolumeResponse(warnings=(await self._record(first.volume, place)).warnings)
+
+    async def _record(self, name: str, place: RestorePlace) -> PlaceVolumeResponse:
+        request = PlaceVolumeRequest(name=name, node=place.node_id, source=place.source_id)
+        if self._ask is None:
+            return await write(self._store, request, PlaceVolumeResponse, partial(record_restore, request=request))
+        return PlaceVolumeResponse.FromString(await self._ask("/swarm.v1.Control/PlaceVolume", request))
+
+    def _require_throughout(self, verb: str, volume: Volume) -> None:
+        """Check a permission now, and end the call when the caller loses it."""
 
         def check() -> None:
             require(self._store.snapshot, [verb], VOLUME.noun, name_of(volume))
 
         check()
         open_stream().checks.append(check)
-        return volume, node_with_data(view, volume, node, "--node")
 
 
 async def _measure(parts: FanOut[VolumeSize], node_id: str, names: list[str]) -> None:

@@ -1,7 +1,7 @@
 """Takes compose projects down, and deletes volumes with their data."""
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from swarm_api.client.channel import ManagerConnection
@@ -42,20 +42,30 @@ class Removals:
             return response
         return self._connection.call(lambda stub: stub.RemoveStack, stamped)
 
-    def delete_volumes(self, names: Iterable[str], *, force: bool = False) -> list[str]:
-        """Begin to delete volumes on all nodes, and return the ids to wait for.
+    def delete_volumes(
+        self,
+        names: Iterable[str],
+        *,
+        force: bool = False,
+        node: str = "",
+        warn: Callable[[str], object] = lambda _: None,
+    ) -> list[str]:
+        """Begin to delete volumes on all nodes, or only their copies on `node`, and return the ids to wait for.
 
         Raises PreconditionError if one is in use, or, without `force`, has data on a node that is down.
         """
-        if not self._connection.is_finalized():
+        if not node and not self._connection.is_finalized():
             for name in names:
                 compat.delete_volume(self._connection, name, force=force)
             return []
-        request = DeleteVolumesRequest(volumes=names, force=force, request_id=new_id())
-        return list(self._connection.call(lambda stub: stub.DeleteVolumes, request).volume_ids)
+        request = DeleteVolumesRequest(volumes=names, force=force, node=node, request_id=new_id())
+        response = self._connection.call(lambda stub: stub.DeleteVolumes, request)
+        for warning in response.warnings:
+            warn(warning)
+        return list(response.volume_ids)
 
-    def wait_for_volume(self, volume_id: str, timeout_s: float | None = None) -> None:
-        """Wait until a volume is deleted, however long its nodes work on that.
+    def wait_for_volume(self, volume_id: str, timeout_s: float | None = None, *, one_copy: bool = False) -> None:
+        """Wait until a volume, or one copy of it, is deleted, however long its nodes work on that.
 
         Raises NotConvergedError if something holds it up for `timeout_s`, and PreconditionError if it is kept.
         """
@@ -73,4 +83,5 @@ class Removals:
                         f"{volume.removal.message}"
                     )
                 time.sleep(_POLL_INTERVAL_S)
-            raise PreconditionError(f"Volume {name_of(volume)} is kept. {volume.removal_error}".strip())
+            if volume.removal_error or not one_copy:
+                raise PreconditionError(f"Volume {name_of(volume)} is kept. {volume.removal_error}".strip())

@@ -35,10 +35,8 @@ class Volumes(Collection[Volume, VolumeSpec]):
         return [volume for volume in response.volumes if volume.id in unused]
 
     def place(self, name: str, node: str = "") -> None:
-        """Prepare for `restore`: create the volume if it is missing, and give it `node` if no node has its data."""
-        if self._connection.is_finalized():
-            self._call("PlaceVolume", api.PlaceVolumeRequest(name=name, node=node, request_id=new_id()))
-        else:
+        """Prepare a cluster at 0.2 for `restore`: it needs the volume to exist, and to have a node."""
+        if not self._connection.is_finalized():
             place_volume(self._connection, name, node)
 
     def move(self, names: Iterable[str], target: str, source: str = "") -> str:
@@ -68,8 +66,11 @@ class Volumes(Collection[Volume, VolumeSpec]):
         if not chunk.is_last:
             raise StreamBrokenError("The backup ended before its last file; try again.")
 
-    def restore(self, first: RestoreVolumeRequest, chunks: Iterable[VolumeChunk]) -> None:
-        """Put files into a volume, all or none.  `chunks` is consumed on another thread, and may raise."""
+    def restore(self, first: RestoreVolumeRequest, chunks: Iterable[VolumeChunk]) -> Sequence[str]:
+        """Put files into a volume, all or none, and return warnings.
+
+        `chunks` is consumed on another thread, and may raise.
+        """
         self._connection.refuse_new_feature(first)
         raised: list[Exception] = []
 
@@ -81,7 +82,7 @@ class Volumes(Collection[Volume, VolumeSpec]):
                 raised.append(error)
 
         try:
-            self._stub().RestoreVolume(requests())
+            return list(self._stub().RestoreVolume(requests()).warnings)
         except grpc.RpcError as error:
             raise (raised[0] if raised else broken_stream(error)) from None
 

@@ -6,7 +6,7 @@ import os
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from concurrent.futures import Executor, ThreadPoolExecutor
-from contextlib import aclosing, closing, contextmanager, suppress
+from contextlib import aclosing, asynccontextmanager, closing, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple, TypeVar
@@ -122,8 +122,7 @@ class VolumeRpcs(ContainerRpcs):
         """Replace the files of a volume, or leave it as it is."""
         first = await anext(requests)
         name = first.volume
-        async with self._writing_now(name):
-            folder = (await self._created_volume(name, {})).folder
+        async with self._writing_now(name), self._folder_to_restore(name) as folder:
             note = self._paths.restores_dir / f"restoring.{new_id()}"  # not a name that is being cleared
             staging = Staging(folder, note.name)
             with _explained(name, "written"):
@@ -138,6 +137,21 @@ class VolumeRpcs(ContainerRpcs):
                 finally:
                     await _on_thread(clear_noted, note)
         return RestoreVolumeResponse()
+
+    @asynccontextmanager
+    async def _folder_to_restore(self, name: str) -> AsyncIterator[Path]:
+        """Yield the volume's folder.  If the restore fails, leave no new, empty volume that could pass for data."""
+        try:
+            found, is_new = await self._volume(name), False
+        except NotFoundError:
+            found, is_new = await self._created_volume(name, {}), True
+        try:
+            yield found.folder
+        except BaseException:
+            with suppress(NotFoundError, RefusedError, UnavailableError, OSError):
+                if is_new and not any(found.folder.iterdir()):
+                    await volumes.remove(self._engine, name)
+            raise
 
     # Moves
 

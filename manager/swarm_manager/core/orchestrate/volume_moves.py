@@ -71,7 +71,7 @@ def obstacles(view: View, volumes: Sequence[Volume]) -> Iterator[tuple[Service, 
     """The services that could not follow the moving volumes, each with the rest of a sentence that says why."""
     move, names = volumes[0].move, set(map(name_of, volumes))
     source, target = view.nodes[move.source_node_id], view.nodes[move.target_node_id]
-    users = list(_users(view, volumes, source))
+    users = list(next_tasks(view, volumes, source))
     running = {task.service_id for task in writers(view, volumes)}
     for service, task in users:
         mounted = local_volumes(task, source)
@@ -83,11 +83,11 @@ def obstacles(view: View, volumes: Sequence[Volume]) -> Iterator[tuple[Service, 
             yield service, f"also mounts {', '.join(others)}; name all its volumes in one command"
         elif shared_service(task.spec) not in ("", *(name_of(user) for user, _ in users)):
             yield service, "shares the network of a service that stays"
-        elif why := _why_unfit(view, task, target):
+        elif why := why_unfit(view, task, target):
             yield service, f"could not run there, as that node {why}"
 
 
-def _users(view: View, volumes: Sequence[Volume], source: Node) -> Iterator[tuple[Service, Task]]:
+def next_tasks(view: View, volumes: Sequence[Volume], source: Node) -> Iterator[tuple[Service, Task]]:
     """What the next task of each slot that uses the data would be; its service may be stopped now."""
     slots = {user for volume in volumes for data in volume.data if data.node_id == source.id for user in data.users}
     for name, _, slot in (user.partition("/") for user in sorted(slots)):
@@ -105,7 +105,7 @@ def _is_on(view: View, name: str, node: Node) -> bool:
     return volume is not None and any(data.node_id == node.id for data in volume.data)
 
 
-def _why_unfit(view: View, task: Task, node: Node) -> str:
+def why_unfit(view: View, task: Task, node: Node) -> str:
     """What keeps the task from the node, apart from its volumes, and from affinities to tasks that may move with it."""
     bare = copy_of(task)
     del bare.spec.container.mounts[:]

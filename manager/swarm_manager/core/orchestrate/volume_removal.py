@@ -12,7 +12,8 @@ Theory of operation
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Node, Task, Volume
-from swarm_api.states import has_options
+from swarm_api.spec.host_paths import data_folder
+from swarm_api.states import has_options, is_folder
 
 from swarm_manager.core.access.changes import volume_patterns
 from swarm_manager.core.schedule.volumes import local_volumes
@@ -25,7 +26,8 @@ def nodes_to_clear(view: View, volume: Volume) -> list[str]:
     # Any engine may remember the options of a volume that all nodes reach, and would use them for the next of its name.
     if has_options(volume) and not volume.data:
         return sorted(view.nodes)
-    return [data.node_id for data in volume.data if data.node_id in view.nodes]
+    # What occupies a copy's place was never part of this volume.
+    return [data.node_id for data in volume.data if data.node_id in view.nodes and data.state != data.STATE_OCCUPIED]
 
 
 def volumes_of(view: View, task: Task) -> set[str]:
@@ -36,6 +38,8 @@ def volumes_of(view: View, task: Task) -> set[str]:
 def holders(view: View, volume: Volume, node_id: str) -> list[Task]:
     """Return the node's tasks that mount the volume, ended ones too."""
     placed = (task for task in view.tasks_on_node(node_id).values() if is_assigned(task) and task.spec.container.mounts)
+    if is_folder(volume):
+        return [task for task in placed if name_of(volume) in map(data_folder, task.spec.container.mounts)]
     return [task for task in placed if name_of(volume) in volumes_of(view, task)]
 
 
@@ -43,6 +47,15 @@ def clear_node(volume: Volume, node_id: str) -> None:
     """Note that a node's copy is deleted or forgotten."""
     volume.removal.node_ids.remove(node_id)
     volume.removal.message = ""
+    drop_copy(volume, node_id)
+    if volume.removal.keeps_volume and not volume.removal.node_ids:
+        volume.ClearField("removal")
+
+
+def drop_copy(volume: Volume, node_id: str) -> None:
+    """Forget what a node has of the volume."""
+    for leftover in [leftover for leftover in volume.leftovers if leftover.node_id == node_id]:
+        volume.leftovers.remove(leftover)
     for data in [data for data in volume.data if data.node_id == node_id]:
         volume.data.remove(data)
 

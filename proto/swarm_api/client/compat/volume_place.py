@@ -15,7 +15,7 @@ from swarm_api.types_pb2 import Annotations
 
 
 def place_volume(connection: ManagerConnection, name: str, node: str) -> None:
-    """Do what PlaceVolume does, in two commits."""
+    """Create the volume if it is missing, and give it `node` if no node has its data."""
     found = connection.call(lambda stub: stub.ListVolumes, ListRequest(filter=Filter(names=[name]))).volumes
     node_ids = {known.id for known in connection.call(lambda stub: stub.ListNodes, ListRequest()).nodes}
     if any(data.node_id in node_ids for volume in found for data in volume.data):

@@ -1,0 +1,164 @@
+"""Refuses requests about a volume that is busy, in use or out of reach, and says what to do instead."""
+
+from collections.abc import Iterable, Sequence
+
+from swarm_api.kinds import NODE, is_removed, name_of
+from swarm_api.objects_pb2 import Task, Volume
+from swarm_api.spec.modes import is_job, is_stopped
+from swarm_api.states import is_folder, is_moving, is_wanted
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.control.permitted import find, sees
+from swarm_manager.core.cluster.upgrade import is_finalized
+from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
+from swarm_manager.core.orchestrate.volume_removal import holders
+from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_of
+from swarm_manager.core.schedule.ways_out import node_argument, restore_command
+from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
+from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import RefusedError
+from swarm_manager.store.lookup import first_few, name_in
+
+
+def target_node(view: View, node: str) -> str:
+    """Return the id of a node that is to get data; raise RefusedError unless it takes tasks."""
+    target = find(view, NODE, node).id
+    if refusal := view.facts[target].refusal:
+        name, cli = view.name_of_node(target), "choose one that takes tasks"
+        if refusal in (DRAINED, PAUSED, IN_MAINTENANCE):
+            cli += f", or run 'swarm-cli node activate {name}'"
+        raise RefusedError(f"Node {name} is {refusal}", Remedy(action="Choose a node that takes tasks.", cli=cli))
+    return target
+
+
+def node_of_copy(view: View, volume: Volume, node: str) -> str:
+    """Return the id of the node that a user means, which may be a removed one that had a copy."""
+    meant = [copy.node_id for copy in copies_of(view, volume) if node in (copy.node_id, place_of(view, copy))]
+    if len(meant) > 1:
+        raise RefusedError(f"Several nodes named {node} had data of {name_of(volume)}; give an id: {first_few(meant)}.")
+    return meant[0] if meant else find(view, NODE, node).id
+
+
+def chosen_copy(view: View, volume: Volume, node: str, flag: str) -> Copy:
+    """Return the copy on the node that `flag` names, or the only one."""
+    copies = copies_of(view, volume)
+    if not copies:
+        raise RefusedError(f"No node has data of the volume {name_of(volume)}.")
+    chosen = copy_on(volume, node_of_copy(view, volume, node)) if node else copies[0]
+    if chosen is None or (len(copies) > 1 and not node):
+        raise choice_among(view, volume, copies, flag)
+    return chosen
+
+
+def choice_among(view: View, volume: Volume, copies: Sequence[Copy], flag: str) -> RefusedError:
+    """Make the refusal that asks which of these copies is meant."""
+    nodes = first_few(sorted(node_argument(view, copy) for copy in copies))
+    remedy = Remedy(action="Name one of these nodes.", cli=f"name one of these with {flag}")
+    return RefusedError(f"Volume {name_of(volume)} has data on {nodes}", remedy)
+
+
+def node_with_data(view: View, volume: Volume, node: str, flag: str) -> str:
+    """Return the node of the `chosen_copy`; raise RefusedError unless its files can be read."""
+    refuse_folder(volume)
+    refuse_removed(volume)
+    copy = chosen_copy(view, volume, node, flag)
+    if is_out_of_reach(view, copy):
+        raise unreachable(view, volume, copy)
+    return copy.node_id
+
+
+def unreachable(view: View, volume: Volume, copy: Copy) -> RefusedError:
+    """Make the refusal of a request that needs a copy which is out of reach."""
+    name, place = name_of(volume), place_of(view, copy)
+    cli = f"restore a backup with '{restore_command(view, volume, copy)}'"
+    if not is_finalized(view):
+        cli = f"stop its services, run 'swarm-cli volume rm --force {name}', and {cli}"
+    if copy.node_id not in view.nodes:
+        cause = f"Node {place}, which had the data of {name}, was removed"
+    elif view.node_is_gone(copy.node_id):
+        cause, cli = f"Node {place}, which has the data of {name}, is down", f"bring it back, or {cli}"
+    else:
+        cause = f"Node {place} does not have the data of {name}"
+    return RefusedError(cause, Remedy(action="Restore a backup.", cli=cli, rpc="RestoreVolume", target=name))
+
+
+def refuse_folder(volume: Volume) -> None:
+    """Raise RefusedError for the record of a folder."""
+    if is_folder(volume):
+        raise RefusedError(
+            f"{name_of(volume)} is a folder of a node, whose files the cluster leaves alone; copy them yourself, and "
+            "deploy with a constraint if its services are to use another node."
+        )
+
+
+def refuse_taken_place(view: View, volume: Volume, node_id: str) -> None:
+    """Raise RefusedError if the node has a copy or a leftover of the volume."""
+    node, name = view.name_of_node(node_id), name_of(volume)
+    if copy_on(volume, node_id) is not None:
+        raise RefusedError(f"Node {node} has other data of the volume {name}; choose another node.")
+    if any(leftover.node_id == node_id for leftover in volume.leftovers):
+        remedy = Remedy(
+            action="Try again later, or delete that copy.",
+            cli=f"try again later, or delete it with 'swarm-cli volume rm --node {node} {name}'",
+            rpc="DeleteVolumes",
+            target=name,
+        )
+        raise RefusedError(f"Node {node} has yet to delete what an earlier move of {name} left there", remedy)
+
+
+def refuse_busy(view: View, volume: Volume) -> None:
+    """Raise RefusedError while the volume is being moved or deleted."""
+    refuse_moving(view, volume)
+    refuse_removed(volume)
+
+
+def refuse_removed(volume: Volume) -> None:
+    """Raise RefusedError while the volume is being deleted."""
+    if is_removed(volume):
+        raise RefusedError(
+            f"Volume {name_of(volume)} is being deleted; wait until it is gone. {volume.removal.message}".strip()
+        )
+
+
+def refuse_moving(view: View, volume: Volume) -> None:
+    """Raise RefusedError while the volume is being moved."""
+    if is_moving(volume):
+        name, target = name_of(volume), view.name_of_node(volume.move.target_node_id)
+        raise RefusedError(
+            f"Volume {name} is being moved to {target}",
+            Remedy(
+                action="Wait, or cancel the move.",
+                cli=f"wait, or end that with 'swarm-cli volume cancel {name}'",
+                rpc="CancelVolumeMove",
+                target=name,
+            ),
+        )
+
+
+def refuse_used_volume(view: View, volume: Volume, node_ids: Iterable[str] | None = None) -> None:
+    """Raise RefusedError if the volume is busy, or a task has it on one of these nodes, by default on any."""
+    refuse_busy(view, volume)
+    held = (task for node_id in node_ids or view.nodes for task in holders(view, volume, node_id) if is_live(task))
+    # A node that is down never reports that a task has stopped.
+    refuse_users(view, volume, [task for task in held if is_wanted(task) or not view.node_is_gone(task.node_id)])
+
+
+def refuse_users(view: View, volume: Volume, users: Sequence[Task], remedy: Remedy | None = None) -> None:
+    """Raise RefusedError if there are any, with the names of those that the caller may see."""
+    if users:
+        seen = list(filter(sees(view), users))
+        who = first_few(sorted({name_in(view, task) for task in seen})) or "tasks that you may not see"
+        raise RefusedError(f"Volume {name_of(volume)} is used by {who}", remedy or _how_to_end(view, seen))
+
+
+def _how_to_end(view: View, tasks: Sequence[Task]) -> Remedy:
+    services = filter(None, (view.services.get(task.service_id) for task in tasks if is_wanted(task)))
+    specs = {name_of(service): service.spec for service in services if not service.pending_delete}
+    if jobs := " ".join(sorted(name for name, spec in specs.items() if is_job(spec))):
+        cli = f"first remove the job ('swarm-cli service rm {jobs}')"
+        return Remedy(action="Remove the job first.", cli=cli, rpc="RemoveService")
+    if running := " ".join(sorted(name for name, spec in specs.items() if not is_stopped(spec))):
+        cli = f"first stop the service ('swarm-cli service stop {running}')"
+        return Remedy(action="Stop the service first.", cli=cli, rpc="ChangeServices")
+    return Remedy(action="Try again when the tasks have ended.", cli="try again when the tasks have ended")

@@ -1,0 +1,140 @@
+"""Decides whether a volume, or one copy of it, may be deleted (`core/orchestrate/volume_removal.py`)."""
+
+from collections.abc import Collection, Iterable
+from shlex import quote
+
+from swarm_api.ids import new_id
+from swarm_api.kinds import VOLUME, name_of
+from swarm_api.objects_pb2 import Task, Volume
+from swarm_api.spec.modes import is_job, is_stopped
+from swarm_api.spec.stack_parts import mounted_by
+from swarm_api.states import is_folder, is_wanted
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.control.permitted import require
+from swarm_manager.control.volume_checks import node_of_copy, refuse_moving, refuse_removed, refuse_users
+from swarm_manager.control.volume_restores import leave_behind
+from swarm_manager.core.orchestrate.lost_copies import out_of_reach, without_copy
+from swarm_manager.core.orchestrate.stop_order import is_ending
+from swarm_manager.core.orchestrate.volume_removal import holders, nodes_to_clear
+from swarm_manager.core.schedule.copies import copies_of, place_of
+from swarm_manager.core.schedule.ways_out import give_up_command
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import RefusedError
+from swarm_manager.store.change_sets import ChangeSetBuilder
+
+
+def delete_volume(
+    view: View,
+    changes: ChangeSetBuilder,
+    volume: Volume,
+    *,
+    force: bool = False,
+    removed_services: Collection[str] = (),
+) -> list[str]:
+    """Record the removal and return warnings.  `removed_services` are those that the same commit removes."""
+    require(view, ["remove"], VOLUME.noun, name_of(volume))
+    if volume.removal.keeps_volume and not force:
+        refuse_removed(volume)
+    if volume.HasField("removal") and not force:
+        return []
+    refuse_moving(view, volume)
+    node_ids = nodes_to_clear(view, volume)
+    if not is_folder(volume):
+        users = _users(view, volume, node_ids or view.nodes, removed_services)
+        refuse_users(view, volume, users, _only_the_lost_copy(view, volume))
+    if not force:
+        _refuse_unreachable_copies(view, volume, node_ids)
+    if is_folder(volume) or not node_ids:  # a folder belongs to the machine, so it is only forgotten
+        changes.delete(volume)
+    else:
+        changes.update(_marked(volume, Volume.Removal(id=new_id(), node_ids=node_ids, force=force)))
+    is_made_again = mounted_by(service.spec for service in view.services.values() if not is_ending(service))
+    had_it = {*node_ids, *(copy.node_id for copy in volume.data)}
+    return leave_behind(view, changes, volume, had_it, stays_known=is_made_again(name_of(volume)))
+
+
+def delete_copy(view: View, changes: ChangeSetBuilder, volume: Volume, node: str, *, force: bool) -> list[str]:
+    """Record the removal of what one node has under the volume's name, and return warnings."""
+    name = name_of(volume)
+    require(view, ["remove"], VOLUME.noun, name)
+    changes.followers.add(volume.id)  # the record only changes, which would take another permission
+    refuse_moving(view, volume)
+    node_id = node_of_copy(view, volume, node)
+    if volume.removal.node_ids != [node_id] or not volume.removal.keeps_volume:
+        refuse_removed(volume)
+    if node_id in view.nodes and view.node_is_gone(node_id) and not force:
+        node = view.name_of_node(node_id)
+        raise _kept(volume, f"{node} is down", f"swarm-cli volume rm --force --node {node} {quote(name)}")
+    if is_folder(volume) or view.node_is_gone(node_id):
+        changed = without_copy(volume, node_id)
+        changed.ClearField("removal")
+        changed.ClearField("removal_error")
+        changes.update(changed)
+    else:
+        refuse_users(view, volume, _users(view, volume, [node_id]))
+        changes.update(_marked(volume, Volume.Removal(id=new_id(), node_ids=[node_id], force=force, keeps_volume=True)))
+    return leave_behind(view, changes, volume, [node_id])
+
+
+def _marked(volume: Volume, removal: Volume.Removal) -> Volume:
+    marked = copy_of(volume)
+    marked.removal.CopyFrom(removal)
+    marked.removal_error = ""
+    return marked
+
+
+def _users(view: View, volume: Volume, node_ids: Iterable[str], removed_services: Collection[str] = ()) -> list[Task]:
+    """Return the tasks that have the volume on nodes that are up, and are not on their way out."""
+
+    def stays(task: Task) -> bool:
+        service = view.services.get(task.service_id)
+        if service is None or service.pending_delete or name_of(service) in removed_services:
+            return False
+        return is_wanted(task) and (is_job(service.spec) or not is_stopped(service.spec))
+
+    up = (node_id for node_id in node_ids if not view.node_is_gone(node_id))
+    return [task for node_id in up for task in holders(view, volume, node_id) if stays(task)]
+
+
+def _only_the_lost_copy(view: View, volume: Volume) -> Remedy | None:
+    """Steer a user who has lost one replica's data away from deleting those of all."""
+    lost = out_of_reach(view, volume)
+    if not lost or len(lost) == len(copies_of(view, volume)):
+        return None
+    return Remedy(
+        action="Give up only the copy that is out of reach.",
+        cli=f"to give up only the copy on {place_of(view, lost[0])}, run '{give_up_command(view, volume, lost[0])}'",
+        rpc="DeleteVolumes",
+        target=name_of(volume),
+    )
+
+
+def _refuse_unreachable_copies(view: View, volume: Volume, node_ids: Iterable[str]) -> None:
+    name = name_of(volume)
+    down = [
+        f"{view.name_of_node(node_id)}, which has data of it, is down"
+        for node_id in filter(view.node_is_gone, node_ids)
+    ]
+    busy = [
+        f"{view.name_of_node(leftover.node_id)} has yet to delete what a move left there"
+        for leftover in volume.leftovers
+        if leftover.node_id in view.nodes
+    ]
+    if obstacles := down or busy:
+        raise _kept(
+            volume, obstacles[0], f"swarm-cli volume rm --force {quote(name)}", _only_the_lost_copy(view, volume)
+        )
+
+
+def _kept(volume: Volume, obstacle: str, command: str, milder: Remedy | None = None) -> RefusedError:
+    others = "" if milder is None else f", which deletes the other copies; {milder.cli}"
+    remedy = Remedy(
+        action="Wait for the node, or force the removal, which leaves that copy on its disk.",
+        cli=f"wait for it, or leave that copy on its disk with '{command}'{others}",
+        rpc="DeleteVolumes",
+        target=name_of(volume),
+        field="force",
+    )
+    return RefusedError(f"Volume {name_of(volume)} is kept: node {obstacle}", remedy)
