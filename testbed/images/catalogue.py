@@ -4,6 +4,7 @@
     busybox:local                          2 MB: for tests that only need something to run
     tools:local                            dig, curl, ping, iperf3, wrk, ab: for tests and measurements of networks
     prometheus:local                       Prometheus and promtool; large, so only who names it gets it
+    postgres:local                         PostgreSQL and psql, for `scripts/soak machines`; large too
 
 The cache (/var/cache/raftswarm, or $RAFTSWARM_CACHE) holds packages, layers and built images. A recipe is rebuilt
 when its text, one of its files or this builder changes, not when Debian publishes a new version: remove the cache
@@ -42,11 +43,13 @@ _DOCKERFILES = {
     "busybox:local": Path(__file__).with_name("busybox.Dockerfile"),
     "tools:local": Path(__file__).with_name("tools.Dockerfile"),
     "prometheus:local": Path(__file__).with_name("prometheus.Dockerfile"),
+    "postgres:local": Path(__file__).with_name("postgres.Dockerfile"),
 }
 EXAMPLE_IMAGES = ("rnn-front:1", "rnn-worker:1", "rnn-redis:1")
 TEST_IMAGES = (*EXAMPLE_IMAGES, "busybox:local")
 PROMETHEUS_IMAGE = "prometheus:local"
-ALL_IMAGES = tuple(name for name in _DOCKERFILES if name != PROMETHEUS_IMAGE)
+POSTGRES_IMAGE = "postgres:local"
+ALL_IMAGES = tuple(name for name in _DOCKERFILES if name not in (PROMETHEUS_IMAGE, POSTGRES_IMAGE))
 _ARCHIVES_KEPT = 2
 
 

@@ -1,8 +1,8 @@
 """What an image is made of, as its Dockerfile says.
 
-Read are FROM, RUN (only the usual `apt-get install` line), COPY, ENV, EXPOSE, USER, WORKDIR, STOPSIGNAL, ENTRYPOINT
-and CMD. Anything else is an error that names the line: an image that silently differs from what `docker build` makes
-of the same file would be worse than none.
+Read are FROM, RUN (only the usual `apt-get install` line), COPY, ENV, EXPOSE, VOLUME, USER, WORKDIR, STOPSIGNAL,
+ENTRYPOINT and CMD. Anything else is an error that names the line: an image that silently differs from what
+`docker build` makes of the same file would be worse than none.
 """
 
 from __future__ import annotations
@@ -103,6 +103,11 @@ def _expose(recipe: Recipe, rest: str, _: Path) -> None:
     recipe.config.setdefault("ExposedPorts", {}).update({port: {} for port in ports})
 
 
+def _volume(recipe: Recipe, rest: str, _: Path) -> None:
+    paths = json.loads(rest) if rest.startswith("[") else rest.split()
+    recipe.config.setdefault("Volumes", {}).update({path: {} for path in paths})
+
+
 def _setting(key: str) -> Callable[[Recipe, str, Path], None]:
     def handler(recipe: Recipe, rest: str, _: Path) -> None:
         recipe.config[key] = rest
@@ -123,6 +128,7 @@ _HANDLERS: dict[str, Callable[[Recipe, str, Path], None]] = {
     "COPY": _copy,
     "ENV": _env,
     "EXPOSE": _expose,
+    "VOLUME": _volume,
     "USER": _setting("User"),
     "WORKDIR": _setting("WorkingDir"),
     "STOPSIGNAL": _setting("StopSignal"),
