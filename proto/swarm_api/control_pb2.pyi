@@ -906,6 +906,7 @@ class ServiceProgress(_message.Message):
     VERDICT_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     UP_TO_DATE_FIELD_NUMBER: _builtins.int
+    ANONYMOUS_TARGETS_FIELD_NUMBER: _builtins.int
     FINISHED_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
     SETTLING_FIELD_NUMBER: _builtins.int
@@ -939,6 +940,10 @@ class ServiceProgress(_message.Message):
     without_data: _builtins.int
     """tasks that wait for lost data"""
     @_builtins.property
+    def anonymous_targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """paths of anonymous volumes that hold its tasks on their nodes, once written"""
+
+    @_builtins.property
     def time_to_stop(self) -> _duration_pb2.Duration:
         """the longest time that one of those may take, once it is their turn"""
 
@@ -958,6 +963,7 @@ class ServiceProgress(_message.Message):
         verdict: Global___ServiceProgress.Verdict.ValueType = ...,
         reason: _builtins.str = ...,
         up_to_date: _builtins.int = ...,
+        anonymous_targets: _abc.Iterable[_builtins.str] | None = ...,
         finished: _builtins.int = ...,
         paused: _builtins.int = ...,
         settling: _builtins.int = ...,
@@ -968,7 +974,7 @@ class ServiceProgress(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["time_to_stop", b"time_to_stop"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "misplaced", b"misplaced", "paused", b"paused", "reason", b"reason", "running", b"running", "settling", b"settling", "stopping", b"stopping", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "waiting_for", b"waiting_for", "wanted", b"wanted", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_targets", b"anonymous_targets", "completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "misplaced", b"misplaced", "paused", b"paused", "reason", b"reason", "running", b"running", "settling", b"settling", "stopping", b"stopping", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "waiting_for", b"waiting_for", "wanted", b"wanted", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

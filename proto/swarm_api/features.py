@@ -25,6 +25,7 @@ NEW_FEATURES: dict[str, str] = {
     "DeployStackRequest.skip_absent_dependencies": "Skipping absent dependencies",
     "Filter.modes": "A filter by mode",
     "ListServicePortsRequest": "Listing the ports of a service",
+    "Mount.inherited": "An inherited volume",
     "PlaceVolumeRequest": "Placing a volume",
     "RemoveStackRequest.as_project": "Taking a project down in one request",
     "RemoveStackRequest.file": "Taking a project down in one request",

@@ -21,6 +21,7 @@ STACK_LABEL = "com.docker.stack.namespace"
 TASK_ID_LABEL = "swarm.task.id"
 BUILDER_LABEL = "swarm.builder"  # if nodes have it with the value "true", only they build images
 TASK_NAME_LABEL = "swarm.task.name"
+JOB_LABEL = "swarm.task.job"
 SERVICE_ID_LABEL = "swarm.service.id"
 SERVICE_NAME_LABEL = "swarm.service.name"
 NODE_ID_LABEL = "swarm.node.id"

@@ -570,6 +570,7 @@ class ContainerStatus(_message.Message):
     LAST_OUTPUT_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
     EXITED_FIELD_NUMBER: _builtins.int
+    ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -582,6 +583,10 @@ class ContainerStatus(_message.Message):
     """its processes are frozen"""
     exited: _builtins.bool
     """its process is gone, though the task counts as running until the engine says how it ended"""
+    @_builtins.property
+    def anonymous_volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AnonymousVolume]:
+        """those that are kept if they get data"""
+
     def __init__(
         self,
         *,
@@ -593,14 +598,43 @@ class ContainerStatus(_message.Message):
         last_output: _builtins.str = ...,
         paused: _builtins.bool = ...,
         exited: _builtins.bool = ...,
+        anonymous_volumes: _abc.Iterable[Global___AnonymousVolume] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ContainerStatus: _TypeAlias = ContainerStatus  # noqa: Y015
+
+@_typing.final
+class AnonymousVolume(_message.Message):
+    """A volume that the engine made for a container: for a VOLUME of its image, or for a mount without a source."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    HAS_DATA_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    target: _builtins.str
+    has_data: _builtins.bool
+    """a file was written in it"""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        target: _builtins.str = ...,
+        has_data: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_data", b"has_data", "name", b"name", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AnonymousVolume: _TypeAlias = AnonymousVolume  # noqa: Y015
 
 @_typing.final
 class StateSince(_message.Message):
@@ -768,6 +802,7 @@ class Task(_message.Message):
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
     RESTRICTED_FIELD_NUMBER: _builtins.int
     ON_ONLY_NODE_FIELD_NUMBER: _builtins.int
+    OF_JOB_FIELD_NUMBER: _builtins.int
     SHARES_NETWORK_OF_FIELD_NUMBER: _builtins.int
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     FOLDERS_TO_MAKE_FIELD_NUMBER: _builtins.int
@@ -788,6 +823,8 @@ class Task(_message.Message):
     """Its policy was `restricted` when it was created: its node keeps containers from exchanging the folders that it mounts."""
     on_only_node: _builtins.bool
     """For mounts with `bind_create_on_only_node`: the cluster had one node when the task was created."""
+    of_job: _builtins.bool
+    """Its service is a job, so its anonymous volumes go with its container."""
     shares_network_of: _builtins.str
     """The task on the same node whose network namespace it shares; set when it is placed."""
     @_builtins.property
@@ -853,6 +890,7 @@ class Task(_message.Message):
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
         restricted: _builtins.bool = ...,
         on_only_node: _builtins.bool = ...,
+        of_job: _builtins.bool = ...,
         shares_network_of: _builtins.str = ...,
         stop_grace_period: _duration_pb2.Duration | None = ...,
         folders_to_make: _abc.Iterable[_builtins.str] | None = ...,
@@ -860,7 +898,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "on_only_node", b"on_only_node", "replaces", b"replaces", "restricted", b"restricted", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "replaces", b"replaces", "restricted", b"restricted", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1192,6 +1230,7 @@ class Service(_message.Message):
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     PLANNING_ERROR_FIELD_NUMBER: _builtins.int
     SEEN_IMAGES_FIELD_NUMBER: _builtins.int
+    DELETES_VOLUMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -1199,6 +1238,8 @@ class Service(_message.Message):
     """who set the current spec: a user, a node, or "automatic rollback" """
     planning_error: _builtins.str
     """Why the leader cannot plan the service, as a sentence; empty: it can. Its tasks stay as they are meanwhile."""
+    deletes_volumes: _builtins.bool
+    """It was removed with its volumes, so anonymous ones that get data while it stops are deleted too."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1262,10 +1303,11 @@ class Service(_message.Message):
         stop_grace_period: _duration_pb2.Duration | None = ...,
         planning_error: _builtins.str = ...,
         seen_images: Global___SeenImages | None = ...,
+        deletes_volumes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "history", b"history", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "endpoint", b"endpoint", "history", b"history", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1860,6 +1902,39 @@ class Volume(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Anonymous(_message.Message):
+        """The task for which the engine made the volume."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SERVICE_FIELD_NUMBER: _builtins.int
+        SLOT_FIELD_NUMBER: _builtins.int
+        TARGET_FIELD_NUMBER: _builtins.int
+        TASK_ID_FIELD_NUMBER: _builtins.int
+        HEIR_FIELD_NUMBER: _builtins.int
+        service: _builtins.str
+        """its name"""
+        slot: _builtins.int
+        target: _builtins.str
+        task_id: _builtins.str
+        heir: _builtins.str
+        """the service whose tasks in that slot get it: in a stack its name, else its id; empty: none"""
+        def __init__(
+            self,
+            *,
+            service: _builtins.str = ...,
+            slot: _builtins.int = ...,
+            target: _builtins.str = ...,
+            task_id: _builtins.str = ...,
+            heir: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["heir", b"heir", "service", b"service", "slot", b"slot", "target", b"target", "task_id", b"task_id"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
@@ -1869,6 +1944,7 @@ class Volume(_message.Message):
     LEFT_BY_FIELD_NUMBER: _builtins.int
     REMOVAL_FIELD_NUMBER: _builtins.int
     REMOVAL_ERROR_FIELD_NUMBER: _builtins.int
+    ANONYMOUS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     removal_error: _builtins.str
     """why the latest deletion was given up"""
@@ -1892,6 +1968,8 @@ class Volume(_message.Message):
     def removal(self) -> Global___Volume.Removal:
         """set while it is being deleted"""
 
+    @_builtins.property
+    def anonymous(self) -> Global___Volume.Anonymous: ...
     def __init__(
         self,
         *,
@@ -1904,10 +1982,11 @@ class Volume(_message.Message):
         left_by: _abc.Mapping[_builtins.str, Global___Volume.LastMounts] | None = ...,
         removal: Global___Volume.Removal | None = ...,
         removal_error: _builtins.str = ...,
+        anonymous: Global___Volume.Anonymous | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "move", b"move", "removal", b"removal", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "meta", b"meta", "move", b"move", "removal", b"removal", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "data", b"data", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -780,6 +780,7 @@ class Mount(_message.Message):
     TMPFS_MODE_FIELD_NUMBER: _builtins.int
     BIND_CREATE_ON_ONLY_NODE_FIELD_NUMBER: _builtins.int
     TMPFS_OPTIONS_FIELD_NUMBER: _builtins.int
+    INHERITED_FIELD_NUMBER: _builtins.int
     type: Global___Mount.Type.ValueType
     source: _builtins.str
     target: _builtins.str
@@ -793,6 +794,8 @@ class Mount(_message.Message):
     tmpfs_mode: _builtins.int
     bind_create_on_only_node: _builtins.bool
     """as bind_create_source, but only on the node that a stack's deploy chose, or the cluster's only one"""
+    inherited: _builtins.bool
+    """Only in a task: an anonymous volume of its slot. It takes the place of a mount without a source at its target."""
     @_builtins.property
     def volume_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -819,10 +822,11 @@ class Mount(_message.Message):
         tmpfs_mode: _builtins.int = ...,
         bind_create_on_only_node: _builtins.bool = ...,
         tmpfs_options: _abc.Iterable[_builtins.str] | None = ...,
+        inherited: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_subpath", b"volume_subpath"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "inherited", b"inherited", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_subpath", b"volume_subpath"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -66,3 +66,17 @@ def test_up_after_an_unfinished_down_gets_a_new_volume(swarm: Swarm, tmp_path: P
     assert swarm.leader().kill("swarm-manager")
     project.cli("up", "--detach")
     assert project.log_after_handover("old data of the volume again_data are deleted") == ["start"]
+
+
+def test_an_anonymous_volume_outlives_its_container_if_it_has_data(swarm: Swarm) -> None:
+    node, script = swarm.hosts[2], "trap 'echo saved >>/d/log; exit' TERM; touch /ready; sleep 1h & wait"
+    flags = ("--mount", "target=/d", "--mount", "target=/unused", "--constraint", "node.hostname==n3")
+    created = swarm.cli("service", "create", "--name", "saver", *flags, "busybox:local", "sh", "-c", script)
+    assert "anonymous volume at /d, /unused" in created.stderr
+    swarm.wait(lambda: bool(swarm.cli("exec", "saver.1", "ls", "/ready")), "the handler of the signal", 60)
+    [task] = swarm.ask("service", "ps", "saver")["tasks"]
+    names = {volume["target"]: volume["name"] for volume in task["status"]["container"]["anonymous_volumes"]}
+    swarm.cli("service", "stop", "saver")
+    swarm.wait(lambda: names["/unused"] not in str(node.engine.request("GET", "/volumes")), "the empty one to go", 60)
+    swarm.cli("service", "start", "saver")
+    assert swarm.cli("exec", "saver.1", "cat", "/d/log").stdout == "saved\n"

@@ -29,12 +29,19 @@ def wait_for(session: Session, service_ids: Sequence[str], wait: Wait) -> None:
     if wait.detach or not service_ids:
         return
     with goes_on_when_interrupted(), progress(quiet=wait.quiet or session.format != "table") as shown:
-        session.client.wait_converged(
+        services = session.client.wait_converged(
             [Service(id=service_id) for service_id in service_ids],
             timeout_s=wait.timeout_s or None,
             stable_s=STABLE_S,
             on_progress=shown.show,
         )
+    for service in services:
+        if service.anonymous_targets and not wait.quiet:
+            echo(
+                f"{service.name} has an anonymous volume at {', '.join(service.anonymous_targets)}. A replica that "
+                "writes there keeps its data and stays on its node; mount a tmpfs there if they may be lost.",
+                err=True,
+            )
 
 
 @contextlib.contextmanager

@@ -121,8 +121,8 @@ def remove(names: tuple[str, ...], force: bool, node: str) -> None:
 def prune(filters: dict[str, list[str]], yes: bool, named: bool) -> None:
     """Remove unused volumes and their data.
 
-    A volume is unused if no service references it. As with docker, named volumes need --all. Anonymous volumes are
-    deleted with their containers. Volumes that stand for a folder, such as ./data, are kept.
+    A volume is unused if no service references it. Nothing is deleted without --all, not even anonymous volumes.
+    Volumes that stand for a folder, such as ./data, are kept.
     """
 
     def unused() -> list[str]:

@@ -21,6 +21,8 @@ def volume_table(volumes: Iterable[Volume], nodes: Mapping[str, str]) -> Table:
     table = Table(_COLUMNS)
     for one in volumes:
         users = ", ".join(sorted(volume_users(one)))
+        if one.HasField("anonymous"):
+            users += f" at {one.anonymous.target}{'' if one.anonymous.heir else ', formerly'}"
         driver = f"{one.spec.driver or 'local'} {one.spec.driver_opts.get('type', '')}".strip()
         table.add(name_of(one), _places(one, nodes), users, driver, ago(one.meta.created_at), of=one)
     return table

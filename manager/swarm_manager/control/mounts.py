@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.references import members_of
+from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
 from swarm_manager.core.mounts.findings import Findings, Survey
 from swarm_manager.core.mounts.folder_places import folder_record, folders_out_of_reach, place_folders
 from swarm_manager.core.mounts.hidden_data import data_left_behind, hidden_data
@@ -51,6 +52,7 @@ class MountReview:
             old = self._latest.get(name_of(service), ContainerSpec())
             findings.objections += _objections(self._before, old, service, self._survey)
         findings.objections += data_left_behind(self._before, self._leaving(), containers)
+        note_orphaned_volumes(self._before, request.name, services, request.keep_services, findings)
         members = members_of(visible(self._before, SERVICE), request.name)
         findings.objections += second_writers(self._before, request, members)
         self._record(after, services, changes)
@@ -106,7 +108,12 @@ def review_update(view: View, request: UpdateServiceRequest, old: Service, new: 
 def _objections(view: View, old: ContainerSpec, service: Service, survey: Survey | None) -> list[str]:
     hidden = hidden_data(view, name_of(service), old, service.spec.task.container)
     out_of_reach = folders_out_of_reach(view, service) if survey is None else ()
-    return [*hidden, *out_of_reach, *ignored_settings(view, service.spec, survey or {})]
+    return [
+        *hidden,
+        *covered_volumes(view, old, service),
+        *out_of_reach,
+        *ignored_settings(view, service.spec, survey or {}),
+    ]
 
 
 def _needs_consent(request: DeployStackRequest | UpdateServiceRequest) -> bool:

@@ -12,7 +12,7 @@ from typing import Any, TypeVar, cast
 
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import Filter
-from swarm_api.kinds import Kind, O, Stored, kind_of
+from swarm_api.kinds import VOLUME, Kind, O, Stored, kind_of
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED
 
 from swarm_manager.core.access.changes import changed_subjects, changes_access, needs, permission_name, state_after
@@ -69,7 +69,9 @@ def require(view: View, verbs: Iterable[str], kind: str, name: str) -> None:
     """Raise DeniedError unless the caller may do one of these to the object of this name, whether it exists or not."""
     allowed = grants(view)
     asked = list(verbs)
-    if not any(allowed.may(verb, kind, name) for verb in asked):
+    volume = view.named(VOLUME, name) if kind == VOLUME.noun else None
+    known_as = volume.anonymous.service if volume is not None and volume.HasField("anonymous") else name
+    if not any(allowed.may(verb, kind, known_as) for verb in asked):
         raise DeniedError(*refusal(caller().id, asked[0], kind, name))
 
 

@@ -1,6 +1,6 @@
 """Removes stacks, and deletes volumes with their data.  Each request is one commit, and the leader does the rest."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from swarm_api.control_pb2 import (
@@ -66,7 +66,7 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
     response = RemoveStackResponse(warnings=removal.warnings(), was_missing=stack is None)
     removed = set() if stack is None else removal.removed
     if stack is not None:
-        response.changes.extend(_remove_members(view, changes, request, name, removed))
+        response.changes.extend(_remove_members(view, changes, request, name, removal))
         response.changes.extend(_used_by_others(view, name))
         if not removal.kept:
             changes.delete(stack)
@@ -83,8 +83,10 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
 
 
 def _remove_members(
-    view: View, changes: ChangeSetBuilder, request: RemoveStackRequest, stack: str, names: Collection[str]
+    view: View, changes: ChangeSetBuilder, request: RemoveStackRequest, stack: str, removal: StackRemoval
 ) -> list[StackChange]:
+    names = removal.removed
+
     def unused(objects: Iterable[Any]) -> list[Any]:
         members = members_of(objects, stack)
         return [obj for obj in members if all(name_of(user) in names for user in users_of(view, obj.id))]
@@ -94,6 +96,8 @@ def _remove_members(
     data_objects = [*unused(view.secrets.values()), *unused(view.configs.values())]
     for obj in (*services, *networks):
         removed = leaving(obj)
+        if isinstance(removed, Service):
+            removed.deletes_volumes = name_of(obj) in removal.with_volumes
         if isinstance(removed, Service) and request.HasField("stop_grace_period"):
             removed = with_grace(removed, request.stop_grace_period)
         changes.update(removed)

@@ -45,6 +45,7 @@ from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import check_spec, write
 from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move
 from swarm_manager.core.schedule.copies import Copy, adopt, copies_of, is_lost
+from swarm_manager.core.schedule.inherited_mounts import is_inherited
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, RefusedError
@@ -68,7 +69,8 @@ class VolumeRpcs(ResourceServicer):
             for volume in listed.volumes
             if not is_moving(volume) and not is_folder(volume) and not stands_for_folder(volume)
         )
-        listed.unused_ids.extend(volume.id for volume in at_rest if not is_named(name_of(volume)))
+        unnamed = (volume for volume in at_rest if not is_named(name_of(volume)))
+        listed.unused_ids.extend(volume.id for volume in unnamed if not is_inherited(self._store.snapshot, volume))
         return listed
 
     async def GetVolume(self, request: GetRequest) -> GetVolumeResponse:

@@ -33,6 +33,7 @@ class Convergence:
     paused: int = 0  #: current tasks whose processes are frozen; they are not in `running`
     restarted_at_s: float = 0.0  #: in a cluster of version 0.2: Unix time at which a crashed task was last replaced
     verdict: int = 0  #: a `ServiceProgress.Verdict`; 0 in a cluster of version 0.2
+    anonymous_targets: tuple[str, ...] = ()  #: paths of new anonymous volumes, which are kept once they have data
 
     @property
     def count(self) -> str:
@@ -166,4 +167,5 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
         finished=progress.finished,
         paused=progress.paused,
         verdict=progress.verdict,
+        anonymous_targets=tuple(progress.anonymous_targets),
     )

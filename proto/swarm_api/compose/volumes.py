@@ -11,6 +11,7 @@ from swarm_api.compose import TooLargeError
 from swarm_api.compose.load import Project
 from swarm_api.compose.reader import Position
 from swarm_api.compose.section import Section, Warnings
+from swarm_api.spec.anonymous_volumes import is_disposable
 from swarm_api.syntax.mounts import PROPAGATIONS, parse_short_volume
 
 _IGNORED_OPTIONS = frozenset({"consistent", "cached", "delegated"})  # Docker Desktop's
@@ -18,7 +19,6 @@ _IGNORED_OPTIONS = frozenset({"consistent", "cached", "delegated"})  # Docker De
 _FOREIGN_OPTIONS = frozenset({"U", "O", "copy", "bind", "rbind", "exec", "noexec", "suid", "nosuid", "dev", "nodev"})
 _MAX_ENTRIES = 1000  # of one service
 _MAX_LENDERS = 20
-_SCRATCH = ("/tmp", "/run", "/var/tmp", "/var/run", "/var/cache")  # noqa: S108 - paths in containers
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,9 +72,7 @@ def _own_volumes(project: Project, short: str, section: Section) -> list[Volume]
         if volume.keys.get("type") != "volume" or volume.keys.get("source"):
             return volume
         target = PurePosixPath(volume.keys.get("target", ""))
-        if not is_lent and (
-            targets.intersection(map(str, target.parents)) or any(map(target.is_relative_to, _SCRATCH))
-        ):
+        if not is_lent and is_disposable(str(target), targets):
             return volume
         return replace(volume, kept_as=f"{short}:{target}", suffix="" if is_lent else "-{{.Task.Slot}}")
 

@@ -42,6 +42,8 @@ class StackRemoval:
         #: The names of the stack's services that are removed, and of those that stay.
         self.removed = (self._chosen & self._members.keys()) | orphans
         self.kept = self._members.keys() - self.removed
+        #: The services whose anonymous volumes are deleted.
+        self.with_volumes = self._chosen - self._orphans if request.remove_volumes else set()
 
     def _is_orphan(self, name: str) -> bool:
         if self._request.HasField("file"):
@@ -99,20 +101,21 @@ class StackRemoval:
                 return "used by a service that stays"
             if not self._owns(volume):
                 return "not created by this project"
-            if name in declared or is_anonymous(name):
+            if volume.anonymous.service in self.kept:
+                return "used by a service that stays"
+            if name in declared or is_anonymous(name) or volume.anonymous.service in self.with_volumes:
                 return ""
             if stands_for_folder(volume):
                 return "stands for a folder of the project"
-            if _ANONYMOUS.fullmatch(name):
+            if _ANONYMOUS.fullmatch(name) or volume.HasField("anonymous"):
                 return "anonymous, of an earlier service"
             if is_declared(name) or not request.HasField("file"):
                 return ""
             return "external, or not used by these services of the file"
 
         for volume in sorted(volumes, key=name_of):
-            if is_declared(name_of(volume)) or (
-                self._owns(volume) and (not request.services or is_mounted(name_of(volume)))
-            ):
+            is_chosen = is_mounted(name_of(volume)) or volume.anonymous.service in self.with_volumes
+            if is_declared(name_of(volume)) or (self._owns(volume) and (not request.services or is_chosen)):
                 yield volume, reason_to_keep(volume)
 
     def _owns(self, volume: Volume) -> bool:

@@ -1,5 +1,6 @@
 """The fields of a task's spec that its container depends on: a change to them replaces running tasks."""
 
+from swarm_api.spec.anonymous_volumes import without_inherited
 from swarm_api.specs_pb2 import TaskSpec
 
 #: Fields that no container depends on: they say where tasks run, and when they are replaced.
@@ -8,8 +9,7 @@ _MANAGEMENT_FIELDS = ("restart", "placement", "on_disconnect")
 
 def container_fields(spec: TaskSpec) -> TaskSpec:
     """A copy with only the fields that the container depends on."""
-    kept = TaskSpec()
-    kept.CopyFrom(spec)
+    kept = without_inherited(spec)
     for name in _MANAGEMENT_FIELDS:
         kept.ClearField(name)  # type: ignore[arg-type]  # they are fields of a TaskSpec
     return kept

@@ -118,6 +118,8 @@ def _mounts(spec: ContainerSpec) -> Iterator[str]:
             yield f"task.container.mounts names the volume {mount.source!r}; use letters, digits, '_', '.' and '-'."
         if mount.type == Mount.TYPE_TMPFS and mount.source:
             yield f"task.container.mounts gives the tmpfs at {mount.target} a source; it has none."
+        if mount.inherited:
+            yield f"task.container.mounts calls {mount.target} inherited, which only the cluster does; leave that out."
         if mount.tmpfs_size_bytes < 0:
             yield f"task.container.mounts gives the tmpfs at {mount.target} a negative size."
         for option in mount.tmpfs_options:

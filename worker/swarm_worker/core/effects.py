@@ -51,7 +51,7 @@ class RunHooks:
 
 @dataclass(frozen=True, slots=True)
 class Remove:
-    """Remove the container, even if it runs, with its anonymous volumes. Answer: a Step* event for REMOVE."""
+    """Remove the container, even if it runs. Answer: a Step* event for REMOVE."""
 
     task_id: str
     container_id: str

@@ -26,6 +26,15 @@ class Health(Enum):
 
 
 @dataclass(frozen=True, slots=True)
+class AnonymousVolume:
+    """A volume that the engine made for a container, and that is kept if it gets data."""
+
+    name: str
+    target: str
+    has_data: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Container:
     """A container as the engine describes it."""
 
@@ -45,6 +54,7 @@ class Container:
     stop_grace_s: float = 10.0
     task_name: str = ""  # the same for all tasks of a slot: `web.3`
     writes: frozenset[str] = frozenset()  # the names of its writable volumes, and the paths of its writable binds
+    anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # once it was started
 
 
 class Step(Enum):
@@ -189,6 +199,14 @@ class PauseChanged:
 
 
 @dataclass(frozen=True, slots=True)
+class VolumesWritten:
+    """Anonymous volumes of a task's container have got data."""
+
+    task_id: str
+    volumes: tuple[AnonymousVolume, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class HooksEnded:
     """The answer to RunHooks; `error` says why one of them failed."""
 
@@ -250,6 +268,7 @@ Event = (
     | ContainerGone
     | HealthChanged
     | PauseChanged
+    | VolumesWritten
     | HooksEnded
     | TimerFired
     | PullAdvanced

@@ -45,6 +45,7 @@ class Machine:
             events.ContainerGone: self._on_gone,
             events.HealthChanged: self._on_health,
             events.PauseChanged: self._on_pause,
+            events.VolumesWritten: self._on_volumes,
             events.HooksEnded: self._on_hooks_ended,
             events.TimerFired: self._on_timer,
             events.PullAdvanced: self._on_pull,
@@ -167,6 +168,7 @@ class Machine:
             record.container, record.half_made = None, False
         elif event.container:
             record.container = _newer(record.container, event.container)
+            record.note_volumes(event.container.anonymous_volumes)
         return self._plan([event.task_id])
 
     def _on_data(self, event: events.DataFound) -> list[Effect]:
@@ -263,6 +265,13 @@ class Machine:
         record.report()
         return self._plan([event.task_id])
 
+    def _on_volumes(self, event: events.VolumesWritten) -> list[Effect]:
+        record = self.records.get(event.task_id)
+        if record is None:
+            return []
+        record.note_volumes(event.volumes)
+        return self._plan([event.task_id])
+
     def _on_hooks_ended(self, event: events.HooksEnded) -> list[Effect]:
         record = self.records.get(event.task_id)
         if record is None or record.container is None or not record.running:
@@ -347,6 +356,7 @@ def _reconcile(record: TaskRecord, container: Container | None) -> None:
             if known.phase is Phase.EXITED:  # its exit event is authoritative
                 container = replace(container, was_stopped=known.was_stopped)
         record.container, record.started = container, True
+        record.note_volumes(container.anonymous_volumes)
         if known is not None and known.paused != container.paused:
             record.report()
 

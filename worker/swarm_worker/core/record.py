@@ -12,7 +12,7 @@ from swarm_api.states import TERMINAL, WANTED
 from swarm_api.types_pb2 import FoundData, PortConfig, TaskState
 
 from swarm_worker.core.effects import Effect, Report, StartTimer
-from swarm_worker.core.events import Container, Health, Phase, Step
+from swarm_worker.core.events import AnonymousVolume, Container, Health, Phase, Step
 
 
 class Stop(Enum):
@@ -66,6 +66,7 @@ class TaskRecord:
     writes: frozenset[str] = frozenset()  # the `written_data` of its spec, which an ended task is sent without
     found_data: tuple[FoundData, ...] | None = None  # only while the answer to Identify is handled
     unexpected_data: tuple[FoundData, ...] = ()  # what differs from `task.data`, until the manager changes those
+    anonymous_volumes: dict[str, AnonymousVolume] = field(default_factory=dict)  # of its container, by name
     timer: int = 0  # number of the latest one
     pending_effects: list[Effect] = field(default_factory=list)
 
@@ -114,6 +115,14 @@ class TaskRecord:
         self.state, self.message, self.err, self.unhealthy = state, message, err, unhealthy
         self.report()
 
+    def note_volumes(self, volumes: tuple[AnonymousVolume, ...]) -> None:
+        """Report what is new about its anonymous volumes. One that has had data is never empty again."""
+        known = self.anonymous_volumes
+        merged = known | {volume.name: volume for volume in volumes if volume.has_data or volume.name not in known}
+        self.anonymous_volumes = merged
+        if merged != known:
+            self.report()
+
     def report(self) -> None:
         """Report the status to the manager, unless the task is no longer assigned: then the manager has dropped it."""
         if self.assigned:
@@ -124,6 +133,8 @@ class TaskRecord:
         status = TaskStatus(state=self.state, message=self.message, err=self.err)  # type: ignore[arg-type]  # enum's int
         status.pull, status.unhealthy = self.pull, self.unhealthy
         status.data.extend(self.unexpected_data)
+        for volume in self.anonymous_volumes.values():
+            status.container.anonymous_volumes.add(name=volume.name, target=volume.target, has_data=volume.has_data)
         if container := self.container:
             status.container.container_id, status.container.pid = container.id, container.pid
             status.container.exit_code, status.container.oom_killed = container.exit_code, container.oom_killed

@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import Mount, RegistrySource
 
 from swarm_worker.core.events import Container, Phase
 from swarm_worker.engine import parse, registry, spec
+from swarm_worker.engine.anonymous_volumes import split_by_data
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.images import DockerImages
 from swarm_worker.engine.mount_points import make_mount_points
@@ -109,6 +110,7 @@ class DockerRuntime:
         container = parse.container(inspected)
         if self._watch:
             self._watch.processes.add(container)
+            container = self._watch.volumes.add(container, inspected)
         return with_last_output(self._api, container)
 
     def start_hook(self, container_id: str, hook: Hook) -> str:
@@ -141,7 +143,11 @@ class DockerRuntime:
     def remove(self, container_id: str) -> None:
         """See `Runtime.remove`."""
         with contextlib.suppress(NotFoundError), self._api.call(LONG_TIMEOUT_S) as client:
-            client.remove_container(container_id, v=True, force=True)
+            kept, disposable = split_by_data(client.inspect_container(container_id))
+            client.remove_container(container_id, v=not kept, force=True)
+            if kept:
+                for name in disposable:
+                    client.remove_volume(name)
 
     def _body(self, order: CreateOrder) -> spec.Json:
         with self._api.call(SHORT_TIMEOUT_S):  # agrees on the API version, which the body depends on

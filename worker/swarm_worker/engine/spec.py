@@ -11,6 +11,7 @@ from swarm_api import naming
 from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.images.image_names import engine_name, local_name
 from swarm_api.objects_pb2 import Task
+from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.privileges import split_option
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.types_pb2 import HealthConfig, Mount, PortConfig
@@ -107,18 +108,22 @@ def labels(order: CreateOrder) -> dict[str, str]:
         naming.NODE_ID_LABEL: order.node_id,
         naming.CLUSTER_ID_LABEL: order.cluster_id,
     }
+    if task.of_job or task.spec.one_off:
+        ours[naming.JOB_LABEL] = "true"
     stack = task.service_annotations.labels.get(naming.STACK_LABEL)
     return {**task.spec.container.labels, **({naming.STACK_LABEL: stack} if stack else {}), **ours}
 
 
 def _host_config(order: CreateOrder, network_mode: str, version: ApiVersion) -> Json:
     task, spec = order.task, order.task.spec.container
+    inherited = {mount.target for mount in spec.mounts if mount.inherited}
+    mounts = [mount for mount in spec.mounts if mount.inherited or canonical(mount.target) not in inherited]
     config: Json = {
         "RestartPolicy": {"Name": "no"},  # a failed task is replaced, never restarted
         "NetworkMode": network_mode,
         "PortBindings": _port_bindings(task),
         "Mounts": [
-            *(_mount(mount, version) for mount in spec.mounts if not mount.tmpfs_options),
+            *(_mount(mount, version) for mount in mounts if not mount.tmpfs_options),
             *(
                 {"Type": "bind", "Source": str(file.source), "Target": file.target, "ReadOnly": True}
                 for file in order.files

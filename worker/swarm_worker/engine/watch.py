@@ -35,6 +35,7 @@ from swarm_worker.core.events import (
     Phase,
 )
 from swarm_worker.engine import parse
+from swarm_worker.engine.anonymous_volumes import AnonymousVolumeWatch
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.process_watch import ProcessWatch
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RuntimeEvent
@@ -65,6 +66,7 @@ class EngineWatch:
         self._api = api
         self._notify = listener
         self.processes = ProcessWatch(listener)
+        self.volumes = AnonymousVolumeWatch(listener)
         self._ping_timeout_s = ping_timeout_s
         self._label = f"{naming.NODE_ID_LABEL}={node_id}"
         self._closing = threading.Event()
@@ -80,6 +82,7 @@ class EngineWatch:
         """Start the threads. The listener's first event is EngineUp or EngineDown."""
         self._thread.start()
         self._pinger.start()
+        threading.Thread(target=self.volumes.run, args=(self._closing,), name="volume-watch", daemon=True).start()
 
     def close(self) -> None:
         """Stop; the threads end soon afterwards."""
@@ -189,9 +192,11 @@ class EngineWatch:
         if _ends(event):
             self._signaled.add(container_id)
         elif action == "die":
+            self.volumes.finish(container_id)
             self._notify(self._exit_event(task_id, container_id, int(attributes.get("exitCode") or 0)))
             self._signaled.discard(container_id)
         elif action == "destroy":
+            self.volumes.finish(container_id)
             self._interrupted.pop(container_id, None)
             self._notify(ContainerGone(task_id, container_id))
         elif action in ("pause", "unpause"):
@@ -228,7 +233,7 @@ class EngineWatch:
             self._interrupted[container_id] = container.task_id
         else:
             self._interrupted.pop(container_id, None)
-        return container
+        return self.volumes.add(container, inspected)
 
 
 def with_last_output(api: DockerApi, container: Container) -> Container:

@@ -30,12 +30,21 @@ from swarm_worker.core.events import (
     ListingBegan,
     PauseChanged,
     ProcessEnded,
+    VolumesWritten,
 )
 
 PROGRESS_INTERVAL_S = 1.0  # of an image on its way; each report of a task is a commit
 
 RuntimeEvent = (
-    ListingBegan | EngineUp | EngineDown | ProcessEnded | ContainerExited | ContainerGone | HealthChanged | PauseChanged
+    ListingBegan
+    | EngineUp
+    | EngineDown
+    | ProcessEnded
+    | ContainerExited
+    | ContainerGone
+    | HealthChanged
+    | PauseChanged
+    | VolumesWritten
 )
 
 
@@ -129,7 +138,7 @@ class Runtime(Protocol):
         """Send a signal to its first process."""
 
     def remove(self, container_id: str) -> None:
-        """Remove it with its anonymous volumes, even while it runs. Does nothing when it does not exist."""
+        """Remove it, even while it runs, and its anonymous volumes without data. Does nothing if it is gone."""
 
     def close(self) -> None:
         """Stop watching. Containers keep running."""

@@ -21,7 +21,7 @@ from swarm_api.kinds import (
     unwrap,
 )
 from swarm_api.naming import STACK_LABEL, VERSION_SEPARATOR, node_name
-from swarm_api.objects_pb2 import Cluster, Config, Network, Node, RootCa, Secret, Service, Stack, Task
+from swarm_api.objects_pb2 import Cluster, Config, Network, Node, RootCa, Secret, Service, Stack, Task, Volume
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import TaskSpec
@@ -51,6 +51,8 @@ def permission_name(obj: Any) -> str:
     """The name by which permissions know an object: a task's is its service's, and all versions have one."""
     if isinstance(obj, Task):
         return obj.service_annotations.name
+    if isinstance(obj, Volume) and obj.HasField("anonymous"):
+        return obj.anonymous.service
     if isinstance(obj, Node):
         return node_name(obj)
     name: str = obj.annotations.name if isinstance(obj, Stack) else obj.spec.annotations.name

@@ -12,15 +12,18 @@ from swarm_api.objects_pb2 import (
     OBJECT_KIND_NETWORK,
     OBJECT_KIND_NODE,
     OBJECT_KIND_SERVICE,
+    Cluster,
     Service,
     Task,
     UpdateStatus,
     Volume,
 )
+from swarm_api.releases import cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_STARTING
 
+from swarm_manager.core.orchestrate.anonymous_volumes import newly_written
 from swarm_manager.core.orchestrate.found_data import awaits_judgement
 from swarm_manager.core.orchestrate.rebalance import wants_moves
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
@@ -50,6 +53,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             dirty.add(event.id)
         if isinstance(event.old, Service) and event.old.spec.task.placement.affinities:
             dirty.add(FREED)  # it may not keep others from its nodes any more
+        if isinstance(event.old, Cluster) and cluster_version(event.old) != cluster_version(view.cluster):
+            dirty.update(view.services)  # the new version has further rules
         if _changes_stop_order(event):
             dirty.add(FREED)
         if isinstance(event.old, Volume):
@@ -82,6 +87,8 @@ def _only_starts(event: Event, view: View) -> bool:
     if not isinstance(old, Task) or not isinstance(new, Task) or old.desired_state != new.desired_state:
         return False
     if not TASK_STATE_ASSIGNED <= old.status.state <= new.status.state <= TASK_STATE_RUNNING or awaits_judgement(new):
+        return False
+    if newly_written(new):
         return False
     return new.status.state < TASK_STATE_STARTING or not _is_waited_for(new, view)
 

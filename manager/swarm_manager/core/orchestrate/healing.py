@@ -16,7 +16,6 @@ from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, Test
 from swarm_manager.core.orchestrate.restart import earliest_start_ns, restart_decision
 from swarm_manager.core.schedule.network_faults import should_move
-from swarm_manager.core.schedule.volumes import has_local_data
 from swarm_manager.core.state.objects import is_live
 
 _ENDED_BY_ITSELF = frozenset({TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED})
@@ -174,7 +173,7 @@ def _order_of_moving(reconciler: ServiceReconciler) -> UpdateConfig.Order.ValueT
     to wait for that node, so nothing is gained by running until then.
     """
     spec = reconciler.service.spec
-    if has_local_data(spec.task):
+    if reconciler.has_local_data:
         return UpdateConfig.ORDER_STOP_FIRST
     if spec.update.order == UpdateConfig.ORDER_START_FIRST or spec.replicated.replicas > 1:
         return UpdateConfig.ORDER_START_FIRST

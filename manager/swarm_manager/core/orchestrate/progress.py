@@ -30,6 +30,7 @@ from swarm_manager.core.orchestrate.scale import replicas_of
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.stop_order import is_ending, may_be_held, time_to_stop_ns
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
+from swarm_manager.core.schedule.inherited_mounts import anonymous_targets
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
@@ -57,7 +58,10 @@ def progress(view: View, service_id: str, now_ns: int = 0, stable_ns: int = STAB
     wanted = list(filter(is_wanted, view.tasks_of_service(service_id).values()))
     if is_job(service.spec):
         return _of_job(view, service, wanted)
-    return _of_lasting(view, service, wanted, max(now_ns, view.clock_ns), stable_ns)
+    found = _of_lasting(view, service, wanted, max(now_ns, view.clock_ns), stable_ns)
+    if found.verdict == found.VERDICT_CONVERGED:
+        found.anonymous_targets.extend(anonymous_targets(wanted))
+    return found
 
 
 def _of_ending(view: View, service: Service) -> ServiceProgress:

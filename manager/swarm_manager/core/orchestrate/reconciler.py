@@ -4,12 +4,15 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, Task
+from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, Task, Volume
 from swarm_api.spec.modes import is_job
+from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPolicy, TaskState
 
 from swarm_manager.core.orchestrate.canary import is_held_back, stable_side
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test, task_template
+from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, mount_over, slot_of
+from swarm_manager.core.schedule.volumes import has_local_data
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import ns, timestamp
@@ -85,6 +88,27 @@ class ServiceReconciler:
         """Whether a task does not match the spec for tasks outside the canary."""
         return outdated_test(self.txn, self.stable or self.service)
 
+    @cached_property
+    def anonymous_volumes(self) -> dict[SlotKey, dict[str, Volume]]:
+        """The volumes that each slot hands on from task to task, by their paths."""
+        found: dict[SlotKey, dict[str, Volume]] = {}
+        for volume in kept_for(self.txn, self.service):
+            found.setdefault(slot_of(self.txn, volume), {})[volume.anonymous.target] = volume
+        return found
+
+    @property
+    def has_local_data(self) -> bool:
+        """Whether the service has data on its nodes, also in anonymous volumes."""
+        spec = self.service.spec.task
+        targets = (target for of_slot in self.anonymous_volumes.values() for target in of_slot)
+        return has_local_data(spec) or any(mount_over(spec.container, target) is None for target in targets)
+
+    def next_spec(self, slot: Slot, side: Service) -> TaskSpec:
+        """Return the spec that a new task of the slot would get from this side of a canary."""
+        task = Task(spec=side.spec.task)
+        inherit(task, self.anonymous_volumes.get(slot.key, {}).values())
+        return task.spec
+
     def differs_from_newest(self, slot: Slot) -> Test:
         """Whether a task of the slot is of an earlier run, or on another side of the canary than the newest one."""
         if self.stable is None:
@@ -126,6 +150,8 @@ class ServiceReconciler:
         txn = self.txn
         task = txn.copy_task(self._template(replaces, is_update=is_update), new_id=next(txn.fresh_ids))
         task.slot, task.node_id = slot.key
+        if volumes := self.anonymous_volumes.get(slot.key):
+            inherit(task, volumes.values())
         if replaces is not None:
             task.replaces = replaces.id
             iteration = replaces.job_iteration.index if iteration is None else iteration

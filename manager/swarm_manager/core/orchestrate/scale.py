@@ -6,7 +6,6 @@ from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import recreate
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
-from swarm_manager.core.schedule.volumes import has_local_data
 from swarm_manager.core.state.objects import is_live
 
 # Replicated services
@@ -39,7 +38,7 @@ def _is_abandoned(slot: Slot) -> bool:
 
 def _add(reconciler: ServiceReconciler, count: int) -> None:
     # Data belong to a slot, so a task that needs them waits for the one that still stops there.
-    has_data = has_local_data(reconciler.service.spec.task)
+    has_data = reconciler.has_local_data
 
     def is_occupied(slot: Slot) -> bool:
         return any(
@@ -62,7 +61,7 @@ def _by_removal_order(reconciler: ServiceReconciler, slots: list[Slot]) -> list[
 
     Slots with data go from the last to the first: those that stay are those that a later start would fill.
     """
-    if has_local_data(reconciler.service.spec.task):
+    if reconciler.has_local_data:
         return sorted(slots, key=lambda slot: slot.key, reverse=True)
     running = {slot.key: any(map(reconciler.is_running, slot.wanted())) for slot in slots}
     on_node: dict[str, int] = {}

@@ -18,6 +18,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_job
 
 from swarm_manager.core.allocate.allocator import allocate_service
+from swarm_manager.core.orchestrate.anonymous_volumes import keep_anonymous_volumes
 from swarm_manager.core.orchestrate.cron import kept_iterations, update_schedule
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import heal, heal_in_place
@@ -33,6 +34,7 @@ from swarm_manager.core.state.planning_transaction import PlanningTransaction
 
 def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     """Take the next step from the tasks that a service has towards those it wants; do nothing if they match."""
+    keep_anonymous_volumes(txn, service_id)
     service = txn.services.get(service_id)
     if service is None or service.pending_delete:
         reap_service(txn, service_id, service)

@@ -184,7 +184,7 @@ class Update:
         """Choose the order for one slot, and say in the update's status if it is not the configured one."""
         reconciler = self._reconciler
         side = reconciler.service if is_update else reconciler.stable or reconciler.service
-        data = prevents_start_first(self._config, slot.wanted()[0].spec, side.spec.task)
+        data = prevents_start_first(self._config, slot.wanted()[0].spec, reconciler.next_spec(slot, side))
         if data is None:
             return self._config.order
         note = f"; tasks stop first, because they write {describe_data(data)}"

@@ -26,6 +26,7 @@ from swarm_api.spec.networks import shared_service
 
 from swarm_manager.core.schedule.copies import adopt
 from swarm_manager.core.schedule.filters import filters_for
+from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, slot_of
 from swarm_manager.core.schedule.nodes import NodeInfo
 from swarm_manager.core.schedule.volumes import local_volumes
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
@@ -96,6 +97,8 @@ def next_tasks(view: View, volumes: Sequence[Volume], source: Node) -> Iterator[
             task = Task(service_id=service.id, service_annotations=service.spec.annotations, spec=service.spec.task)
             task.slot = int(slot) if slot.isdigit() else 0
             task.endpoint.CopyFrom(service.endpoint)
+            key = (task.slot, "" if task.slot else source.id)
+            inherit(task, (volume for volume in kept_for(view, service) if slot_of(view, volume) == key))
             if set(map(name_of, volumes)).intersection(local_volumes(task, source)):
                 yield service, task
 

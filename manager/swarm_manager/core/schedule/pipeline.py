@@ -21,6 +21,7 @@ from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
 from swarm_manager.core.schedule.folders import held_folders
+from swarm_manager.core.schedule.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
@@ -43,10 +44,11 @@ _WEIGHTS: dict[int, int] = {TASK_STATE_FAILED: 1, TASK_STATE_REJECTED: FAILURES_
 
 def place(txn: PlanningTransaction, tasks: Iterable[Task]) -> list[Task]:
     """Assign each task to a node, or set the reason why not in its status. Return the assigned tasks."""
-    groups: dict[tuple[str, int, int], list[Task]] = {}
-    for task in tasks:
+    groups: dict[tuple[str, int, int, str], list[Task]] = {}
+    for waiting in tasks:
+        task, alone = (without_deleted_volumes(txn, waiting), waiting.id) if inherits(waiting) else (waiting, "")
         slot = task.slot if has_local_volumes(task.spec) or node_with_folders(txn, task) else 0  # it has its own data
-        groups.setdefault((task.service_id, task.spec_version.index, slot), []).append(task)
+        groups.setdefault((task.service_id, task.spec_version.index, slot, alone), []).append(task)
     if not groups:
         return []
     placer = _Placer(txn)

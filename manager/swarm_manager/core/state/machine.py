@@ -34,6 +34,7 @@ from swarm_api.objects_pb2 import (
     Task,
     TaskStatus,
 )
+from swarm_api.spec.anonymous_volumes import without_inherited
 from swarm_api.states import may_advance, state_name
 from swarm_api.store_pb2 import Change, ChangeSet, RememberedRequest
 from swarm_api.types_pb2 import Meta
@@ -223,7 +224,8 @@ def _port_taken(before: Snapshot, txn: Transaction, entry: ChangeSet) -> Conflic
 def _broken_task_rule(old: Task | None, new: Task) -> Conflict | None:
     if old is None:
         return None
-    if old.service_id != new.service_id or old.slot != new.slot or old.spec != new.spec:
+    has_same_spec = old.spec == new.spec or without_inherited(old.spec) == without_inherited(new.spec)
+    if old.service_id != new.service_id or old.slot != new.slot or not has_same_spec:
         return Conflict(OBJECT_KIND_TASK, new.id, f"The spec, service and slot of task {new.id} cannot change.")
     if new.desired_state < old.desired_state:
         return _backwards(new, "desired", old.desired_state, new.desired_state)

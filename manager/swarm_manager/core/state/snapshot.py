@@ -89,6 +89,7 @@ class View:
     services_by_network: Map[str, frozenset[str]] = field(default_factory=Map)
     leaving_networks: frozenset[str] = frozenset()
     dependents: Map[str, frozenset[str]] = field(default_factory=Map)  # name or id -> services that depend on it
+    volumes_by_heir: Map[str, frozenset[str]] = field(default_factory=Map)  # see `Volume.Anonymous.heir`
     addresses: Map[str, Map[str, str]] = field(default_factory=Map)  # network -> address -> owner
     last_addresses: Map[str, str] = field(default_factory=Map)  # network -> the address allocated last
     freed_addresses: Map[str, Map[str, int]] = field(default_factory=Map)  # network -> address -> when a task ended

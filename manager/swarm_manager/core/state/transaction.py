@@ -12,6 +12,7 @@ from swarm_api.objects_pb2 import (
     Node,
     Service,
     Task,
+    Volume,
 )
 from swarm_api.store_pb2 import RememberedRequest
 from swarm_api.types_pb2 import (
@@ -24,6 +25,7 @@ from swarm_manager.core.state.objects import is_assigned, is_live, networks_of_s
 from swarm_manager.core.state.snapshot import VIEW_FIELDS, Snapshot, View
 
 V = TypeVar("V")
+Indexed = TypeVar("Indexed", Service, Volume)
 
 
 class Transaction(View):
@@ -164,6 +166,11 @@ class Transaction(View):
             self._index_network(old, new)  # type: ignore[arg-type]  # both are networks or None
         elif isinstance(new or old, Node):
             self._index_node(object_id, new)  # type: ignore[arg-type]  # a node or None
+        elif isinstance(new or old, Volume):
+            self._index_volume(old, new)  # type: ignore[arg-type]  # both are volumes or None
+
+    def _index_volume(self, old: Volume | None, new: Volume | None) -> None:
+        self.volumes_by_heir = _index_sets(self.volumes_by_heir, old, new, lambda v: {v.anonymous.heir} - {""})
 
     def _index_node(self, node_id: str, node: Node | None) -> None:
         facts = None if node is None else facts_of(node)
@@ -306,11 +313,11 @@ def _set_unless_empty(index: Map[str, Map[str, V]], key: str, members: Map[str, 
 
 def _index_sets(
     index: Map[str, frozenset[str]],
-    old: Service | None,
-    new: Service | None,
-    keys_of: Callable[[Service], set[str]],
+    old: Indexed | None,
+    new: Indexed | None,
+    keys_of: Callable[[Indexed], set[str]],
 ) -> Map[str, frozenset[str]]:
-    """An index from each key of a service to the services that have it."""
+    """An index from each key of an object to the objects that have it."""
     before = set() if old is None else keys_of(old)
     after = set() if new is None else keys_of(new)
     for key in before - after:

@@ -1,5 +1,6 @@
 """Containers and their first process."""
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
@@ -8,6 +9,8 @@ from typing import NamedTuple
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.containers_pb2 import ListProcessesResponse, LogRead, TerminalSize
 
+from swarm_worker.engine.anonymous_volumes import split_by_data
+from swarm_worker.engine.calls import volumes
 from swarm_worker.engine.http import EngineHttp, Streams
 
 #: Waits for the end of a container, and returns its exit code.
@@ -86,8 +89,12 @@ async def stop(engine: EngineHttp, container_id: str) -> None:
 
 
 async def remove(engine: EngineHttp, container_id: str) -> None:
-    """Remove the container and its anonymous volumes; the engine refuses if it runs."""
-    await engine.delete(f"/containers/{container_id}", v="1")
+    """Remove the container and its anonymous volumes without data; the engine refuses if it runs."""
+    kept, disposable = await asyncio.to_thread(split_by_data, await engine.get(f"/containers/{container_id}/json"))
+    await engine.delete(f"/containers/{container_id}", v="0" if kept else "1")
+    if kept:
+        for name in disposable:
+            await volumes.remove(engine, name)
 
 
 async def processes(engine: EngineHttp, container_id: str, ps_options: str) -> ListProcessesResponse:

@@ -1,0 +1,135 @@
+"""Keeps an anonymous volume for its slot once it has data.
+
+Theory of operation
+    The engine makes a volume for each `VOLUME` of an image and each mount without a source.  Its node reports when a
+    file is written there.  Until then nothing is at stake, and the task moves and is updated as any stateless one.
+
+    Then the volume is recorded under the engine's name, and becomes a mount of that task and of all later ones in its
+    slot (`schedule/inherited_mounts.py`).  From here on it is a local volume like any other, under the same rules.
+
+    The report may come when the task's successor exists already: the program saved as it stopped, or its node was
+    away.  That successor is replaced, unless it has data too.  Then its own count, and the others are only recorded.
+"""
+
+from swarm_api.kinds import TASK, VOLUME
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import AnonymousVolume, Task, Volume
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
+from swarm_api.spec.host_paths import canonical
+from swarm_api.spec.modes import is_job
+from swarm_api.states import is_wanted
+from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
+
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns, slot_key
+from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.schedule.inherited_mounts import heir_key, inherit, mount_over
+from swarm_manager.core.schedule.volumes import user_of
+from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.times import ns
+
+MAX_VOLUMES = 32  # of one task: a node must not be able to fill the state
+_MAX_TARGET_LENGTH = 4096
+
+
+def keep_anonymous_volumes(txn: PlanningTransaction, service_id: str) -> None:
+    """Record the volumes in which the service's tasks were reported to have data, and hand them on."""
+    service = txn.services.get(service_id)
+    tasks = [task for task in txn.tasks_of_service(service_id).values() if newly_written(task)]
+    if not tasks or cluster_version(txn.cluster) < Release(0, 3) or (service is not None and is_job(service.spec)):
+        return
+    reconciler = None if service is None else ServiceReconciler(txn, service)
+    for task in sorted(tasks, key=_precedence):
+        for found in newly_written(task):
+            _keep(txn, reconciler, txn.tasks[task.id], found)
+
+
+def newly_written(task: Task) -> list[AnonymousVolume]:
+    """Return the task's anonymous volumes that have data, and are not among its mounts yet."""
+    if not (reported := task.status.container.anonymous_volumes):
+        return []
+    container = task.spec.container
+    room = MAX_VOLUMES - sum(mount.inherited for mount in container.mounts)
+    written = (found for found in reported if found.has_data and _is_well_formed(found))
+    return [found for found in written if mount_over(container, found.target) is None][: max(room, 0)]
+
+
+def _is_well_formed(found: AnonymousVolume) -> bool:
+    is_path = len(found.target) <= _MAX_TARGET_LENGTH and found.target == canonical(found.target)
+    return is_path and bool(ENGINE_GIVEN_NAME.fullmatch(found.name))
+
+
+def _precedence(task: Task) -> tuple[int, int, str]:
+    """Order tasks by whose data count: the one in service, one that is to replace it, then the latest that ended."""
+    return (0, created_ns(task), task.id) if is_wanted(task) else (1, -created_ns(task), task.id)
+
+
+def _keep(txn: PlanningTransaction, reconciler: ServiceReconciler | None, task: Task, found: AnonymousVolume) -> None:
+    """The task gets its mount last, so a new leader finishes what the old one committed only in part."""
+    known = txn.named(VOLUME, found.name)
+    if known is not None and (known.anonymous.task_id, known.anonymous.target) != (task.id, found.target):
+        return  # a node cannot claim the volume of another task
+    volume = _new_record(txn, task, found) if known is None else copy_of(known)
+    if reconciler is not None:
+        _choose_heir(reconciler, task, volume)
+    txn.put(VOLUME.number, volume)
+    if reconciler is not None and volume.anonymous.heir:
+        _replace_successor(reconciler, task, found.target)
+    with_mount = copy_of(task)
+    inherit(with_mount, [volume])
+    txn.put(TASK.number, with_mount)
+    if reconciler is not None:
+        reconciler.slot(slot_key(task)).tasks[task.id] = with_mount
+
+
+def _new_record(txn: PlanningTransaction, task: Task, found: AnonymousVolume) -> Volume:
+    service = task.service_annotations
+    origin = Volume.Anonymous(service=service.name, slot=task.slot, target=found.target, task_id=task.id)
+    volume = Volume(id=next(txn.fresh_ids), anonymous=origin)
+    volume.meta.created_at.CopyFrom(txn.now)
+    volume.spec.annotations.name = found.name
+    if STACK_LABEL in service.labels:
+        volume.spec.annotations.labels[STACK_LABEL] = service.labels[STACK_LABEL]
+    copy = volume.data.add(node_id=task.node_id, users=[user_of(task)], state=Copy.STATE_PRESENT, created_at=txn.now)
+    if task.node_id in txn.nodes:
+        copy.node_name = txn.nodes[task.node_id].description.hostname
+    return volume
+
+
+def _choose_heir(reconciler: ServiceReconciler, task: Task, volume: Volume) -> None:
+    """Give the volume to the task's slot, unless that has gone on with other data or is deleted with its volumes."""
+    service = reconciler.service
+    if service.deletes_volumes:
+        volume.removal.CopyFrom(Volume.Removal(id=volume.id, node_ids=[task.node_id]))
+        return
+    slot, target = reconciler.slot(slot_key(task)), volume.anonymous.target
+    of_slot = reconciler.anonymous_volumes.setdefault(slot.key, {})
+    rival = of_slot.get(target)
+    if not is_wanted(task) and (rival is not None or _was_succeeded(slot, task)):
+        return
+    if rival is not None:
+        displaced = copy_of(rival)
+        displaced.anonymous.heir = ""
+        reconciler.txn.put(VOLUME.number, displaced)
+    volume.anonymous.heir = heir_key(service)
+    of_slot[target] = volume
+
+
+def _was_succeeded(slot: Slot, task: Task) -> bool:
+    """Say whether a task began to run after this one's last report, as happens before an upgrade is finalized."""
+    ended_ns = ns(task.status.timestamp)
+    return not is_live(task) and any(ns(other.status.running_since) > ended_ns for other in slot.tasks.values())
+
+
+def _replace_successor(reconciler: ServiceReconciler, task: Task, target: str) -> None:
+    """Stop the slot's later tasks that lack the volume. If this one is still in service, its update begins anew."""
+    slot = reconciler.slot(slot_key(task))
+    wanted = slot.wanted()
+    later = wanted[wanted.index(task) + 1 :] if task in wanted else wanted
+    lacking = [other for other in later if mount_over(other.spec.container, target) is None]
+    for other in lacking:
+        reconciler.set_desired(slot, other, TASK_STATE_SHUTDOWN)
+    if lacking and not slot.wanted() and not reconciler.service.pending_delete:
+        last = lacking[-1]
+        reconciler.create(slot, task, ns(last.start_after), is_update=not reconciler.is_outdated(last))

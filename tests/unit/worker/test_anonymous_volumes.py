@@ -1,0 +1,61 @@
+"""Which anonymous volumes of a container have data."""
+
+import os
+from pathlib import Path
+
+import pytest
+from swarm_api.naming import JOB_LABEL
+from swarm_worker.core.events import AnonymousVolume, Container, Phase, VolumesWritten
+from swarm_worker.engine.anonymous_volumes import AnonymousVolumeWatch, split_by_data
+from swarm_worker.engine.parse import Json
+
+NAME = "a" * 64
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Path:
+    (tmp_path / "_data" / "inner").mkdir(parents=True)
+    return tmp_path / "_data"
+
+
+def inspected(folder: Path, target: str = "/d/data") -> Json:
+    return {
+        "Created": "2020-01-01T00:00:00.123456789Z",
+        "State": {"Status": "running", "Running": True, "StartedAt": "2200-01-01T00:00:00Z"},
+        "Config": {"Volumes": {"/d/data/": {}}, "Labels": {}},
+        "HostConfig": {"Mounts": [{"Source": "named", "Target": "/d"}]},
+        "Mounts": [{"Name": NAME, "Source": str(folder), "Destination": target, "Driver": "local", "RW": True}],
+    }
+
+
+def test_folders_pipes_and_the_files_of_the_image_are_no_data(folder: Path) -> None:
+    os.mkfifo(folder / "pipe")
+    (folder / "default.conf").touch()
+    os.utime(folder / "default.conf", (0, 0))
+    assert split_by_data(inspected(folder)) == (set(), {NAME})
+
+
+def test_a_last_write_is_reported_and_counts_for_good(folder: Path) -> None:
+    events: list[VolumesWritten] = []
+    watch = AnonymousVolumeWatch(events.append)
+    container = watch.add(Container("c", "t", Phase.RUNNING), inspected(folder))
+    assert container.anonymous_volumes == (AnonymousVolume(NAME, "/d/data", has_data=False),)
+    (folder / "inner" / "row").touch()
+    watch.finish("c")
+    assert events == [VolumesWritten("t", (AnonymousVolume(NAME, "/d/data", has_data=True),))]
+    (folder / "inner" / "row").unlink()
+    assert split_by_data(inspected(folder)) == ({NAME}, set())
+
+
+@pytest.mark.parametrize(("target", "label"), [("/var/cache/x", ""), ("/d/node_modules", ""), ("/d/data", JOB_LABEL)])
+def test_disposable_ones_go_with_their_container(folder: Path, target: str, label: str) -> None:
+    (folder / "row").touch()
+    container = inspected(folder, target)
+    container["Config"]["Labels"][label] = "true"
+    assert split_by_data(container) == (set(), {NAME})
+
+
+def test_an_inherited_one_is_left_alone(folder: Path) -> None:
+    container = inspected(folder)
+    container["HostConfig"]["Mounts"].append({"Source": NAME, "Target": "/d/data"})
+    assert split_by_data(container) == (set(), set())

@@ -1,0 +1,139 @@
+"""Finds out which anonymous volumes of a container have data, so that they outlive it.
+
+Many images declare a `VOLUME` that is never written.  Only one with data is worth holding a task on its node (the
+manager's `core/orchestrate/anonymous_volumes.py`).  Data are files and links that did not come with the image.  A mark
+next to the volume's folder makes that finding final: the managers count on the volume from then on.
+"""
+
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import datetime
+from pathlib import Path
+
+from swarm_api import naming
+from swarm_api.files.machine_files import on_machine
+from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME, is_disposable
+from swarm_api.spec.host_paths import canonical
+
+from swarm_worker.core.events import AnonymousVolume, Container, VolumesWritten
+from swarm_worker.engine.parse import Json
+
+_MARK = "written"
+_INTERVAL_S = 0.25  # a node that dies this soon after the first write has not told the managers
+_CPU_SHARE = 0.01  # images may fill a volume with any number of files
+
+
+@dataclass(frozen=True, slots=True)
+class _Candidate:
+    """An anonymous volume that is kept if it gets data."""
+
+    name: str
+    target: str
+    folder: Path
+    created_s: float  # of its container
+    started_s: float
+
+    def look(self) -> AnonymousVolume:
+        mark = self.folder.with_name(_MARK)
+        try:
+            has_data = mark.exists() or any(map(self._is_written, _files(self.folder)))
+        except OSError:  # in doubt, it is not deleted
+            has_data = True
+        if has_data:
+            with suppress(OSError):
+                mark.touch()
+        return AnonymousVolume(self.name, self.target, has_data)
+
+    def _is_written(self, file: os.stat_result) -> bool:
+        """The engine copies the image's files with their times, and may note the start after the first writes."""
+        return file.st_mtime > self.created_s or file.st_ctime > self.started_s
+
+
+def _files(folder: Path) -> Iterator[os.stat_result]:
+    left = [str(folder)]
+    while left:
+        with suppress(FileNotFoundError), os.scandir(left.pop()) as entries:
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False):
+                    left.append(entry.path)
+                elif entry.is_symlink() or entry.is_file():
+                    yield entry.stat(follow_symlinks=False)
+
+
+def _requested(inspected: Json) -> dict[str, Json]:
+    return {canonical(mount["Target"]): mount for mount in (inspected.get("HostConfig") or {}).get("Mounts") or ()}
+
+
+def _anonymous_mounts(inspected: Json) -> list[Json]:
+    """Return the volumes that the engine made for this container; not those that it got from an earlier one."""
+    named = {mount.get("Source") for mount in _requested(inspected).values()}
+    mounts = inspected.get("Mounts") or ()
+    return [m for m in mounts if ENGINE_GIVEN_NAME.fullmatch(m.get("Name") or "") and m["Name"] not in named]
+
+
+def _candidates(inspected: Json) -> Iterator[_Candidate]:
+    config, requested = inspected["Config"], _requested(inspected)
+    if naming.JOB_LABEL in (config.get("Labels") or {}) or inspected["State"]["Status"] == "created":
+        return
+    of_image = set(map(canonical, config.get("Volumes") or ()))
+    for mount in _anonymous_mounts(inspected):
+        target = canonical(mount["Destination"])
+        driver = (requested.get(target, {}).get("VolumeOptions") or {}).get("DriverConfig") or {}
+        is_folder = mount["Driver"] == "local" and not driver.get("Options")
+        if is_folder and mount["RW"] and not is_disposable(target, () if target in of_image else requested):
+            created_s, started_s = _seconds(inspected["Created"]), _seconds(inspected["State"]["StartedAt"])
+            yield _Candidate(mount["Name"], target, on_machine(mount["Source"]), created_s, started_s)
+
+
+def _seconds(text: str) -> float:
+    return datetime.fromisoformat(text).timestamp()
+
+
+def split_by_data(inspected: Json) -> tuple[set[str], set[str]]:
+    """Return the names of the anonymous volumes that outlive the container, and of those that go with it."""
+    kept = {candidate.name for candidate in _candidates(inspected) if candidate.look().has_data}
+    return kept, {mount["Name"] for mount in _anonymous_mounts(inspected)} - kept
+
+
+class AnonymousVolumeWatch:
+    """Looks into the anonymous volumes of running containers until they have data. Any thread may call it."""
+
+    def __init__(self, listener: Callable[[VolumesWritten], None]) -> None:
+        self._notify = listener
+        self._unwritten: dict[str, tuple[str, list[_Candidate]]] = {}  # by container id, with the task's id
+        self._lock = threading.Lock()  # a finding is passed on before the container's exit is
+
+    def add(self, container: Container, inspected: Json) -> Container:
+        """Return the container with its volumes as they are now, and watch them if it runs."""
+        if not (candidates := list(_candidates(inspected))):
+            return container
+        with self._lock:
+            if inspected["State"]["Running"]:
+                self._unwritten[container.id] = (container.task_id, candidates)
+            return replace(container, anonymous_volumes=tuple(candidate.look() for candidate in candidates))
+
+    def finish(self, container_id: str) -> None:
+        """Take a last look when the container has ended: many programs save only as they stop."""
+        self._check(container_id, is_last=True)
+
+    def run(self, closing: threading.Event) -> None:
+        """Watch until `closing` is set."""
+        spent_s = 0.0
+        while not closing.wait(max(_INTERVAL_S, spent_s / _CPU_SHARE)):
+            began_s = time.thread_time()
+            for container_id in list(self._unwritten):
+                self._check(container_id, is_last=False)
+            spent_s = time.thread_time() - began_s
+
+    def _check(self, container_id: str, *, is_last: bool) -> None:
+        with self._lock:
+            task_id, candidates = self._unwritten.pop(container_id, ("", []))
+            found = {candidate: candidate.look() for candidate in candidates}
+            if written := tuple(volume for volume in found.values() if volume.has_data):
+                self._notify(VolumesWritten(task_id, written))
+            if not is_last and (rest := [candidate for candidate in found if not found[candidate].has_data]):
+                self._unwritten[container_id] = (task_id, rest)
