@@ -123,8 +123,9 @@ class PlannerLoop:
 
     async def _plan(self, dirty: Dirty, term: int) -> None:
         aside = frozenset(self._aside)
+        left_out = aside | self._postpone_services() if isinstance(dirty, All) else aside
         try:
-            await self._attempt(dirty, lambda one: one not in aside, term)
+            await self._attempt(dirty, lambda one: one not in left_out, term)
         except _PlanError:
             await self._attempt(dirty, lambda _: False, term)  # no object is to blame if this fails, too
             view = self._store.snapshot
@@ -132,6 +133,13 @@ class PlannerLoop:
         for object_id in sorted(aside if isinstance(dirty, All) else aside.intersection(dirty)):
             self._timers.update(Plan(planned=frozenset([object_id])))  # no plan covers one that was deleted
             await self._isolate({object_id}, [object_id], term)
+
+    def _postpone_services(self) -> set[str]:
+        """Return the services that are too much for a plan of everything, and leave them dirty."""
+        view = self._store.snapshot
+        _, later = split_dirty(view, set(view.tasks_by_service), TASKS_AT_ONCE)
+        self._mark(later)
+        return later
 
     async def _isolate(self, dirty: Dirty, ids: Sequence[str], term: int) -> None:
         """Plan these services and networks, in halves if that fails, and set aside each that fails alone."""
