@@ -3,7 +3,7 @@
 Each worker joins with a token, opens a session of its own over a connection of its own with the worker's own code
 (`manager_link.session`), heartbeats, and follows the leader wherever it goes.  What it is to run, it reports as
 STARTING, and after `start_s` as RUNNING, as a worker does whose engine takes that long; what it is to stop, it
-reports as stopped.
+reports as stopped.  Like a worker, it repeats all statuses in a session that was not resumed.
 
 The parent writes a `Wanted` as one line of JSON to stdin, later the number of workers that are to fall silent;
 a line of JSON (`Standing`) comes back whenever something changed.  The process ends with its stdin.
@@ -18,7 +18,7 @@ import random
 import sys
 import time
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING
 
 import structlog
@@ -31,11 +31,11 @@ from swarm_api.security import identity
 from swarm_api.security.identity import NodeCredentials
 from swarm_api.security.join_token import JoinToken
 from swarm_api.types_pb2 import TaskState
-from swarm_worker.core.assignments import AssignmentSet, Verdict
+from swarm_worker.core.assignments import AssignmentSet, Verdict, asks_for_all_statuses
 from swarm_worker.core.reports import PendingReports
 from swarm_worker.manager_link.barrier import Barrier
-from swarm_worker.manager_link.channels import ChannelPool, open_channel
-from swarm_worker.manager_link.session import SESSION_CONNECT_TIMEOUT_S, Session
+from swarm_worker.manager_link.channels import ChannelPool, open_channel, open_session_channel
+from swarm_worker.manager_link.session import Session
 
 if TYPE_CHECKING:
     from swarm_api.ca_pb2_grpc import CaAsyncStub
@@ -67,6 +67,10 @@ class Standing:
     sessions: int
     running: int
     at_ns: int
+    # Totals since the start:
+    opened: int = 0  # sessions
+    assignments: int = 0  # received
+    reports: int = 0  # acknowledged
 
 
 class _AcknowledgedReports(PendingReports):
@@ -75,10 +79,12 @@ class _AcknowledgedReports(PendingReports):
     def __init__(self) -> None:
         super().__init__()
         self.running: set[str] = set()
+        self.count = 0
 
     def acknowledge(self, reports: Iterable[TaskReport]) -> None:
         reports = list(reports)
         super().acknowledge(reports)
+        self.count += len(reports)
         for report in reports:
             if report.status.state == TaskState.TASK_STATE_RUNNING:
                 self.running.add(report.task_id)
@@ -105,6 +111,7 @@ class FakeWorker:
         self._calm_at = time.monotonic() + unrest_s
         self.assignments = AssignmentSet()
         self._reported: dict[str, int] = {}  # the last state of each task
+        self.opened = self.received = 0
 
     def apply(self, message: SessionMessage) -> Verdict:
         """Take the orders of a message."""
@@ -112,6 +119,11 @@ class FakeWorker:
         if verdict is Verdict.APPLIED:
             self.assignments.programmed = self.assignments.stored = self.assignments.received
             self.has_applied.set()
+            self.received += len(message.set)
+            self.opened += message.full
+            if asks_for_all_statuses(message):
+                for task_id in self._reported:
+                    self._report(task_id)
             for item in message.set:
                 if item.WhichOneof("item") == "task":
                     self._pursue(item.task)
@@ -144,6 +156,10 @@ class FakeWorker:
         if self._reached(task_id) >= state:
             return
         self._reported[task_id] = state
+        self._report(task_id)
+
+    def _report(self, task_id: str) -> None:
+        state = self._reported[task_id]
         status = TaskStatus(state=state, message="pretended")  # type: ignore[arg-type]  # a TaskState
         status.timestamp.FromNanoseconds(time.time_ns())
         self.reports.add(task_id, status)
@@ -186,7 +202,7 @@ class _Crew:
         worker = FakeWorker(name, self._wanted.start_s, self._wanted.unrest_s)
         session = Session(
             worker,
-            ChannelPool(lambda address: open_channel(address, own, SESSION_CONNECT_TIMEOUT_S)),
+            ChannelPool(lambda address: open_session_channel(address, own)),
             tuple(self._wanted.managers),
             node_address="127.0.0.1",
             on_managers=lambda _: None,
@@ -209,20 +225,24 @@ class _Crew:
 
     def standing(self) -> Standing:
         """How they stand now."""
+        workers = [worker for worker, _ in self._workers.values()]
         return Standing(
             len(self._workers),
             sum(session.connected.is_set() for _, session in self._workers.values()),
-            sum(len(worker.acknowledged.running) for worker, _ in self._workers.values()),
+            sum(len(worker.acknowledged.running) for worker in workers),
             time.time_ns(),
+            opened=sum(worker.opened for worker in workers),
+            assignments=sum(worker.received for worker in workers),
+            reports=sum(worker.acknowledged.count for worker in workers),
         )
 
 
 async def _tell(crew: _Crew) -> None:
-    reported: tuple[int, ...] = ()
+    reported: Standing | None = None
     while True:
         crew.check()
         standing = crew.standing()
-        if (now := (standing.joined, standing.sessions, standing.running)) != reported:
+        if (now := replace(standing, at_ns=0)) != reported:
             reported = now
             print(json.dumps(asdict(standing)), flush=True)
         await asyncio.sleep(TELL_PERIOD_S)

@@ -27,25 +27,55 @@ DESCRIPTOR: _descriptor.FileDescriptor
 class SessionRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.bytes
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.bytes = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     DESCRIPTION_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     BOOT_ID_FIELD_NUMBER: _builtins.int
+    DIGESTS_FIELD_NUMBER: _builtins.int
+    TERM_FIELD_NUMBER: _builtins.int
     address: _builtins.str
     """where other nodes send this node's overlay traffic"""
     boot_id: _builtins.int
     """random for each start of the daemon; distinguishes two daemons with one identity"""
+    term: _builtins.int
+    """of that leader"""
     @_builtins.property
     def description(self) -> _objects_pb2.NodeDescription: ...
+    @_builtins.property
+    def digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
+        """of the assignments that the node holds, as a leader sent them; empty: send everything"""
+
     def __init__(
         self,
         *,
         description: _objects_pb2.NodeDescription | None = ...,
         address: _builtins.str = ...,
         boot_id: _builtins.int = ...,
+        digests: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
+        term: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "boot_id", b"boot_id", "description", b"description"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "boot_id", b"boot_id", "description", b"description", "digests", b"digests", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -476,6 +506,26 @@ Global___Assignment: _TypeAlias = Assignment  # noqa: Y015
 class SessionMessage(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.bytes
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.bytes = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     SESSION_ID_FIELD_NUMBER: _builtins.int
     TERM_FIELD_NUMBER: _builtins.int
     HEARTBEAT_PERIOD_FIELD_NUMBER: _builtins.int
@@ -487,10 +537,12 @@ class SessionMessage(_message.Message):
     SEQUENCE_FIELD_NUMBER: _builtins.int
     TRUSTED_CA_FIELD_NUMBER: _builtins.int
     DIALS_FIELD_NUMBER: _builtins.int
+    DIGESTS_FIELD_NUMBER: _builtins.int
+    RESUMED_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     term: _builtins.int
     full: _builtins.bool
-    """True: `set` is the complete list. False: it has the changes only."""
+    """True: `set` is the complete list, except for the `resumed` parts. False: it has the changes only."""
     sequence: _builtins.int
     """one more than the last message of this session; a gap: open a new session"""
     trusted_ca: _builtins.str
@@ -513,6 +565,18 @@ class SessionMessage(_message.Message):
 
     @_builtins.property
     def dials(self) -> _containers.RepeatedCompositeFieldContainer[Global___Dial]: ...
+    @_builtins.property
+    def digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
+        """One for each part of the assignments, with every change of them. The gateways, endpoints, services and ports of a network are a
+        part, named by its id. All else is the node's own part, whose name is empty.
+        """
+
+    @_builtins.property
+    def resumed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """With `full`: the parts whose digests the leader has recognized. The node keeps them, and is sent only their changes. If its own part
+        is among them, it does not repeat the reports that were acknowledged.
+        """
+
     def __init__(
         self,
         *,
@@ -527,10 +591,12 @@ class SessionMessage(_message.Message):
         sequence: _builtins.int = ...,
         trusted_ca: _builtins.str = ...,
         dials: _abc.Iterable[Global___Dial] | None = ...,
+        digests: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
+        resumed: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["heartbeat_period", b"heartbeat_period", "node", b"node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dials", b"dials", "full", b"full", "heartbeat_period", b"heartbeat_period", "managers", b"managers", "node", b"node", "removed", b"removed", "sequence", b"sequence", "session_id", b"session_id", "set", b"set", "term", b"term", "trusted_ca", b"trusted_ca"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dials", b"dials", "digests", b"digests", "full", b"full", "heartbeat_period", b"heartbeat_period", "managers", b"managers", "node", b"node", "removed", b"removed", "resumed", b"resumed", "sequence", b"sequence", "session_id", b"session_id", "set", b"set", "term", b"term", "trusted_ca", b"trusted_ca"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -44,7 +44,15 @@ class Reports:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._gathered: dict[str, _FromNode] = {}
+        self._committing: dict[str, _FromNode] = {}
         self._arrived = asyncio.Event()
+
+    async def register(self, node_id: str, description: NodeDescription, address: str) -> None:
+        """Return when the node is READY with this description and address: without waiting, if it is so already."""
+        may_change = node_id in self._gathered or node_id in self._committing
+        now = self._store.clock.read().now
+        if may_change or status.node_seen(self._store.snapshot, node_id, description, address, now):
+            await self.submit(node_id, [], description, address)
 
     async def submit(
         self,
@@ -81,11 +89,13 @@ class Reports:
             await asyncio.sleep(max(0.0, not_before - clock()))
             self._arrived.clear()
             gathered, self._gathered = self._gathered, {}
+            self._committing = gathered
             not_before = clock() + _BATCH_WINDOW_S + len(gathered) * _BATCH_WINDOW_PER_NODE_S
             try:
                 for batch in _batches(gathered):
                     await self._commit_or_fail(batch, term)
             finally:  # no caller may wait forever, whatever happened
+                self._committing = {}
                 _complete(gathered, NotLeaderError("The report was not committed; report again."))
 
     def abandon(self, reason: ManagerError) -> None:

@@ -4,7 +4,8 @@ Only the leader answers.  Another manager refuses, and names the leader in the t
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+import contextlib
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 
 from swarm_api.client.errors import LEADER_ADDRESS
@@ -24,6 +25,7 @@ from swarm_api.dispatcher_pb2 import (
     WaitAppliedRequest,
     WaitAppliedResponse,
 )
+from swarm_api.epochs import epoch_of
 from swarm_api.objects_pb2 import Node
 from swarm_api.security.trust_digest import trust_digest
 from swarm_api.spec.validation import problems
@@ -38,6 +40,7 @@ from swarm_manager.core.dispatch import NOTHING, Assignments, nodes_awaited_by_s
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
+from swarm_manager.dispatcher.admission import SessionAdmission
 from swarm_manager.dispatcher.bounds import refuse_description, shorten_reports, shorten_texts
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.sessions import NodeSession, Sessions
@@ -48,6 +51,10 @@ from swarm_manager.rpc.leadership import Leadership
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Committed, Store
 from swarm_manager.store.managers import api_address, effective_role, peers
+
+# gRPC accepts one call for every few rounds of the event loop.  If news for all nodes went out in one round, and their
+# answers came in the next, users' calls would wait for seconds.  A node that waits instead gets more news in a message.
+_MESSAGES_AT_ONCE = 4
 
 
 class AskLeaderError(RefusedError):
@@ -62,6 +69,7 @@ class AskLeaderError(RefusedError):
 class AssignmentCache:
     """The assignments of all nodes in a snapshot, shared by the sessions until there is a newer one."""
 
+    term: int | None
     snapshot: Snapshot
     assignments: Assignments
 
@@ -77,26 +85,40 @@ class DispatcherRpcs:
         self._sessions = sessions
         self._reports = reports
         self._tunnels = tunnels
+        self._admission = SessionAdmission(store)
+        self._sending = asyncio.Semaphore(_MESSAGES_AT_ONCE)
         self._cache: AssignmentCache | None = None
 
     async def Session(self, request: SessionRequest) -> AsyncIterator[bytes]:
         """Register the caller's node, then stream its assignments until either side ends the session."""
+        node_id = caller().id
+        await self._admission.wait_for_election(self._is_leading)
+        self._refuse_unless_leading()
+        with contextlib.ExitStack() as closing:
+            with self._sessions.admitting(node_id):
+                node = await self._admit(node_id, request)
+                session = self._sessions.open(node_id, request.boot_id, has_restarted=is_restarting(node))
+                closing.callback(self._sessions.close, session)
+                await self._reports.register(node_id, request.description, request.address)
+            async for message in self._messages(session, request.digests if self._may_resume(node, request) else {}):
+                yield message
+
+    async def _admit(self, node_id: str, request: SessionRequest) -> Node:
+        """Wait for the node's turn, check its request, and return the node."""
+        await self._admission.wait_for_turn()
         self._refuse_unless_leading()
         refuse_description(request.description, request.address)
         shorten_texts(request)
-        node_id = caller().id
-        node = (await self._store.read()).nodes.get(node_id)
+        node = self._store.snapshot.nodes.get(node_id)
         if node is None:
             raise DeniedError(f"Node {node_id} was removed from the cluster; leave, then join again.")
         if caller().fingerprint and caller().fingerprint not in node.certificate_fingerprints:
             await self._remember_certificate(node)
-        session = self._sessions.open(node_id, request.boot_id, has_restarted=is_restarting(node))
-        try:
-            await self._reports.submit(node_id, [], request.description, request.address)
-            async for message in self._messages(session):
-                yield message
-        finally:
-            self._sessions.close(session)
+        return node
+
+    def _may_resume(self, node: Node, request: SessionRequest) -> bool:
+        """Whether the state still has all that the node reported: it was not restored, nor the node given up."""
+        return node.status.state == NODE_STATE_READY and epoch_of(request.term) == epoch_of(self._sessions.term or 0)
 
     async def _remember_certificate(self, node: Node) -> None:
         """Record one that was made offline, or after the backup that was restored; a conflict ends the session."""
@@ -106,7 +128,7 @@ class DispatcherRpcs:
         if not isinstance(await self._store.propose(changes.change_set, self._sessions.term), Committed):
             raise UnavailableError(f"Node {node.id} changed while its certificate was recorded; try again.")
 
-    async def _messages(self, session: NodeSession) -> AsyncIterator[bytes]:
+    async def _messages(self, session: NodeSession, digests: Mapping[str, bytes]) -> AsyncIterator[bytes]:
         while True:
             session.wake.clear()
             session.urgent.clear()
@@ -114,14 +136,19 @@ class DispatcherRpcs:
                 if self._sessions.term is None:
                     raise AskLeaderError(self._leadership.leader_address())
                 raise session.ended
-            message = self._next(session, self._store.snapshot)
+            message = self._next(session, self._store.snapshot, digests)
             if message is not None:
                 yield message
                 await session.wait_interval(*self._sessions.min_intervals_s)
             await session.wake.wait()
+            async with self._sending:
+                await asyncio.sleep(0)
 
-    def _next(self, session: NodeSession, snapshot: Snapshot) -> bytes | None:
-        """A serialized message with everything that changed since the last one; None when nothing did."""
+    def _next(self, session: NodeSession, snapshot: Snapshot, digests: Mapping[str, bytes]) -> bytes | None:
+        """A serialized message with everything that changed since the last one; None when nothing did.
+
+        The first one starts from what the node holds according to its `digests`.
+        """
         node = snapshot.nodes.get(session.node_id)
         if node is None:
             raise NotFoundError(f"Node {session.node_id} was removed from the cluster.")
@@ -129,10 +156,15 @@ class DispatcherRpcs:
         assignments = self._assignments(snapshot)
         before = NOTHING if session.sent is None else session.sent
         wanted = assignments.for_node(session.node_id, before)
+        if message.full:
+            before = assignments.recognized(wanted, digests)
+            message.resumed.extend(sorted(before.parts))
         changed = assignments.differences.between(before, wanted)
         session.sent = wanted
         has_news = message.full or bool(changed)
         self._sessions.compared(session, has_changes=has_news)
+        if has_news:
+            message.digests.update(wanted.digests())
         raft = self._store.raft
         spec = NodeSpec()
         spec.CopyFrom(node.spec)
@@ -158,9 +190,11 @@ class DispatcherRpcs:
         return message.SerializeToString() + changed
 
     def _assignments(self, snapshot: Snapshot) -> Assignments:
-        if self._cache is None or self._cache.snapshot is not snapshot:
-            before = self._cache.assignments if self._cache is not None else None
-            self._cache = AssignmentCache(snapshot, Assignments(snapshot, before))
+        term = self._sessions.term
+        if self._cache is None or self._cache.term != term:
+            self._cache = AssignmentCache(term, snapshot, Assignments(snapshot))
+        elif self._cache.snapshot is not snapshot:
+            self._cache = AssignmentCache(term, snapshot, Assignments(snapshot, self._cache.assignments))
         return self._cache.assignments
 
     async def Heartbeat(self, requests: AsyncIterator[HeartbeatRequest]) -> AsyncIterator[HeartbeatResponse]:
@@ -225,6 +259,9 @@ class DispatcherRpcs:
         async for message in self._tunnels.serve(caller().id, upward):
             yield message
 
+    def _is_leading(self) -> bool:
+        return self._leadership.leads() and self._sessions.term is not None
+
     def _refuse_unless_leading(self) -> None:
-        if not self._leadership.leads() or self._sessions.term is None:
+        if not self._is_leading():
             raise AskLeaderError(self._leadership.leader_address())

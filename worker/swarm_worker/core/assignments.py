@@ -1,6 +1,7 @@
 """The set of assignments that a session builds, with the rules that keep out a replaced leader.
 
 A session's first message carries the complete set, each further one the changes, and sequence numbers have no gap.
+The first message leaves out the parts that the leader has recognized by the digests from an earlier session.
 A message with a lower term than an earlier one comes from a leader that was replaced, and is refused.
 """
 
@@ -9,7 +10,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, SessionMessage
-from swarm_api.naming import CONFIG_KEY, REGISTRY_KEY, SECRET_KEY
+from swarm_api.naming import CONFIG_KEY, OWN_PART, REGISTRY_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Task
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import RegistrySource
@@ -35,6 +36,7 @@ class AssignmentSet:
 
     def __init__(self, term: int = 0) -> None:
         self.items: dict[str, Assignment] = {}
+        self.digests: dict[str, bytes] = {}  # of the parts of `items`, as the leader sent them
         self.managers: tuple[ManagerPeer, ...] = ()
         self.node: NodeSpec | None = None
         self.term = term
@@ -51,6 +53,8 @@ class AssignmentSet:
             return Verdict.STALE
         is_next = self.received == (message.session_id, message.sequence - 1)
         if not (message.full or is_next):
+            return Verdict.GAP
+        if not self.digests.keys() >= set(message.resumed):
             return Verdict.GAP
         self.term = message.term
         self.received = Position(message.session_id, message.sequence)
@@ -106,10 +110,22 @@ class AssignmentSet:
     def _merge(self, message: SessionMessage) -> None:
         if not (message.full or message.set or message.removed):
             return
-        if message.full:
-            self.items = {}
+        resumed = set(message.resumed)
+        if message.full and not (resumed and resumed == self.digests.keys()):
+            self.items = {key: item for key, item in self.items.items() if _part_of(item) in resumed}
+        self.digests = dict(message.digests)
         for key in message.removed:
             self.items.pop(key, None)
         for item in message.set:
             self.items[item.key] = item
         self.generation += 1
+
+
+def asks_for_all_statuses(message: SessionMessage) -> bool:
+    """Whether the message starts a session with a leader that may lack what this node has reported before."""
+    return message.full and OWN_PART not in message.resumed
+
+
+def _part_of(item: Assignment) -> str:
+    kind = item.WhichOneof("item") or ""
+    return getattr(item, kind).network_id if kind in ("gateway", "endpoint", "service", "port") else OWN_PART

@@ -14,6 +14,7 @@ from swarm_worker.errors import SessionError
 from swarm_worker.manager_link.leader_discovery import NotLeaderError
 
 CONNECT_TIMEOUT_S = 2.0
+_SESSION_CONNECT_TIMEOUT_S = 5.0  # a connection may take longer than the first call that waits for it
 _OPTIONS = (
     ("grpc.http2.bdp_probe", 0),  # saves a ping with each heartbeat that measures the link; a fixed window is enough
     ("grpc.http2.lookahead_bytes", 1024 * 1024),
@@ -21,12 +22,17 @@ _OPTIONS = (
 )
 
 
-def open_channel(
-    address: str, credentials: NodeCredentials, connect_timeout_s: float = CONNECT_TIMEOUT_S
-) -> grpc.aio.Channel:
+def open_channel(address: str, credentials: NodeCredentials) -> grpc.aio.Channel:
     """A channel to the manager at HOST:PORT. It connects with its first call."""
-    options = channel_options(*_OPTIONS, *keepalive(5, 5), connect_timeout_s=connect_timeout_s)
+    options = channel_options(*_OPTIONS, connect_timeout_s=CONNECT_TIMEOUT_S)
     return grpc.aio.secure_channel(address, tls_credentials(credentials), options)
+
+
+def open_session_channel(address: str, credentials: NodeCredentials) -> grpc.aio.Channel:
+    """The same for sessions, which pace their own attempts: all nodes would dial a dead manager four times a second."""
+    options = dict(channel_options(*_OPTIONS, *keepalive(5, 5), connect_timeout_s=_SESSION_CONNECT_TIMEOUT_S))
+    options |= {"grpc.initial_reconnect_backoff_ms": 4_000, "grpc.max_reconnect_backoff_ms": 10_000}
+    return grpc.aio.secure_channel(address, tls_credentials(credentials), list(options.items()))
 
 
 def open_tunnel_channel(address: str, credentials: NodeCredentials) -> grpc.aio.Channel:
@@ -59,6 +65,16 @@ class ChannelPool:
         """Whether the channel to this manager has a connection, as far as gRPC knows."""
         channel = self._channels.get(address)
         return channel is not None and channel.get_state() is grpc.ChannelConnectivity.READY
+
+    def connect(self, address: str) -> None:
+        """Begin to connect to this manager, unless there is a connection."""
+        self.to(address).get_state(try_to_connect=True)
+
+    async def drop_if_failed(self, address: str) -> None:
+        """Close the channel to this manager if it could not connect, so that the next call tries again at once."""
+        channel = self._channels.get(address)
+        if channel is not None and channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
+            await self.drop(address)
 
     async def drop(self, address: str) -> None:
         """Close the channel to this manager: the next call opens another."""

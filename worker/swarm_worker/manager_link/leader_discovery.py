@@ -3,6 +3,9 @@
 Every known manager is asked for a session.  Only the leader opens one; the others name the leader if they know it.  A
 dead manager must not delay the search, so the next one is asked 0.15 s after the one before, whether that has answered
 or not, and a manager that is named as the leader is asked at once.  The first session wins.
+
+A manager to which the node is connected gets more time.  Most likely it waits for the election, or has a queue of
+nodes, and asking the others would only add to their work.
 """
 
 import asyncio
@@ -13,6 +16,7 @@ from typing import Generic, TypeVar
 from swarm_worker.errors import SessionError
 
 STAGGER_S = 0.15
+CONNECTED_STAGGER_S = 1.0
 
 T = TypeVar("T")
 
@@ -28,10 +32,16 @@ class NotLeaderError(SessionError):
 class LeaderDiscovery(Generic[T]):
     """One round over the managers."""
 
-    def __init__(self, ask: Callable[[str], Awaitable[T]], discard: Callable[[T], Awaitable[None]]) -> None:
+    def __init__(
+        self,
+        ask: Callable[[str], Awaitable[T]],
+        discard: Callable[[T], Awaitable[None]],
+        is_connected: Callable[[str], bool] = lambda _: False,
+    ) -> None:
         """`ask` opens a session with a manager, or raises SessionError; `discard` closes a session too many."""
         self._ask = ask
         self._discard = discard
+        self._is_connected = is_connected
         self._queue: deque[str] = deque()
         self._asked: set[str] = set()
         self._pending: dict[asyncio.Task[T], str] = {}
@@ -45,7 +55,8 @@ class LeaderDiscovery(Generic[T]):
                 self._ask_next()
                 if not self._pending:
                     continue
-                timeout_s = STAGGER_S if self._queue else None
+                stagger_s = CONNECTED_STAGGER_S if any(map(self._is_connected, self._pending.values())) else STAGGER_S
+                timeout_s = stagger_s if self._queue else None
                 done, _ = await asyncio.wait(self._pending, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
                     address = self._pending.pop(task)

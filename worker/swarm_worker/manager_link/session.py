@@ -3,10 +3,14 @@
 A session ends when its stream breaks, when heartbeats stay unanswered and the leader is gone, when the leader steps
 down, or when a message was missed.  Then the next leader is looked for, at once and with growing delays while there is
 none.  Reports are kept until then, and containers keep running.
+
+All nodes lose their leader at the same moment, so the way back is kept short: a node stays connected to the other
+managers, and tells the next leader which assignments it holds.
 """
 
 import asyncio
 import contextlib
+import math
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -38,7 +42,6 @@ if TYPE_CHECKING:
 
     Call = grpc.aio.UnaryStreamCall[SessionRequest, SessionMessage]
 
-SESSION_CONNECT_TIMEOUT_S = 5.0  # a connection may take longer than the first call that waits for it
 OPEN_TIMEOUT_S = 2.0  # for a manager to connect and to send the first message; doubled after each timeout
 MAX_OPEN_TIMEOUT_S = 16.0  # a new leader to which a thousand nodes connect at once needs this long
 MIN_BACKOFF_S = 0.05
@@ -47,7 +50,9 @@ MAX_STARTUP_BACKOFF_S = 0.15  # before the first session: a new node's manager i
 STABLE_AFTER_S = 1.0  # after a session that lasted this long, the next is looked for without delay
 BATCH_WINDOW_S = 0.01  # reports of this time go out in one request
 BATCH_SIZE = 256
-REPORT_TIMEOUT_S = 5.0
+REPORT_TIMEOUT_S = 5.0  # doubled after each timeout: a leader that is behind must not get the same work again and again
+MAX_REPORT_TIMEOUT_S = 40.0
+STANDBY_PERIOD_S = 20.0  # at most, between attempts to connect to the managers that do not lead
 
 _STALE = "another manager has been elected leader since"
 
@@ -111,7 +116,7 @@ class Session:
         self._boot_id = random.getrandbits(63)
         self._reported_description = NodeDescription()
         self._open_timeout_s = OPEN_TIMEOUT_S
-        self._named_leader = ""  # by the manager that answered last
+        self._named_leader: str | None = None  # by the manager that refused last; None: none has, since the session
         self._renew = asyncio.Event()
         self.connected = asyncio.Event()
         self.reported = asyncio.Event()  # the leader has all reports
@@ -130,8 +135,7 @@ class Session:
                 await self._pool.close()
             began = clock()
             try:
-                candidates = [address for address in (self.leader, *self._managers) if address]
-                opened = await LeaderDiscovery(self._open, _discard).run(candidates)
+                opened = await LeaderDiscovery(self._open, _discard, self._pool.is_connected).run(self._candidates())
                 max_backoff_s = MAX_BACKOFF_S
                 await self._serve(opened)
                 backoff_s = MIN_BACKOFF_S if clock() - began > STABLE_AFTER_S else backoff_s
@@ -159,10 +163,18 @@ class Session:
 
     # ------------------------------------------------------------------------------------------- opening
 
+    def _candidates(self) -> list[str]:
+        """The managers in the order to ask them: the last leader first, unless only others are still connected."""
+        known = filter(None, (self.leader, *self._managers))
+        return sorted(known, key=lambda address: address != self._named_leader and not self._pool.is_connected(address))
+
     async def _open(self, address: str) -> OpenSession:
+        await self._pool.drop_if_failed(address)
         stub, was_connected = DispatcherStub(self._pool.to(address)), self._pool.is_connected(address)
         description = self._description()
         request = SessionRequest(description=description, address=self._node_address, boot_id=self._boot_id)
+        request.term = self._agent.assignments.term
+        request.digests.update(self._agent.assignments.digests)
         call = stub.Session(request)
         try:
             with closed_calls_as_session_errors(address):
@@ -171,6 +183,7 @@ class Session:
             refused = session_error(error, address)
             if isinstance(refused, NotLeaderError):
                 self._named_leader = refused.leader
+            await self._pool.drop_if_failed(address)
             raise refused from error
         except TimeoutError:
             call.cancel()
@@ -196,22 +209,26 @@ class Session:
         return described
 
     async def _first_message(self, call: "Call", address: str) -> object:
-        """The first message. Raises TimeoutError, later for a manager that another one named as the leader.
+        """The first message. Raises TimeoutError, later for a manager that seems to lead.
 
         A new leader to which a thousand nodes connect needs long for each, and a node that gives up and tries again
         costs it even more.
         """
-        reading = asyncio.ensure_future(call.read())
+        reading, timeout_s = asyncio.ensure_future(call.read()), self._open_timeout_s
         try:
-            for timeout_s in (self._open_timeout_s, MAX_OPEN_TIMEOUT_S - self._open_timeout_s):
+            for _ in range(math.ceil(MAX_OPEN_TIMEOUT_S / timeout_s)):
                 await asyncio.wait({reading}, timeout=timeout_s)
                 if reading.done():
                     return reading.result()
-                if self._named_leader != address:
+                if not self._seems_to_lead(address):
                     break
         finally:
             reading.cancel()
         raise TimeoutError
+
+    def _seems_to_lead(self, address: str) -> bool:
+        """Whether another manager has named this one, or it is connected and none has said otherwise."""
+        return self._pool.is_connected(address) if self._named_leader is None else self._named_leader == address
 
     # ------------------------------------------------------------------------------------------- serving
 
@@ -219,6 +236,7 @@ class Session:
         try:
             self._take(session.first)
             self.leader, self.last_error = session.address, ""
+            self._named_leader = None
             self.connected.set()
             self._agent.has_updates.set()
             log.info("session opened", manager=session.address, term=session.first.term)
@@ -228,7 +246,7 @@ class Session:
             why = ended.exceptions[0]
             self.last_error = str(why)
             if isinstance(why, NotLeaderError) and why.leader:
-                self.leader = why.leader
+                self.leader = self._named_leader = why.leader
             log.info("session ended", manager=session.address, reason=self.last_error)
         finally:
             self.connected.clear()
@@ -248,6 +266,7 @@ class Session:
             group.create_task(agent.start_barrier.serve(partial(_wait_applied, session, starting=True)), name="start")
             group.create_task(agent.drain_barrier.serve(partial(_wait_applied, session, starting=False)), name="drain")
             group.create_task(self._until_renewed(), name="renewal")
+            group.create_task(self._stand_by(), name="standby")
 
     async def _read(self, session: OpenSession) -> None:
         try:
@@ -276,6 +295,13 @@ class Session:
         for order in message.dials:
             self._on_dial(order)
 
+    async def _stand_by(self) -> None:
+        """Stay connected to all managers, so that the next leader need not shake hands with every node at once."""
+        while True:
+            await asyncio.sleep(STANDBY_PERIOD_S * random.uniform(0.5, 1.0))  # noqa: S311 - spreads the nodes
+            for address in self._managers:
+                self._pool.connect(address)
+
     async def _until_renewed(self) -> None:
         await self._renew.wait()
         raise SessionError("the certificate was renewed")
@@ -293,7 +319,7 @@ class Session:
 
     async def _send_reports(self, session: OpenSession) -> None:
         """Send all reports there are; unacknowledged ones are sent again, in this session or the next."""
-        agent = self._agent
+        agent, timeout_s = self._agent, REPORT_TIMEOUT_S
         while True:
             reports, description = agent.reports.batch(BATCH_SIZE), self._description()
             changed = description if description != self._reported_description else None
@@ -304,9 +330,10 @@ class Session:
             request.leaving, request.restarting = is_last and not self._comes_back, is_last and self._comes_back
             try:
                 with closed_calls_as_session_errors(session.address):
-                    await session.stub.UpdateTaskStatus(request, timeout=REPORT_TIMEOUT_S)
+                    await session.stub.UpdateTaskStatus(request, timeout=timeout_s)
             except grpc.aio.AioRpcError as error:
                 if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+                    timeout_s = min(2 * timeout_s, MAX_REPORT_TIMEOUT_S)
                     continue  # a slow commit does not end the session: heartbeats tell whether the leader lives
                 raise session_error(error, session.address) from error
             agent.reports.acknowledge(reports)

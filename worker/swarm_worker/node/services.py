@@ -22,8 +22,8 @@ from swarm_api.specs_pb2 import NodeSpec
 
 from swarm_worker.config import Config, metrics_endpoint
 from swarm_worker.errors import ManagerError
-from swarm_worker.manager_link.channels import ChannelPool, open_channel, open_tunnel_channel
-from swarm_worker.manager_link.session import SESSION_CONNECT_TIMEOUT_S, Session
+from swarm_worker.manager_link.channels import ChannelPool, open_session_channel, open_tunnel_channel
+from swarm_worker.manager_link.session import Session
 from swarm_worker.manager_link.tunnels import Tunnels, call_method
 from swarm_worker.net.reconciler import Network
 from swarm_worker.node.certificates import Certificates
@@ -87,7 +87,7 @@ class NodeServices:
         self._tunnels = Tunnels(lambda address: open_tunnel_channel(address, identity.credentials), self._answer)
         self.session = Session(
             self.agent,
-            ChannelPool(lambda address: open_channel(address, identity.credentials, SESSION_CONNECT_TIMEOUT_S)),
+            ChannelPool(lambda address: open_session_channel(address, identity.credentials)),
             tuple(identity.manager_addresses()),
             node_address=node.overlay_address,
             on_managers=self._on_managers,

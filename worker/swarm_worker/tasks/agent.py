@@ -20,7 +20,7 @@ from swarm_api.states import state_name
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core import effects, events
-from swarm_worker.core.assignments import AssignmentSet, Verdict
+from swarm_worker.core.assignments import AssignmentSet, Verdict, asks_for_all_statuses
 from swarm_worker.core.machine import Machine
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.core.reports import PendingReports
@@ -166,7 +166,7 @@ class Agent:
         if verdict is not Verdict.APPLIED or self._draining:
             return verdict
         if message.full or any(key.startswith((TASK_KEY, SECRET_KEY, CONFIG_KEY)) for key in keys):
-            self._post_assignments(repeat=message.full)
+            self._post_assignments(repeat=asks_for_all_statuses(message))
         if message.full or keys:
             self._reconciler.trigger()
             self._unsaved.set()

@@ -10,7 +10,7 @@ ended the node is only sent that it keeps the container, until the task is forgo
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from functools import cache, cached_property, partial
 
 from swarm_api.dispatcher_pb2 import (
@@ -24,7 +24,7 @@ from swarm_api.dispatcher_pb2 import (
     ServiceAssignment,
 )
 from swarm_api.kinds import SERVICE
-from swarm_api.naming import CONFIG_KEY, REGISTRY_KEY, SECRET_KEY, STACK_LABEL, TASK_KEY, name_in_file
+from swarm_api.naming import CONFIG_KEY, OWN_PART, REGISTRY_KEY, SECRET_KEY, STACK_LABEL, TASK_KEY, name_in_file
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task, TaskStatus
 from swarm_api.spec.networks import ipv4_config, is_macvlan
@@ -41,7 +41,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.allocate.gateways import networks_on_every_node
 from swarm_manager.core.allocate.port_ledger import vxlan_port
-from swarm_manager.core.dispatch.assignment_set import NOTHING, Differences, NodeAssignments, Shared
+from swarm_manager.core.dispatch.assignment_set import NO_PART, NOTHING, Differences, NodeAssignments, Part, piece_of
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, port_key, published_ports
 from swarm_manager.core.state.snapshot import View
 
@@ -61,11 +61,13 @@ class Assignments:
 
     def __init__(self, view: View, before: "Assignments | None" = None) -> None:
         self._view = view
-        self._shared: dict[str, Shared] = {}
-        self._reusable: dict[str, Shared] = {}
+        self._shared: dict[str, Part] = {}
+        self._reusable: dict[str, Part] = {}
+        self._at_first_return: dict[str, Part] = {}
         if before is not None:
             parts = {**before._reusable, **before._shared}
             self._reusable = {network_id: part for network_id, part in parts.items() if network_id in view.networks}
+            self._at_first_return = {n: part for n, part in before._at_first_return.items() if n in view.networks}
         self.differences = Differences()
 
     def for_node(self, node_id: str, before: NodeAssignments = NOTHING) -> NodeAssignments:
@@ -76,33 +78,48 @@ class Assignments:
         assigned = [task for task in view.tasks_on_node(node_id).values() if is_assigned(task)]
         tasks = [task for task in assigned if is_live(task)]
         keyed_tasks = {TASK_KEY + task.id: task for task in assigned if is_live(task) or is_kept(task)}
-        own = {
-            key: before.own[key] if before.tasks.get(key) is task else Assignment(key=key, task=as_sent(task))
-            for key, task in keyed_tasks.items()
-        }
-        own.update((item.key, item) for item in _files(view, tasks))
-        own.update((item.key, item) for item in _registries(view, tasks))
+        own = {key: before.own.pieces[key] for key, t in keyed_tasks.items() if before.tasks.get(key) is t}
+        items = [Assignment(key=key, task=as_sent(task)) for key, task in keyed_tasks.items() if key not in own]
+        items += _files(view, tasks)
+        items += _registries(view, tasks)
         network_ids = {attachment.network_id for task in tasks for attachment in task.networks} | self._on_every_node
         shared = {}
         for network_id in sorted(network_ids):
             network = view.networks.get(network_id)
             if network is not None and is_macvlan(network.spec):
-                own[f"network/{network_id}"] = _macvlan(network)
+                items.append(_macvlan(network))
             elif network is not None and node_id in network.gateways:
-                own[f"network/{network_id}"] = _network(view, network, node_id)
+                items.append(_network(view, network, node_id))
                 shared[network_id] = self._shared_by_all(network)
-        return NodeAssignments(own, shared, keyed_tasks, frozenset(_gateway_key(n, node_id) for n in shared))
+        own.update((item.key, piece_of(item)) for item in items)
+        excluded = frozenset(_gateway_key(network_id, node_id) for network_id in shared)
+        return NodeAssignments(Part(own), shared, keyed_tasks, excluded)
+
+    def recognized(self, wanted: NodeAssignments, digests: Mapping[str, bytes]) -> NodeAssignments:
+        """What a returning node holds of the parts that it should have, as far as its digests tell.
+
+        Networks change while the nodes return, not least because the last leader's machine is gone.  So each is also
+        recognized as it was when the first node came back.
+        """
+        shared = {}
+        for network_id in wanted.shared.keys() & digests.keys():
+            current = wanted.shared[network_id]
+            for part in (self._at_first_return.setdefault(network_id, current), current):
+                if part.digest == digests[network_id]:
+                    shared[network_id] = part
+        own = wanted.own if wanted.own.digest == digests.get(OWN_PART) else NO_PART
+        return NodeAssignments(own, shared, {}, wanted.excluded)
 
     @cached_property
     def _on_every_node(self) -> frozenset[str]:
         return frozenset(network.id for network in networks_on_every_node(self._view))
 
-    def _shared_by_all(self, network: Network) -> Shared:
+    def _shared_by_all(self, network: Network) -> Part:
         if (part := self._shared.get(network.id)) is None:
             inputs = _inputs(self._view, network)
             part = self._reusable.get(network.id)
             if part is None or not part.is_current(inputs):
-                part = Shared({item.key: item for item in _about_network(self._view, network)}, inputs)
+                part = Part({item.key: piece_of(item) for item in _about_network(self._view, network)}, inputs)
             self._shared[network.id] = part
         return part
 
