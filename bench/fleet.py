@@ -9,12 +9,13 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, fields
 from pathlib import Path
 from typing import IO
 
 from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
+from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_RUNNING
 
 from bench.fake_workers import Standing, Wanted
 from bench.side import BenchError
@@ -73,12 +74,8 @@ class Fleet:
 
     def _total(self) -> Standing:
         all_of_them = self._standings.values()
-        return Standing(
-            sum(one.joined for one in all_of_them),
-            sum(one.sessions for one in all_of_them),
-            sum(one.running for one in all_of_them),
-            max((one.at_ns for one in all_of_them), default=0),
-        )
+        totals = {field.name: sum(getattr(one, field.name) for one in all_of_them) for field in fields(Standing)}
+        return Standing(**totals | {"at_ns": max((one.at_ns for one in all_of_them), default=0)})
 
     def wait(self, reached: Callable[[Standing], bool], what: str, timeout_s: float) -> int:
         """Wait until they stand as they should; when that was, in ns since the epoch. BenchError: it never came."""
@@ -92,6 +89,11 @@ class Fleet:
                     raise BenchError(f"a process of fake workers ended while {what} was waited for; see its log")
                 self._changed.wait(min(left_s, 1.0))
             return standing.at_ns
+
+    def wait_returned(self, before: Standing, timeout_s: float) -> int:
+        """Wait as `wait` does, until all have a session again after the loss of the leader that they had `before`."""
+        opened = before.opened + before.joined
+        return self.wait(lambda now: now.sessions == now.joined and now.opened >= opened, "new sessions", timeout_s)
 
     def stop(self) -> None:
         """End all of them."""
@@ -116,3 +118,15 @@ def client_of(managers: Sequence[ManagerProcess]) -> Client:
     """A client that knows the local sockets of all of them, and waits as long as it takes: that is what is measured."""
     sockets = tuple(Endpoint(f"unix:{manager.run_dir}/manager.sock") for manager in managers)
     return Client(Access(sockets), budget_s=BUDGET_S)
+
+
+def ready_since(client: Client) -> set[tuple[str, int]]:
+    """Each node that is ready, and since when: one that was down in between, however briefly, has another time."""
+    ready = (node for node in client.nodes.list() if node.status.state == NODE_STATE_READY)
+    return {(node.id, node.status.since.ToNanoseconds()) for node in ready}
+
+
+def placed_tasks(client: Client) -> set[str]:
+    """The ids of the tasks that run and are meant to. A task that moves gets another id."""
+    tasks = (task for service in client.services.list() for task in client.tasks.list(service=service.id))
+    return {task.id for task in tasks if task.desired_state == task.status.state == TASK_STATE_RUNNING}

@@ -7,7 +7,8 @@ Measured   create    seconds until all tasks (--services services of --replicas 
                      given up after three heartbeats' time)
            scale     seconds until one service has twice its replicas
            failover  seconds from kill -9 of the leader to the next accepted create, and until all workers have
-                     a session again
+                     a session again; then, after --watch-s seconds more, the nodes that were down at any moment since
+                     the kill, and the tasks that were replaced; and the new leader's memory
 Clock      starts right before the request or the fault; stops when the last worker has the leader's word that its
            report is committed
 Fake       a worker's engine: tasks take 0.1 s to start. Sessions, certificates and reports are a worker's own (see
@@ -29,10 +30,9 @@ from pathlib import Path
 
 from swarm_api.client.client import Client, replicated
 from swarm_api.client.errors import ClientError
-from swarm_api.types_pb2 import NodeState
 
 from bench.figures import Check, Figure, Limit, Report
-from bench.fleet import PROCESSES, Fleet, client_of, managers_up
+from bench.fleet import PROCESSES, Fleet, client_of, managers_up, placed_tasks, ready_since
 from bench.side import BenchError
 from testbed.process import cpu_seconds, resident_bytes
 from tests.integration.manager.processes import ManagerProcess
@@ -41,6 +41,7 @@ JOIN_S, CREATE_S, SETTLE_S = 90.0, 120.0, 5.0
 CREATE_LIMIT = (Limit("worst", 60.0),)
 CPU_LIMIT = (Limit("worst", 50.0),)
 MEMORY_LIMIT = (Limit("worst", 700.0),)
+NONE = (Limit("worst", 0.0),)
 
 
 @dataclass(frozen=True)
@@ -125,19 +126,31 @@ class Scale:
         self._took(f"a service scaled from {more} to {2 * more}", began_ns, self._wait_running(self._tasks))
 
     def _fail_over(self) -> None:
-        doomed, workers = self._leader(), self._fleet.now().joined
-        self._client.info()
-        began_ns = time.time_ns()
+        doomed = self._leader()
+        survivors = [manager for manager in self._managers if manager is not doomed]
+        ready, placed = ready_since(self._client), placed_tasks(self._client)
+        before, spent, began_ns = self._fleet.now(), Spent.now(survivors), time.time_ns()
         doomed.kill(signal.SIGKILL)
         refused = self._create_persistently("after")
         self._took("leader killed, to the next accepted create", began_ns, time.time_ns())
         self._say(f"{refused} refusals")
         self._tasks += 1
-        at_ns = self._fleet.wait(lambda now: now.sessions == workers and now.at_ns > began_ns, "new sessions", 60)
-        self._took("leader killed, to all workers' new sessions", began_ns, at_ns)
+        try:
+            self._took("leader killed, to all workers' new sessions", began_ns, self._fleet.wait_returned(before, 60))
+            used, leader = Spent.now(survivors), _pid(self._leader())
+            self._add("failover: CPU seconds of the new leader", "s", [used.of[leader] - spent.of[leader]])
+            time.sleep(self._options.watch_s)
+        finally:
+            after = self._fleet.now()
+            self._add("failover: memory of the new leader", "MiB", [_memory_mib(self._leader())], MEMORY_LIMIT)
+            self._add("failover: sessions opened", "", [after.opened - before.opened])
+            self._add("failover: assignments sent", "", [after.assignments - before.assignments])
+            self._add("failover: statuses reported", "", [after.reports - before.reports])
+            self._add("failover: nodes down", "", [len(ready - ready_since(self._client))], NONE)
+            self._add("failover: tasks moved", "", [len(placed - placed_tasks(self._client))], NONE)
         self._wait_running(self._tasks)
-        down = sum(node.status.state == NodeState.NODE_STATE_DOWN for node in self._client.nodes.list())
-        self.report.checks.append(Check("the fail-over cost no node", down == 1, f"{down - 1} lost"))
+        lost = self._options.workers - len(ready)
+        self.report.checks.append(Check("only the silent worker was down before", lost == 1, f"{lost} down"))
 
     # ------------------------------------------------------------------------------------------ means
 
@@ -209,7 +222,7 @@ def _folder(options: argparse.Namespace) -> Iterator[Path]:
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    numbers = {"workers": 1000, "services": 30, "replicas": 1000, "rest-s": 60, "processes": PROCESSES}
+    numbers = {"workers": 1000, "services": 30, "replicas": 1000, "rest-s": 60, "watch-s": 30, "processes": PROCESSES}
     for name, number in numbers.items():
         parser.add_argument(f"--{name}", type=int, default=number, help=f"default: {number}")
     parser.add_argument("--folder", default="/var/tmp", help="on a real disk (default: /var/tmp)")

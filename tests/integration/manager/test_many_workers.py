@@ -1,4 +1,4 @@
-"""Fifty workers at three managers: all of them come, get their tasks, and come back to the next leader."""
+"""Fifty workers at three managers: all of them come, get their tasks, and come back to the next leader at no cost."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -7,7 +7,7 @@ import pytest
 from swarm_api.control_pb2 import CreateServiceRequest, ListRequest
 from swarm_api.types_pb2 import NodeState
 
-from bench.fleet import Fleet
+from bench.fleet import Fleet, client_of, placed_tasks, ready_since
 from tests.integration.manager.processes import ManagerProcess, service, wait_for
 
 WORKERS, TASKS = 50, 300
@@ -30,10 +30,14 @@ def test_many_workers_run_what_they_are_given_under_one_leader_and_the_next(
     leader, *others = managers
     leader.control.CreateService(CreateServiceRequest(spec=service("web", TASKS)), timeout=5)
     fleet.wait(lambda now: now.running == TASKS, f"{TASKS} running tasks", LIMIT_S)
+    client = client_of(others)
+    ready, placed, before = ready_since(client), placed_tasks(client), fleet.now()
+    assert (len(ready), len(placed)) == (WORKERS, TASKS)
     leader.kill()
-    began_ns = fleet.now().at_ns
     wait_for("the next leader", lambda: any(other.info().leader_id == other.node_id for other in others))
-    fleet.wait(lambda now: now.sessions == WORKERS and now.at_ns > began_ns, "sessions with the next leader", LIMIT_S)
+    fleet.wait_returned(before, LIMIT_S)
+    assert (ready_since(client), placed_tasks(client)) == (ready, placed), "no node was down, and no task has moved"
+    assert fleet.now().reports == before.reports, "no status was repeated"
     fleet.silence()
     fleet.wait(
         lambda now: now.joined == WORKERS - 1 and now.running == TASKS, "the lost one's tasks elsewhere", LIMIT_S
