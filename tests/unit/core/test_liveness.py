@@ -11,6 +11,8 @@ from swarm_manager.core.events.nodes import events_of_node
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
+pytestmark = pytest.mark.long
+
 STEP_S = 0.5
 
 
@@ -113,6 +115,16 @@ def test_only_the_dead_node_is_lost_however_long_the_queue(is_new_term: bool) ->
     assert (leader.down, leader.moved) == (["n59"], 1)
 
 
+def test_a_crowd_is_waited_for_while_others_struggle_in_but_not_for_ever() -> None:
+    leader = Leader(8)
+    for node_id in leader.nodes[4:7]:
+        leader.liveness.knocked(node_id)
+    leader.run(500, leader.nodes[:7])
+    assert not leader.down
+    leader.run(200, leader.nodes[:7])
+    assert (leader.down, leader.moved) == (leader.nodes[:4], 4)
+
+
 def test_the_last_of_a_crowd_keeps_its_time_but_the_dead_leader_does_not() -> None:
     leader = Leader(20)
     leader.begin_term()
@@ -170,6 +182,12 @@ class TestMassSilence:
         leader.begin_term()
         leader.run(WAVE_INTERVAL_S, leader.down)
         assert leader.moved == 1
+
+    def test_flapping_nodes_do_not_stop_the_waves(self, leader: Leader) -> None:
+        for _ in range(20):
+            leader.run(2, leader.nodes[:6])
+            leader.run(STEP_S, leader.nodes[:4])
+        assert leader.moved == 4
 
     def test_a_drain_ends_the_wait(self, leader: Leader) -> None:
         leader.cluster.set_availability("n03", NODE_AVAILABILITY_DRAIN)

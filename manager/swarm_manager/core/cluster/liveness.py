@@ -10,6 +10,7 @@ Theory of operation
     a stall   The loop was very late.  Workers may have left, and a new session takes many turns of the loop.
     a queue   Other nodes were just heard late, so this one may be as late.  One node alone proves nothing.
     a crowd   Many nodes are missing at once, which is more often the fault of the leader or its link than theirs.
+              Their time begins anew while others still struggle in: who gets through an overload is a matter of luck.
 
     A dead node is found all the same.  A stall and a crowd add a bounded time.  A queue adds only what a living node
     has waited, and a dead one soon has waited longer than all of them.
@@ -38,6 +39,8 @@ _MAX_EXTRA_S = 20.0  # for a stall, and for a crowd: a worker tries again after 
 _USUAL_LAG_S = 0.25
 _EXTRA_PER_LAG = 4
 _CROWD_S, _CROWD_PER_NODE_S = 3.0, 0.1
+_STRUGGLING, _STRUGGLING_SHARE = 3, 0.01  # more nodes than flap on their own
+_MAX_STRUGGLE_S = 600.0
 _LATE_PERIODS = 1.5  # a longer silence has missed a heartbeat
 _JOINS_COUNT_S = 30.0  # into a term, for which even a node that was not awaited counts as returning
 
@@ -115,7 +118,7 @@ class Liveness:
         missing = self._missing(awaited, now_s, limit_s)
         is_crowd = mass_silence.are_many(view, len(missing))
         if is_crowd:
-            self._wait_for_crowd(missing)
+            self._wait_for_crowd(missing, now_s)
         else:
             for node_id in unreachable:  # a second witness, so it is not just the last of a crowd
                 self._crowd_extra_s.pop(node_id, None)
@@ -145,11 +148,14 @@ class Liveness:
         late_s = max(limit_s / 2, _LATE_PERIODS * self._period_s)
         return [key for key, time_s in unheard_s.items() if time_s > late_s]
 
-    def _wait_for_crowd(self, missing: list[str]) -> None:
+    def _wait_for_crowd(self, missing: list[str], now_s: float) -> None:
         """Each keeps its time when the crowd shrinks: the last to return is as healthy as the first."""
         extra_s = min(_CROWD_S + _CROWD_PER_NODE_S * len(missing), _MAX_EXTRA_S)
+        struggling = self._latecomers.keys() | (self._at_door.keys() & self._awaited)
+        begins_anew = len(struggling) >= max(_STRUGGLING, _STRUGGLING_SHARE * len(self._awaited))
         for node_id in missing:
-            self._crowd_extra_s[node_id] = max(extra_s, self._crowd_extra_s.get(node_id, 0.0))
+            forgiven_s = min(self.silence_s(node_id, now_s), _MAX_STRUGGLE_S) if begins_anew else 0.0
+            self._crowd_extra_s[node_id] = max(forgiven_s + extra_s, self._crowd_extra_s.get(node_id, 0.0))
 
     def _stall_extra_s(self, now_s: float, limit_s: float) -> float:
         self._stalls = [stall for stall in self._stalls if now_s < stall.at_s + limit_s + stall.length_s]
