@@ -42,6 +42,7 @@ from swarm_manager.leader.announcement import Announcement
 from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.ca_rotation import CaRotator
 from swarm_manager.leader.data_finder import DataFinder
+from swarm_manager.leader.image_keeper import ImageKeeper
 from swarm_manager.leader.loops import LeaderLoops
 from swarm_manager.leader.node_monitor import NodeMonitor
 from swarm_manager.leader.planner_loop import PlannerLoop
@@ -135,6 +136,7 @@ class Manager:
         self._sessions = Sessions(asyncio.get_running_loop().time)
         self._reports = Reports(self._store)
         self._tunnels = Tunnels(self._dial_node, lambda node_id: self._store.snapshot.name_of_node(node_id))
+        self._image_keeper = ImageKeeper(self._store, self._tunnels)
         self._requests, self._syncs, self._plans = RequestStats(), Latencies(), Latencies()
         rules = read_rules()
         self._refusals = Refusals(self._store, changes_of(rules))
@@ -228,7 +230,7 @@ class Manager:
         servicers = {
             "Control": ControlRpcs(self._store, [MountSurveyor(self._tunnels), PinImages(self._store, self._tunnels)]),
             "Containers": ContainerRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
-            "Images": ImageRpcs(self._store, self._tunnels, self._record_calls),
+            "Images": ImageRpcs(self._store, self._tunnels, self._record_calls, self._image_keeper.paused),
             "Transfers": TransferRpcs(self._store, self._tunnels),
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
@@ -292,6 +294,7 @@ class Manager:
                 "autopilot": Autopilot(store).run,
                 "volumes": VolumeMover(store, self._tunnels).run,
                 "data": DataFinder(store, self._tunnels).run,
+                "images": self._image_keeper.run,
                 "ca": CaRotator(store).run,
                 "managers": ManagerReconciler(store, store, sessions).run,
             },

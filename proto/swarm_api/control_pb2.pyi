@@ -265,6 +265,7 @@ class GetInfoResponse(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     SNAPSHOT_ERROR_FIELD_NUMBER: _builtins.int
     ENCRYPTED_OVERLAYS_FIELD_NUMBER: _builtins.int
+    SERVICES_AWAITING_SPARE_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     cluster_name: _builtins.str
     node_id: _builtins.str
@@ -293,6 +294,10 @@ class GetInfoResponse(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """problems that need an operator's attention, one sentence each"""
 
+    @_builtins.property
+    def services_awaiting_spare(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """ids of those with an image that is being copied to a second node"""
+
     def __init__(
         self,
         *,
@@ -314,10 +319,11 @@ class GetInfoResponse(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         snapshot_error: _builtins.str = ...,
         encrypted_overlays: _builtins.bool | None = ...,
+        services_awaiting_spare: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays", "encrypted_overlays", b"encrypted_overlays"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays", "applied_index", b"applied_index", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "commit_index", b"commit_index", "encrypted_overlays", b"encrypted_overlays", "journal_error", b"journal_error", "leader_id", b"leader_id", "managers", b"managers", "node_id", b"node_id", "nodes", b"nodes", "nodes_ready", b"nodes_ready", "services", b"services", "snapshot_error", b"snapshot_error", "tasks", b"tasks", "tasks_running", b"tasks_running", "term", b"term", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays", "applied_index", b"applied_index", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "commit_index", b"commit_index", "encrypted_overlays", b"encrypted_overlays", "journal_error", b"journal_error", "leader_id", b"leader_id", "managers", b"managers", "node_id", b"node_id", "nodes", b"nodes", "nodes_ready", b"nodes_ready", "services", b"services", "services_awaiting_spare", b"services_awaiting_spare", "snapshot_error", b"snapshot_error", "tasks", b"tasks", "tasks_running", b"tasks_running", "term", b"term", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__encrypted_overlays: _TypeAlias = _typing.Literal["encrypted_overlays"]  # noqa: Y015
     _WhichOneofArgType__encrypted_overlays: _TypeAlias = _typing.Literal["_encrypted_overlays", b"_encrypted_overlays"]  # noqa: Y015

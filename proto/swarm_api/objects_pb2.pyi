@@ -250,8 +250,14 @@ class ReportedImage(_message.Message):
 
     NAMES_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
+    HAS_REGISTRY_FIELD_NUMBER: _builtins.int
+    IS_ENGINE_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.bytes
     """the 32 bytes of `Image.id` (images.proto)"""
+    has_registry: _builtins.bool
+    """it was pulled or pushed under these names; the containerd store does not tell"""
+    is_engine_id: _builtins.bool
+    """`id` is still the containerd store's own"""
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -259,10 +265,12 @@ class ReportedImage(_message.Message):
         *,
         names: _abc.Iterable[_builtins.str] | None = ...,
         id: _builtins.bytes = ...,
+        has_registry: _builtins.bool = ...,
+        is_engine_id: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "names", b"names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_registry", b"has_registry", "id", b"id", "is_engine_id", b"is_engine_id", "names", b"names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

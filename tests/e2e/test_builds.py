@@ -117,6 +117,23 @@ def test_a_node_builds_what_all_nodes_run(swarm: Swarm, tmp_path: Path) -> None:
     assert [host.run(["docker", "images", "-q", "built-web"]).stdout for host in swarm.hosts] == ["", "", ""]
 
 
+def test_a_build_is_on_two_nodes_when_up_returns_and_again_after_a_loss(swarm: Swarm, tmp_path: Path) -> None:
+    project = Project(swarm, tmp_path / "spared")
+    project.write("n2", build={"dockerfile_inline": "FROM busybox:local\nRUN touch /spared"})
+
+    def holders() -> list[Host]:
+        return [host for host in swarm.hosts if any("spared-web" in name for name in host.engine.images())]
+
+    project.cli("build --node n2")
+    project.cli("up")
+    (spare,) = (host for host in holders() if host.name != "n2")
+    spare.run(["sh", "-c", "docker rmi $(docker images -q spared-web)"])
+    swarm.cli("image", "ls")  # else the node tells within a minute
+    swarm.wait(lambda: len(holders()) == 2, "another copy", 120)
+    project.cli("down --rmi local")
+    assert not holders()
+
+
 def test_a_build_that_fails_or_hangs_says_so(swarm: Swarm, tmp_path: Path) -> None:
     project = Project(swarm, tmp_path / "broken")
     project.write(build={"dockerfile_inline": "FROM busybox:local\nRUN expr 4000 + 321; sleep 0.3; exit 7"})

@@ -54,8 +54,10 @@ def test_the_registry_stands_in_for_a_managers_lost_copy(swarm: Swarm, tmp_path:
     manager.run(["docker", "push", name])
     image_id = manager.engine.request("GET", f"/images/{name}/json")["Id"]
     flags = ("--replicas", "0", "--init", "--restart-condition", "none", "--constraint", "node.hostname==n2")
+    swarm.cli("node", "update", "--availability", "drain", "n2")  # so that it gets no spare copy
     swarm.cli("service", "create", "--name", "lost", *flags, name, "sleep", "3600")
     manager.run(["docker", "rmi", name])
+    swarm.cli("node", "update", "--availability", "active", "n2")
     swarm.cli("service", "scale", "--detach", "lost=1")
     assert outcome(swarm, "lost") == "running"
     assert swarm.cli("exec", "lost", "cat", "/name").stdout == f"{name} of n1"

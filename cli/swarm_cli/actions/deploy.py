@@ -9,6 +9,7 @@ from swarm_api.objects_pb2 import ObjectKind
 from swarm_api.project import Builder
 from swarm_api.project import deploy as deploy_project
 
+from swarm_cli.actions.spare_images import MAX_WAIT_S, wait_for_spare_images
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
 from swarm_cli.render.document import print_document
@@ -54,6 +55,9 @@ def deploy(
             "a name of its own with -p NAME."
         )
     conclude(session, response, wait, dry_run=dry_run)
+    if not (dry_run or wait.detach) and any("build" in service for service in project.services.values()):
+        changed = [change.id for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
+        wait_for_spare_images(session.client, changed, min(wait.timeout_s or MAX_WAIT_S, MAX_WAIT_S))
 
 
 def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool) -> None:

@@ -29,6 +29,7 @@ from swarm_manager.ca import pki
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.writes import check_spec, refuse_stale, write
+from swarm_manager.core.cluster.image_copies import receivers, reported_shortages, shortage_warning
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.cluster.warnings import cluster_warnings, encryption_error, port_warnings
 from swarm_manager.core.state.codec import schema_of
@@ -68,6 +69,10 @@ class ClusterRpcs(ServicerBase):
         if view.cluster is not None:
             info.cluster_id = view.cluster.id
             info.cluster_name = view.cluster.spec.annotations.name
+        for shortage in reported_shortages(view, visible(view, SERVICE)):
+            info.warnings.append(shortage_warning(view, shortage))
+            if any(receivers(view, shortage)):
+                info.services_awaiting_spare.extend(sorted(shortage.service_ids))
         info.nodes = len(view.nodes)
         info.nodes_ready = sum(node.status.state == NodeState.NODE_STATE_READY for node in view.nodes.values())
         info.services = sum(not service.pending_delete for service in visible(view, SERVICE))

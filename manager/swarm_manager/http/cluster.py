@@ -12,6 +12,7 @@ from swarm_api.states import state_name
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeState
 
+from swarm_manager.core.cluster.image_copies import reported_shortages
 from swarm_manager.core.cluster.warnings import problems
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.snapshot import View
@@ -37,6 +38,7 @@ class ClusterCollector:
         yield from _service_metrics(view)
         found = problems(view, health(self._store.raft), time.time_ns(), self._store.clock.problems)
         kinds = Counter(problem.kind for problem in found)
+        kinds.update("image_copy" for _ in reported_shortages(view, view.services.values()))
         yield gauges("raftswarm_problems", "What 'swarm-cli info' warns of, by kind", "kind", kinds)
 
 

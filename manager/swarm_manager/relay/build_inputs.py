@@ -1,20 +1,19 @@
 """What a build is made from: whether that has been built before, and how its bases get to the builder."""
 
 import asyncio
-from contextlib import aclosing, suppress
+from contextlib import suppress
 
 from swarm_api.builds_pb2 import BuildStart
 from swarm_api.images.image_names import digest_in, digest_of, listed_name, parse_image, pinned_name
 from swarm_api.images.notes import INPUTS_LABEL, noted_digest
-from swarm_api.images_pb2 import FindImageResponse
+from swarm_api.images_pb2 import FindImageResponse, ImageOnNode
 from swarm_api.naming import node_name
-from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
 from swarm_api.objects_pb2 import Node
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 
 from swarm_manager.control.image_notes import note_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
+from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import RefusedError
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.images import FETCH_TIMEOUT_S
@@ -64,7 +63,7 @@ async def earlier_result(view: View, nodes: NodeCalls, start: BuildStart, inputs
     for holder in sources.holders_of(await sources.search(view, nodes, name), digest):
         with suppress(*sources.NODE_ERRORS):  # naming it again keeps it from becoming garbage before the deploy
             async with asyncio.timeout(sources.ANSWER_TIMEOUT_S):
-                await _fetch(nodes, holder, FetchImageRequest(name=name, id=digest))
+                await sources.bring(view, nodes, (), ImageOnNode(node_id=holder, name=name, id=digest))
             return digest
     return ""
 
@@ -79,19 +78,9 @@ async def bring_bases(view: View, nodes: NodeCalls, start: BuildStart, builder: 
         if found.trust != FindImageResponse.TRUST_FULL:
             continue  # the build says what it lacks
         holders = sources.holders_of(claims, found.id)
-        offer = OfferImageRequest(id=found.id, reader_id=builder.id)
         try:
-            async with (
-                asyncio.timeout(FETCH_TIMEOUT_S),
-                sources.offers(view, nodes, () if builder.id in holders else holders, offer) as offered,
-            ):
-                await _fetch(nodes, builder.id, FetchImageRequest(name=name, id=found.id, sources=offered))
+            async with asyncio.timeout(FETCH_TIMEOUT_S):
+                await sources.bring(view, nodes, holders, ImageOnNode(node_id=builder.id, name=name, id=found.id))
         except sources.NODE_ERRORS as error:
             why = str(error) or "it took too long"
             raise RefusedError(f"Node {node_name(builder)} could not fetch the base image {name}: {why}") from error
-
-
-async def _fetch(nodes: NodeCalls, node_id: str, request: FetchImageRequest) -> None:
-    async with aclosing(nodes.call(node_id, "FetchImage", serialized(request))) as progress:
-        async for _ in progress:
-            pass

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.images.image_names import all_names, digest_in, engine_name, listed_name, needed_images
+from swarm_api.images.image_names import all_names, digest_in, engine_name, listed_name, needed_images, spare_name
 from swarm_api.images.removal import Removal, plan_removals
 from swarm_api.images_pb2 import Image, ImageOnNode, ImageRemoval, NodeImages, RemoveImageRequest, RemoveImagesRequest
 from swarm_api.objects_pb2 import Config
@@ -59,7 +59,7 @@ def named_by(specs: Iterable[TaskSpec]) -> set[str]:
     """The names and ids under which nodes may have the images of these specs."""
     names = set()
     for container in (spec.container for spec in specs if spec.container.image):
-        names |= {container.image, *needed_images(container)}
+        names |= {container.image, *needed_images(container), *filter(None, map(spare_name, needed_images(container)))}
     return {*map(listed_name, names), *filter(None, map(digest_in, names))}
 
 

@@ -11,9 +11,10 @@ from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 
 from google.protobuf.message import DecodeError
-from swarm_api.images.image_names import DOCKER_HUB, digest_in, is_digest, listed_name, parse_image
+from swarm_api.images.image_names import DOCKER_HUB, digest_in, is_digest, listed_name, parse_image, spare_name
+from swarm_api.images.reports import may_be_cut
 from swarm_api.images_pb2 import FindImageResponse, ImageOnNode
-from swarm_api.node_images_pb2 import OfferImageRequest
+from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
 from swarm_api.objects_pb2 import Node
 from swarm_api.states import has_engine
 from swarm_api.transfers_pb2 import TransferSource
@@ -95,11 +96,26 @@ async def search(view: View, nodes: NodeCalls, image: str) -> Claims:
     return await survey(nodes, (node.id for node in working if node.id not in likely), name)
 
 
-def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> FindImageResponse:
-    """The id that a name stands for, and how sure that is. `others` are all nodes that could have it."""
+async def find_spares(view: View, nodes: NodeCalls, node_ids: Iterable[str], name: str) -> Claims:
+    """Return the spare copies that these nodes have of an unpinned name."""
+    spare = spare_name(name)
+    if not spare or digest_in(name):
+        return {}
+    known = (view.facts[node_id] for node_id in node_ids if node_id in view.facts)
+    likely = (facts.node.id for facts in known if spare in facts.images or may_be_cut(facts.node.description.images))
+    return {node_id: found for node_id, found in (await survey(nodes, likely, spare)).items() if found}
+
+
+def judge(
+    view: View, name: str, claims: Claims, others: Collection[str], *, are_spares: bool = False, remedy: str = ""
+) -> FindImageResponse:
+    """The id that a name stands for, and how sure that is. `others` are all nodes that could have it.
+
+    A spare copy counts as a worker's wherever it is, because it may have come from one.
+    """
     ids = Counter(filter(None, claims.values()))
     of_managers = {found for node_id, found in claims.items() if found and is_manager(view.nodes.get(node_id, Node()))}
-    if "@" not in name:  # only a pull gives an image such a name
+    if "@" not in name and not are_spares:  # only a pull gives an image such a name
         if len(of_managers) == 1 and not is_digest(name):
             return FindImageResponse(id=of_managers.pop(), trust=FindImageResponse.TRUST_FULL)
         if digest_in(name) in ids:  # second, because a worker may claim the digest of a registry's manifest as an id
@@ -108,7 +124,7 @@ def judge(view: View, name: str, claims: Claims, others: Collection[str]) -> Fin
     # A node that is down still contradicts: its loss must not leave a liar as the only witness.
     said = {**{node_id: reported_id(view, node_id, name) for node_id in silent}, **claims}
     holders = {node_id: found for node_id, found in said.items() if found}
-    summary = _summary(view, holders, claims, silent)
+    summary = f"{_summary(view, holders, claims, silent)}; {remedy or _REMEDY}"
     answer = FindImageResponse(id=max(ids, key=ids.__getitem__, default=""), summary=summary)
     all_answered = not any(has_engine(view.nodes.get(node_id, Node())) for node_id in silent)
     all_agree = set(holders.values()) == {answer.id}
@@ -156,6 +172,16 @@ async def offers(
         yield [source for task in tasks if (source := task.result())]
 
 
+async def bring(view: View, nodes: NodeCalls, holders: Collection[str], wanted: ImageOnNode) -> None:
+    """Have a node fetch an image unless it is one of the holders, and name it. Raises `NODE_ERRORS`."""
+    offer = OfferImageRequest(id=wanted.id, reader_id=wanted.node_id)
+    async with offers(view, nodes, () if wanted.node_id in holders else holders, offer) as offered:
+        request = FetchImageRequest(name=wanted.name, id=wanted.id, sources=offered)
+        async with aclosing(nodes.call(wanted.node_id, "FetchImage", serialized(request))) as progress:
+            async for _ in progress:
+                pass
+
+
 def reported_id(view: View, node_id: str, name: str) -> str:
     """The id that a node last reported for a name; empty: none."""
     images = view.nodes.get(node_id, Node()).description.images
@@ -174,4 +200,4 @@ def _summary(view: View, holders: Claims, claims: Claims, silent: Collection[str
         found = f"it is on {names(holders)}, but no manager or registry confirms that copy"
     else:
         found = f"it is not on {names(claims)} either" if claims else "no other node has it"
-    return f"{found}{f' ({names(silent)} could not be asked)' if silent else ''}; {_REMEDY}"
+    return f"{found}{f' ({names(silent)} could not be asked)' if silent else ''}"

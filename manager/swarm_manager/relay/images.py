@@ -1,13 +1,13 @@
 """The Images service: decides which node gets which image from where. The layers go from node to node."""
 
 import asyncio
-from collections.abc import AsyncIterator, Collection
-from contextlib import aclosing, asynccontextmanager, nullcontext
+from collections.abc import AsyncIterator, Callable, Collection
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, nullcontext
 from math import inf
 from weakref import WeakValueDictionary
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.images.image_names import all_names, is_digest, listed_name, needed_images
+from swarm_api.images.image_names import all_names, digest_in, is_digest, listed_name, local_name, needed_images
 from swarm_api.images_pb2 import (
     FindImageRequest,
     FindImageResponse,
@@ -58,7 +58,15 @@ _MAX_REMOVALS = 1000
 class ImageRpcs:
     """Every RPC of the service Images."""
 
-    def __init__(self, store: Store, nodes: NodeCalls, record: Record) -> None:
+    def __init__(
+        self,
+        store: Store,
+        nodes: NodeCalls,
+        record: Record,
+        removing: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
+    ) -> None:
+        """`removing` is held while images are removed from all nodes."""
+        self._removing = removing
         self._store = store
         self._nodes = nodes
         self._audit = UseAudit(store, record)
@@ -179,7 +187,7 @@ class ImageRpcs:
 
         async def remove() -> list[ImageRemoval]:
             what = first_few(names)[:MAX_PROBLEM_LENGTH] if names else "unused images"
-            async with self._audit.recorded(*nodes, verb="remove image from", program=what):
+            async with self._removing(), self._audit.recorded(*nodes, verb="remove image from", program=what):
                 listed = sorted([node async for node in self.ListImages(ListImagesRequest())], key=lambda at: at.node)
                 return await remove_images(self._store, self._nodes, request, listed)
 
@@ -195,12 +203,19 @@ class ImageRpcs:
             view = self._store.snapshot
             others = _same_platform(view, reader)
             asked = [node for node in others if has_engine(node)]
+            spares: sources.Claims = {}
             if request.everywhere:
                 claims = await self._survey_all(name, reader, [node.id for node in asked])
+                if not any(claims.values()):
+                    spares = await sources.find_spares(view, self._nodes, [reader, *claims], name)
+                    claims = {**claims, **spares}
             else:
                 claims = await sources.survey(self._nodes, _likely_holders(view, asked, name, readers.holders), name)
             view = self._store.snapshot  # a node that did not answer may be down by now
-            found = sources.judge(view, name, claims, [node.id for node in others])
+            remedy = _remedy_for_pin(view, reader, name)
+            found = sources.judge(
+                view, name, claims, [node.id for node in others], are_spares=bool(spares), remedy=remedy
+            )
             if found.trust != FindImageResponse.TRUST_FULL:
                 sources.require_manager_answers(view, name, claims, others)
             holders = sources.holders_of(claims, found.id)
@@ -280,6 +295,22 @@ def _needs(view: View, node_id: str, name: str) -> bool:
     tasks = () if view.node_is_gone(node_id) else view.tasks_on_node(node_id).values()
     specs = (one.spec.container for one in tasks if is_assigned(one) and is_live(one))
     return any(name in map(listed_name, needed_images(spec)) for spec in specs)
+
+
+def _remedy_for_pin(view: View, node_id: str, name: str) -> str:
+    """How the service of a node's task gets another image than this one; empty if it is not pinned to it."""
+    users = {
+        (task.spec.container.image, task.service_annotations.name)
+        for task in filter(is_live, view.tasks_on_node(node_id).values())
+        if not digest_in(task.spec.container.image) and listed_name(local_name(task.spec.container)) == name
+    }
+    if not users or not digest_in(name):
+        return ""
+    image, service = users.pop() if len(users) == 1 else ("IMAGE", "SERVICE")  # they may belong to different people
+    return (
+        "if it is lost, build it again with 'swarm-cli up --build', or take what has its name now with 'swarm-cli "
+        f"service update --image {image} {service}' (after 'swarm-cli image push {image}' if no registry has it)"
+    )
 
 
 def _same_platform(view: View, node_id: str) -> list[Node]:

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from swarm_api.images_pb2 import Image
 
 DOCKER_HUB = "docker.io"
+SPARE_PREFIX = "spare.invalid/"  # no registry can have this host, so no pull gives an image such a name
 DIGEST = re.compile("sha256:[0-9a-f]{64}")
 _HUB_ALIASES = ("index.docker.io", "registry-1.docker.io")
 _PINNED_TAG = re.compile("sha256-[0-9a-f]{64}")
@@ -80,6 +81,17 @@ def pinned_name(image: str, digest: str) -> str:
 def local_name(spec: ContainerSpec) -> str:
     """What nodes call the image of a container."""
     return pinned_name(spec.image, pinned_digest(spec.image, spec.image_pin)) if spec.image_pin else spec.image
+
+
+def spare_name(image: str) -> str:
+    """The name of a copy that is kept against the loss of a node; empty if nodes would take only a registry's word."""
+    if "@" in image:
+        return ""
+    if is_digest(image):
+        return pinned_name(f"{SPARE_PREFIX}image", image)
+    if digest_in(image):
+        return listed_name(image)
+    return SPARE_PREFIX + listed_name(image) if parse_image(image).registry == DOCKER_HUB else ""
 
 
 def needed_images(spec: ContainerSpec) -> list[str]:

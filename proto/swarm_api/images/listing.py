@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable
 
-from swarm_api.images.image_names import all_names, digest_in, listed_name, parse_image
+from swarm_api.images.image_names import SPARE_PREFIX, all_names, digest_in, listed_name, parse_image
 from swarm_api.images_pb2 import Image, NodeImages
 from swarm_api.text.similar_names import did_you_mean
 
@@ -23,7 +23,7 @@ def is_unused(image: Image) -> bool:
 
 def plain_names(image: Image) -> list[str]:
     """The names that people gave it."""
-    return [name for name in image.names if not digest_in(name)]
+    return [name for name in image.names if not digest_in(name) and not name.startswith(SPARE_PREFIX)]
 
 
 def shown_names(image: Image) -> list[str]:

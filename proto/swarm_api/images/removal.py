@@ -6,7 +6,7 @@ The functions are pure.  Managers apply them; a client does so only until an upg
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from swarm_api.images.image_names import digest_in, listed_name, pinned_name
+from swarm_api.images.image_names import digest_in, listed_name, pinned_name, spare_name
 from swarm_api.images.listing import UnknownImageError, copies_of, is_unused, plain_names, short_name, shown_names
 from swarm_api.images.notes import note_name, noted_digest, noted_pin
 from swarm_api.images_pb2 import ImageRemoval, NodeImages, RemoveImagesRequest, ServiceImage
@@ -48,7 +48,7 @@ def plan_removals(
 
 def _of_name(name: str, nodes: Sequence[NodeImages], *, force: bool) -> Removal:
     """As `docker rmi`: an image that has other tags only loses this one."""
-    removal, untagged, pins = Removal(ImageRemoval(image=name)), [], set()
+    removal, untagged, pins = Removal(ImageRemoval(image=name)), [], {spare_name(name)}
     for node, image in copies_of(nodes, name):
         own = next((whole for whole in image.names if listed_name(name) in (whole, short_name(whole))), "")
         has_others = own and set(shown_names(image)) - {own}
@@ -65,7 +65,7 @@ def _of_name(name: str, nodes: Sequence[NodeImages], *, force: bool) -> Removal:
             pins.add(pinned_name(own, image.id))
     for image, own in untagged:
         image.names.remove(own)  # the next name may be its last
-    for node in nodes:  # a node that fetched the image for a task has it under the pin alone
+    for node in nodes:  # a node that fetched the image for a task or as a spare lacks its plain name
         if fetched := [pin for image in node.images for pin in image.names if pin in pins]:
             removal.names.setdefault(node.node_id, fetched)
     return removal
@@ -92,7 +92,7 @@ def _of_services(
         # A pin names only the repository, so it may stand for another tag.
         needed = {image.id for image in images if not is_unused(image) or plain_names(image)}
         digests.update(image.id for image in images if image.id not in needed)
-    doomed = {listed, *(pinned_name(listed, digest) for digest in digests - awaited)}
+    doomed = {listed, spare_name(listed), *(pinned_name(listed, digest) for digest in digests - awaited)}
     removal = Removal(ImageRemoval(image=name), notes=[note for _, note in users if note is not None])
     for node in nodes:
         if present := doomed.intersection(tag for image in node.images for tag in (*image.names, *image.digests)):

@@ -6,16 +6,20 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import cast
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from swarm_api.images.image_archive import loadable
-from swarm_api.images.image_names import digest_of
+from swarm_api.images.image_names import digest_of, spare_name
 from swarm_api.images_pb2 import ImageManifest, ImageOnNode, UploadImageRequest
+from swarm_api.node_images_pb2 import FetchImageRequest
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.images import DockerImages, Storage
 from swarm_worker.images import download
+from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import MANIFEST, Export, ImageStore
+from swarm_worker.tasks.runtime import RefusedError
 
 from tests.unit.worker.image_engine import Content, MemoryEngine, service_of
 
@@ -109,3 +113,9 @@ def test_the_steps_of_a_transfer_share_one_answer_on_the_engines_storage() -> No
     now_s += 60  # the engine may have started again with another store
     engine.storage()
     assert api.asked == 2
+
+
+async def test_a_node_that_trusts_only_managers_takes_no_spare_of_an_unpinned_name(tmp_path: Path) -> None:
+    service = ImageService(ImageStore(MemoryEngine(), tmp_path), Mock(), AsyncMock(), trusts_workers=False)
+    with pytest.raises(RefusedError, match="image_names_from"):
+        await anext(service.FetchImage(FetchImageRequest(name=spare_name("web"), id=WEB.id)))

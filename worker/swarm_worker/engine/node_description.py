@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from swarm_api.defaults import MAX_DESCRIPTION_BYTES, MAX_LISTENING_PORTS, MIN_FREE_DISK_BYTES
+from swarm_api.defaults import MAX_LISTENING_PORTS, MIN_FREE_DISK_BYTES
 from swarm_api.files.machine_files import on_machine
-from swarm_api.images.image_names import id_bytes
+from swarm_api.images.reports import MAX_REPORT_BYTES, report_of
+from swarm_api.images_pb2 import Image
 from swarm_api.naming import TASK_ID_LABEL
 from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage
 from swarm_api.releases import VERSION
@@ -73,11 +74,11 @@ def _images(api: DockerApi, timeout_s: int) -> Iterator[ReportedImage]:
             listed = client.images()
     except EngineError:
         return
-    room_bytes = MAX_DESCRIPTION_BYTES // 8
+    room_bytes = MAX_REPORT_BYTES
     for image in sorted(listed, key=lambda one: (-one["Created"], one["Id"])):
-        names = parse.image_names(image, "RepoTags") or parse.image_names(image, "RepoDigests")
-        named = ReportedImage(names=names, id=id_bytes(image["Id"]))
-        if names and named.ByteSize() <= room_bytes:
+        names, digests = parse.image_names(image, "RepoTags"), parse.image_names(image, "RepoDigests")
+        named = report_of(Image(id=image["Id"], engine_id=image["Id"], names=names, digests=digests))
+        if named.names and named.ByteSize() <= room_bytes:
             room_bytes -= named.ByteSize()
             yield named
 

@@ -8,7 +8,7 @@ from weakref import WeakValueDictionary
 
 import structlog
 from swarm_api.images.image_archive import HollowImageError, sizes_of
-from swarm_api.images.image_names import digest_in, digest_of
+from swarm_api.images.image_names import SPARE_PREFIX, digest_in, digest_of
 from swarm_api.images_pb2 import (
     ImageManifest,
     ImageOnNode,
@@ -36,11 +36,19 @@ log = structlog.get_logger(__name__)
 class ImageService:
     """The images of this node, on the event loop. Its methods raise as those of `ImageStore` do."""
 
-    def __init__(self, store: ImageStore, transfers: Transfers, describe: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self,
+        store: ImageStore,
+        transfers: Transfers,
+        describe: Callable[[], Awaitable[None]],
+        *,
+        trusts_workers: bool = True,
+    ) -> None:
         """`describe` tells the managers which images the node has now."""
         self.store = store
         self.describe = describe
         self._transfers = transfers
+        self._trusts_workers = trusts_workers
         self._exports: dict[str, Export] = {}  # by the image's id
         self._receiving: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._arriving: Counter[str] = Counter()  # fetches and uploads, by the image's id
@@ -153,8 +161,12 @@ class ImageService:
 
     async def FetchImage(self, request: FetchImageRequest) -> AsyncIterator[ImageProgress]:
         """Get an image from other nodes, and name it."""
+        # The id behind an unpinned name may be a worker's choice.
+        is_trusted = bool(digest_in(request.name)) or not request.name.startswith(SPARE_PREFIX)
+        if not (is_trusted or self._trusts_workers):
+            raise RefusedError("The node takes no spare copy of an unpinned image, because of image_names_from.")
         texts: asyncio.Queue[str] = asyncio.Queue()
-        fetching = asyncio.create_task(self.fetch(request.id, request.sources, texts.put_nowait))
+        fetching = asyncio.create_task(self.fetch(request.id, request.sources, texts.put_nowait, is_trusted=is_trusted))
         fetching.add_done_callback(lambda _: texts.put_nowait(""))
         try:
             while text := await texts.get():

@@ -59,7 +59,8 @@ class Images:
         from swarm_worker.images.store import ImageStore
 
         store = ImageStore(DockerImages(DockerApi(self._config.docker_host)), self._config.images_dir)
-        return ImageService(store, self._transfers, self._describe)
+        trusts_workers = self._config.image_names_from == "nodes"
+        return ImageService(store, self._transfers, self._describe, trusts_workers=trusts_workers)
 
     async def provide(self, name: str, pull: Callable[[], Awaitable[None]], progress: Callable[[str], None]) -> None:
         """See `tasks.executor.ProvideImage`."""
@@ -82,7 +83,9 @@ class Images:
     def identify(self, images: Iterable[ReportedImage]) -> None:
         """Replace the engine's ids by the cluster's, which differ with the containerd store."""
         for image in images if self._config.images_dir.exists() else ():
-            image.id = id_bytes(self.service.store.known_id(f"sha256:{image.id.hex()}"))
+            known = id_bytes(self.service.store.known_id(f"sha256:{image.id.hex()}"))
+            image.is_engine_id &= known == image.id
+            image.id = known
 
     async def answer(self, rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         """The serialized answers to one of `IMAGE_RPCS`; CallError when it fails."""

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_api.node_claims import usable_resources
-from swarm_api.objects_pb2 import Node, Task
+from swarm_api.objects_pb2 import Node, ReportedImage, Task
 from swarm_api.states import is_restarting
 from swarm_api.types_pb2 import NodeAvailability, NodeState
 
@@ -28,7 +28,7 @@ class NodeFacts(NamedTuple):
     generic: Mapping[str, int]
     listening: frozenset[str] = frozenset()  # ports of other programs, by `port_key`
     has_network_faults: bool = False
-    images: frozenset[str] = frozenset()  # their names
+    images: frozenset[str] = frozenset()  # by `image_keys`
     has_full_disk: bool = False
 
 
@@ -55,9 +55,14 @@ def facts_of(node: Node) -> NodeFacts:
         usable.generic,
         frozenset(_listening(node)),
         bool(node.description.network_faults.ByteSize()),
-        frozenset(sys.intern(name) for image in node.description.images for name in image.names),
+        frozenset(sys.intern(key) for image in node.description.images for key in image_keys(image)),
         node.description.disk.is_full,
     )
+
+
+def image_keys(image: ReportedImage) -> tuple[str, ...]:
+    """The id and the names of an image."""
+    return f"sha256:{image.id.hex()}", *image.names
 
 
 def _listening(node: Node) -> Iterator[str]:

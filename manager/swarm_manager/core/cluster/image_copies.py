@@ -1,0 +1,198 @@
+"""Decides which images need another copy, and on which node.
+
+Theory of operation
+    An image that no registry can supply is lost with its node, so two nodes of its platform should have it.  Copies on
+    nodes that are down, drained or without an engine do not count, but a drained node still sends its own.
+
+    A pinned image is known by its id, which no registry serves.  A pin to a registry's digest matches no id, and so
+    needs nothing.  An unpinned name stands for whatever the nodes have under it.
+
+    A copy never gets a plain name (`spare_name`).  That would move a tag, turn a worker's word into a manager's, and
+    contradict the next image that is loaded under the name.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from hashlib import sha256
+from types import MappingProxyType
+
+from swarm_api.images.image_names import digest_in, listed_name, needed_images, spare_name
+from swarm_api.images.listing import short_name
+from swarm_api.images.reports import may_be_cut
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Node, ReportedImage, Service
+from swarm_api.states import has_engine
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_ROLE_MANAGER, NODE_STATE_DOWN
+
+from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.spec_changes import spec_before_update
+from swarm_manager.core.schedule.nodes import placed_tasks
+from swarm_manager.core.state.node_resources import image_keys
+from swarm_manager.core.state.snapshot import View
+
+COPIES = 2
+_ASKED_NODES = 8  # about an image that none has reported
+_AMPLE_BYTES = 5 * 2**30
+
+#: The ids of the services that need each image, by its name on nodes.
+Needs = Mapping[str, Collection[str]]
+#: All images of the nodes whose descriptions lack some, by the node's id and then by `image_keys`.
+Listings = Mapping[str, Mapping[str, ReportedImage]]
+_NO_LISTINGS: Listings = MappingProxyType({})
+
+
+@dataclass(frozen=True, slots=True)
+class Shortage:
+    """An image with too few copies, in a cluster that could have more."""
+
+    name: str
+    known_as: str  #: the name or id under which the sources have it
+    sources: frozenset[str]  #: ids of the nodes that can send it
+    holders: frozenset[str] = field(compare=False)  #: ids of all nodes that have it
+    service_ids: Collection[str] = field(compare=False)
+    keepers: Collection[str] = field(compare=False)  #: ids of the nodes on which a copy counts
+
+
+def keeps_images(node: Node) -> bool:
+    """Tell whether a copy on this node counts."""
+    is_leaving = node.status.state == NODE_STATE_DOWN or node.spec.availability == NODE_AVAILABILITY_DRAIN
+    return not (is_leaving or node.description.engine_error)
+
+
+def needs_of(services: Iterable[Service]) -> Needs:
+    """Return the images that the services need now or after a rollback, whether they run or not."""
+    needs: dict[str, set[str]] = {}
+    for service in services:
+        if service.pending_delete or service.spec.task.one_off:
+            continue
+        specs = filter(None, (service.spec, service.previous_spec, spec_before_update(service)))
+        for image in {image for spec in specs for image in needed_images(spec.task.container)}:
+            if image and spare_name(image):
+                needs.setdefault(listed_name(image), set()).add(service.id)
+    return needs
+
+
+def shortages(view: View, needs: Needs, listings: Listings = _NO_LISTINGS) -> Iterator[Shortage]:
+    """Yield the images that one node can send and another should get."""
+    keys = {key for name in needs for key in (digest_in(name) or name, spare_name(name))}
+    platforms: dict[tuple[str, str], list[Node]] = {}
+    for node in view.nodes.values():
+        platforms.setdefault((node.description.platform.os, node.description.platform.architecture), []).append(node)
+    for nodes in platforms.values():
+        stock = _Stock(view, nodes, keys, listings)
+        yield from filter(None, (stock.shortage(name, service_ids) for name, service_ids in needs.items()))
+
+
+def reported_shortages(view: View, services: Iterable[Service]) -> list[Shortage]:
+    """Return the shortages that the state alone proves: a node with very many images may have an unreported copy."""
+    found = list(shortages(view, needs_of(services)))
+    if not found:
+        return []
+    unknown = [node.id for node in view.nodes.values() if may_be_cut(node.description.images)]
+    return [short for short in found if not any(n in short.keepers and n not in short.holders for n in unknown)]
+
+
+def shortage_warning(view: View, shortage: Shortage) -> str:
+    """Return the sentence for users."""
+    service = min(name_of(view.services[service_id]) for service_id in shortage.service_ids)
+    nodes = " and ".join(sorted(map(view.name_of_node, shortage.sources))[:COPIES])
+    return (
+        f"Service {service} depends on {nodes} for the image {short_name(shortage.name)}, which has no spare copy yet: "
+        "if this lasts, check the free space with 'swarm-cli system df', and the leading manager's log."
+    )
+
+
+def receivers(view: View, shortage: Shortage) -> Iterator[Node]:
+    """Yield the nodes that can take a copy now."""
+    for node_id in shortage.keepers:
+        node = view.nodes.get(node_id, Node())
+        if node_id not in shortage.holders and has_engine(node) and not node.description.disk.is_full:
+            yield node
+
+
+def best_receiver(view: View, shortage: Shortage, failures: Counter[str]) -> str | None:
+    """Choose the node for the next copy. A new leader makes the same choice, so the transfer resumes."""
+    services = [view.services[service_id] for service_id in shortage.service_ids if service_id in view.services]
+    rules, with_tasks = list(map(NodeRules, services)), _nodes_with_tasks(view, shortage.service_ids)
+    spare, seed = spare_name(shortage.name), min(shortage.service_ids)
+
+    def rank(node: Node) -> tuple[int, ...]:
+        facts = view.facts[node.id]
+        return (
+            failures[node.id],
+            spare not in facts.images,  # an outdated copy is replaced
+            node.id not in with_tasks,  # it fetches the image anyway
+            bool(facts.refusal),
+            -sum(rule.admit(node) for rule in rules),
+            node.description.disk.free_bytes < _AMPLE_BYTES,
+            *sha256(f"{node.id}{seed}".encode()).digest(),  # spreads services, and keeps the versions of one together
+        )
+
+    best = min(receivers(view, shortage), key=rank, default=None)
+    return None if best is None else best.id
+
+
+def nodes_to_ask(view: View, needs: Needs) -> Iterator[str]:
+    """Yield likely holders of the images that no node has reported: one that was just loaded takes a minute."""
+    unreported = set(needs)
+    for facts in view.facts.values():
+        unreported -= facts.images
+    working = (node for node in view.nodes.values() if has_engine(node) and node.description.HasField("disk"))
+    if unreported:
+        with_tasks = _nodes_with_tasks(view, {service_id for name in unreported for service_id in needs[name]})
+        ranked = sorted((node.id not in with_tasks, node.role != NODE_ROLE_MANAGER, node.id) for node in working)
+        yield from (node_id for _, _, node_id in ranked[:_ASKED_NODES])
+
+
+def by_key(images: Iterable[ReportedImage]) -> dict[str, ReportedImage]:
+    """Return the images by each of their names and ids."""
+    return {key: image for image in images for key in image_keys(image)}
+
+
+def _nodes_with_tasks(view: View, service_ids: Iterable[str]) -> set[str]:
+    return {task.node_id for key in service_ids for task in placed_tasks(view.tasks_of_service(key).values())}
+
+
+class _Stock:
+    """Which nodes of one platform have which of the needed images."""
+
+    def __init__(self, view: View, nodes: Collection[Node], keys: set[str], listings: Listings) -> None:
+        self._view, self._listings = view, dict(listings)
+        self._keepers = frozenset(node.id for node in nodes if keeps_images(node))
+        self._senders = frozenset(node.id for node in nodes if has_engine(node))
+        self._holders: dict[str, set[str]] = {}
+        for node in nodes:
+            for key in keys.intersection(listings.get(node.id, view.facts[node.id].images)):
+                self._holders.setdefault(key, set()).add(node.id)
+
+    def shortage(self, name: str, service_ids: Collection[str]) -> Shortage | None:
+        """Return what the image lacks, if a copy can and should be made."""
+        known_as = digest_in(name) or name
+        if self._suffice(self._holders.get(known_as, set())):
+            return None
+        originals = self._copies(known_as)
+        if digest_in(name):
+            holders = {node_id for node_id, image in originals.items() if not image.is_engine_id}
+        elif any(image.has_registry for image in originals.values()):
+            return None
+        else:
+            ids = {originals[node_id].id for node_id in self._senders.intersection(originals) or originals}
+            spares = self._copies(spare_name(name))
+            holders = {*originals, *(node_id for node_id, image in spares.items() if image.id in ids or not ids)}
+            if self._senders.isdisjoint(originals):
+                known_as = spare_name(name)
+        sources = self._senders & holders
+        if not sources or self._suffice(holders):
+            return None
+        return Shortage(name, known_as, sources, frozenset(holders), service_ids, self._keepers)
+
+    def _suffice(self, holders: set[str]) -> bool:
+        return len(holders & self._keepers) >= min(COPIES, len(self._keepers))
+
+    def _copies(self, key: str) -> dict[str, ReportedImage]:
+        holders = self._holders.get(key, set())
+        for node_id in holders:
+            if node_id not in self._listings:
+                self._listings[node_id] = by_key(self._view.nodes[node_id].description.images)
+        return {node_id: self._listings[node_id][key] for node_id in holders}

@@ -1,0 +1,17 @@
+"""`up` waits for the second copy of what it has built."""
+
+from unittest.mock import Mock
+
+import pytest
+from swarm_api.control_pb2 import GetInfoResponse
+from swarm_cli.actions.spare_images import wait_for_spare_images
+
+
+@pytest.mark.parametrize(("timeout_s", "questions", "warns"), [(600, 2, False), (0, 1, True)])
+def test_it_waits_for_its_own_services_or_warns(
+    capsys: pytest.CaptureFixture[str], timeout_s: float, questions: int, warns: bool
+) -> None:
+    client = Mock()
+    client.info.side_effect = [GetInfoResponse(services_awaiting_spare=ids) for ids in (["own", "other"], ["other"])]
+    wait_for_spare_images(client, ["own"], timeout_s)
+    assert (client.info.call_count, "no spare copy" in capsys.readouterr().err) == (questions, warns)
