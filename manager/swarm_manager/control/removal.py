@@ -10,7 +10,7 @@ from swarm_api.control_pb2 import (
     RemoveStackResponse,
     StackChange,
 )
-from swarm_api.kinds import CONFIG, NETWORK, SECRET, STACK, VOLUME, Stored, kind_of, name_of
+from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, VOLUME, Stored, kind_of, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.stack_parts import StackRemoval
@@ -59,8 +59,9 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
     stack = view.named(STACK, request.id) if request.as_project else find(view, STACK, request.id)
     name = request.id if stack is None else name_of(stack)
     require(view, ["remove"], STACK.noun, name)
+    hidden = set(map(name_of, view.services.values())) - set(map(name_of, visible(view, SERVICE)))
     try:
-        removal = StackRemoval(request, name, view.services.values())
+        removal = StackRemoval(request, name, view.services.values(), hidden)
     except ValueError as error:
         raise NotFoundError(str(error)) from None
     response = RemoveStackResponse(warnings=removal.warnings(), was_missing=stack is None)

@@ -51,7 +51,7 @@ def resolve_spec(view: View, spec: ServiceSpec, existing: Service | None = None)
     take_volume_options(view, resolved)
     _refuse_too_many_copies(resolved)
     refuse_taken_ports(view, resolved, existing)
-    _refuse_privileges(view, resolved, existing)
+    refuse_privileges(view, resolved, existing)
     zone = resolved.schedule.time_zone
     if zone_of(zone) is None:
         raise RefusedError(
@@ -148,7 +148,7 @@ def _resolve_references(view: View, spec: ServiceSpec, existing: Service | None)
         wanted_config.config_id, wanted_config.config_name = config.id, config.spec.annotations.name
 
 
-def _refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -> None:
+def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -> None:
     """Refuse new privileges only: under a stricter policy, a service that has them can still be scaled.
 
     Another image, command or hook would have them too, which is equivalent to entering the container

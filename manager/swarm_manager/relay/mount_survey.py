@@ -10,11 +10,15 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, VOLUME
 from swarm_api.node_volumes_pb2 import InspectMountSourcesRequest, MountSources
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_container import VOLUME_NAME
 from swarm_api.spec.written_data import is_local
+from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
 
 from swarm_manager.control.permitted import require
 from swarm_manager.control.preparation import Prepared
+from swarm_manager.control.service_checks import refuse_privileges
+from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.folder_places import folders_to_place
 from swarm_manager.core.mounts.volume_settings import with_new_settings
@@ -71,6 +75,7 @@ def _question(view: View, request: DeployStackRequest) -> tuple[InspectMountSour
     node_ids: set[str] = set()
     for spec in request.services:
         require(view, ["create", "update"], SERVICE.noun, spec.annotations.name)
+        _refuse_forbidden_binds(view, spec)
         paths.update(folders_to_place(spec))
         for mount, _ in with_new_settings(view, spec):
             if VOLUME_NAME.fullmatch(mount.source) and grants(view).may("use", VOLUME.noun, mount.source):
@@ -80,3 +85,17 @@ def _question(view: View, request: DeployStackRequest) -> tuple[InspectMountSour
         raise RefusedError(f"A deploy can bind at most {MAX_FOLDERS} folders of nodes; split the stack.")
     question = InspectMountSourcesRequest(paths=sorted(paths), volumes=sorted(volumes))
     return question, set(view.nodes) if paths else node_ids
+
+
+def _refuse_forbidden_binds(view: View, spec: ServiceSpec) -> None:
+    """Refuse as the decision would, but before a node looks at a path that the service neither has nor may get."""
+    name = spec.annotations.name
+
+    def forbidden(task: TaskSpec) -> set[str]:
+        only_mounts = TaskSpec(container=ContainerSpec(mounts=task.container.mounts))
+        return set(privileges(only_mounts, *policy_of(view.cluster, name)))
+
+    existing = view.named(SERVICE, name)
+    had = set() if existing is None else forbidden(existing.spec.task)
+    if folders_to_place(spec) and forbidden(spec.task) - had:
+        refuse_privileges(view, spec, existing)

@@ -27,9 +27,14 @@ _SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
 class StackRemoval:
     """What one request removes of a stack."""
 
-    def __init__(self, request: RemoveStackRequest, stack: str, services: Iterable[Service]) -> None:
-        """Choose among the cluster's `services`. Raise ValueError if the request names an unknown one."""
-        self._request, self._stack = request, stack
+    def __init__(
+        self, request: RemoveStackRequest, stack: str, services: Iterable[Service], hidden: Collection[str] = ()
+    ) -> None:
+        """Choose among the cluster's `services`. Raise ValueError if the request names an unknown one.
+
+        No warning or hint names the `hidden` services.
+        """
+        self._request, self._stack, self._hidden = request, stack, frozenset(hidden)
         self._specs = {name_of(service): service.spec for service in services if not service.pending_delete}
         self._members = {
             name: spec for name, spec in self._specs.items() if spec.annotations.labels.get(STACK_LABEL) == stack
@@ -51,7 +56,7 @@ class StackRemoval:
         return self._request.as_project and self._members[name].task.one_off
 
     def _refuse_unknown_services(self) -> None:
-        known = self._members.keys() | self._defined.keys()
+        known = (self._members.keys() - self._hidden) | self._defined.keys()
         for name in self._request.services:
             if name not in known:
                 short = name_in_file(self._stack, name)
@@ -70,17 +75,18 @@ class StackRemoval:
 
     def warnings(self) -> Iterator[str]:
         """Name the services that stay although the user may expect them to go."""
-        if orphans := sorted(self._orphans & self.kept):
+        kept = self.kept - self._hidden
+        if orphans := sorted(self._orphans & kept):
             yield (
                 f"Not in the compose file, so not removed: {', '.join(orphans)}; 'down --remove-orphans' removes them."
             )
         if not self._request.services and (
-            inactive := sorted(name for name in self.kept & self._defined.keys() if self._defined[name].inactive)
+            inactive := sorted(name for name in kept & self._defined.keys() if self._defined[name].inactive)
         ):
             yield f"In a profile that is not active, so not removed: {', '.join(inactive)}."
-        for name in sorted(self.kept):
+        for name in sorted(kept):
             needed = {dependency.service for dependency in self._members[name].depends_on if not dependency.optional}
-            if missing := sorted(needed & self.removed):
+            if missing := sorted((needed & self.removed) - self._hidden):
                 yield f"{name} stays, but cannot start again without {', '.join(missing)}."
 
     def volumes(self, volumes: Iterable[Volume]) -> Iterator[tuple[Volume, str]]:
