@@ -727,6 +727,8 @@ class TaskStatus(_message.Message):
     WAITING_FOR_FIELD_NUMBER: _builtins.int
     PULL_FIELD_NUMBER: _builtins.int
     UNHEALTHY_FIELD_NUMBER: _builtins.int
+    INTERRUPTED_FIELD_NUMBER: _builtins.int
+    ROLL_CALL_NS_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     message: _builtins.str
@@ -741,6 +743,10 @@ class TaskStatus(_message.Message):
     """of its image from a registry; only moves forward"""
     unhealthy: _builtins.bool
     """FAILED because of its health check; not set by workers of 0.1"""
+    interrupted: _builtins.bool
+    """FAILED through no fault of its own: with its machine or engine, or after it was given up"""
+    roll_call_ns: _builtins.int
+    """The latest `Task.roll_call_ns` after which its container ran. Unset before it starts, and by workers of 0.2."""
     @_builtins.property
     def timestamp(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -774,13 +780,17 @@ class TaskStatus(_message.Message):
         waiting_for: Global___TaskStatus.WaitingFor.ValueType = ...,
         pull: Global___TaskStatus.Pull.ValueType = ...,
         unhealthy: _builtins.bool = ...,
+        interrupted: _builtins.bool = ...,
+        roll_call_ns: _builtins.int | None = ...,
         data: _abc.Iterable[_types_pb2.FoundData] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "container", b"container", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_by", b"applied_by", "container", b"container", "data", b"data", "err", b"err", "host_ports", b"host_ports", "message", b"message", "pull", b"pull", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns", "applied_by", b"applied_by", "container", b"container", "data", b"data", "err", b"err", "host_ports", b"host_ports", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__roll_call_ns: _TypeAlias = _typing.Literal["roll_call_ns"]  # noqa: Y015
+    _WhichOneofArgType__roll_call_ns: _TypeAlias = _typing.Literal["_roll_call_ns", b"_roll_call_ns"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__roll_call_ns) -> _WhichOneofReturnType__roll_call_ns | None: ...
 
 Global___TaskStatus: _TypeAlias = TaskStatus  # noqa: Y015
 
@@ -805,6 +815,8 @@ class Task(_message.Message):
     JOB_ITERATION_FIELD_NUMBER: _builtins.int
     START_AFTER_FIELD_NUMBER: _builtins.int
     REPLACES_FIELD_NUMBER: _builtins.int
+    STANDS_IN_FIELD_NUMBER: _builtins.int
+    ROLL_CALL_NS_FIELD_NUMBER: _builtins.int
     MOVED_FIELD_NUMBER: _builtins.int
     EVADES_NETWORK_FAULT_FIELD_NUMBER: _builtins.int
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
@@ -823,6 +835,10 @@ class Task(_message.Message):
     desired_state: _types_pb2.TaskState.ValueType
     replaces: _builtins.str
     """The task this one replaces in its slot."""
+    stands_in: _builtins.bool
+    """The task that it replaces is on a node that went down, and stays wanted until this one has a node."""
+    roll_call_ns: _builtins.int
+    """Asks its node to confirm that it still runs after this time of the cluster clock."""
     moved: _builtins.bool
     """Created by a rebalance: its node is already chosen, and the task it replaces runs until this one does."""
     evades_network_fault: _builtins.bool
@@ -893,6 +909,8 @@ class Task(_message.Message):
         job_iteration: _types_pb2.Version | None = ...,
         start_after: _timestamp_pb2.Timestamp | None = ...,
         replaces: _builtins.str = ...,
+        stands_in: _builtins.bool = ...,
+        roll_call_ns: _builtins.int = ...,
         moved: _builtins.bool = ...,
         evades_network_fault: _builtins.bool = ...,
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
@@ -906,7 +924,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "replaces", b"replaces", "restricted", b"restricted", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -56,6 +56,11 @@ def is_unhealthy(status: TaskStatus) -> bool:
     return status.state == TaskState.TASK_STATE_FAILED and (status.unhealthy or status.message == UNHEALTHY_IN_0_1)
 
 
+def is_failure(status: TaskStatus) -> bool:
+    """Whether the task failed or was rejected, rather than ended with its machine or engine."""
+    return status.state in (TaskState.TASK_STATE_FAILED, TaskState.TASK_STATE_REJECTED) and not status.interrupted
+
+
 def state_name(state: int) -> str:
     """The state as people read it: `running`, `pending`, ...; its number where this release does not know it."""
     return label(TaskState, state) if state in TaskState.values() else str(state)

@@ -77,7 +77,8 @@ class ClusterRpcs(ServicerBase):
         info.nodes_ready = sum(node.status.state == NodeState.NODE_STATE_READY for node in view.nodes.values())
         info.services = sum(not service.pending_delete for service in visible(view, SERVICE))
         wanted = (task for task in visible(view, TASK) if task.desired_state <= TaskState.TASK_STATE_RUNNING)
-        states = [task.status.state for task in wanted if is_live(task)]  # not the history of `service ps`
+        present = (task for task in wanted if not (task.node_id and view.node_is_gone(task.node_id)))
+        states = [task.status.state for task in present if is_live(task)]  # not the history of `service ps`
         info.tasks = len(states)
         info.tasks_running = states.count(TaskState.TASK_STATE_RUNNING)
         return info

@@ -27,6 +27,7 @@ from swarm_manager.core.orchestrate.data_waits import DataWaits
 from swarm_manager.core.orchestrate.dirty import FREED
 from swarm_manager.core.orchestrate.found_data import judge_reports
 from swarm_manager.core.orchestrate.lost_data import lost_data
+from swarm_manager.core.orchestrate.outages import give_up_replaced, is_needless
 from swarm_manager.core.orchestrate.reap import reap_networks
 from swarm_manager.core.orchestrate.rebalance import rebalance, wants_moves
 from swarm_manager.core.orchestrate.service import orchestrate
@@ -127,6 +128,7 @@ def plan(
         orchestrate(txn, service_id)
     rebalance(txn, active)
     assigned = place(txn, _ready_to_place(txn, _waiting(txn, scope)))
+    give_up_replaced(txn, assigned)
     _allocate_gateways(txn, scope, assigned)
     leaving = set(filter(covers, snapshot.leaving_networks))
     reap_networks(txn, leaving)
@@ -165,8 +167,8 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
             scope.nodes.add(object_id)  # unknown ids too: it may be a node that was removed
     if any(node_id in view.nodes for node_id in scope.nodes):
         scope.services |= {s.id for s in view.services.values() if is_on_every_node(s.spec)}
-    for node_id in scope.nodes:
-        scope.services |= {task.service_id for task in view.tasks_on_node(node_id).values()}
+    for service_id in {task.service_id for node_id in scope.nodes for task in view.tasks_on_node(node_id).values()}:
+        scope.services |= {service_id} | _dependents(view, service_id)
     scope.retry_waiting |= bool(scope.nodes)
     if scope.retry_waiting:  # tasks may also move to where there is room now
         scope.services |= {s.id for s in view.services.values() if covers(s.id) and wants_moves(view, s)}
@@ -191,6 +193,7 @@ def _waiting(txn: PlanningTransaction, scope: _Scope) -> list[Task]:
         for task_id, task in txn.unassigned.items()
         if task.desired_state <= TASK_STATE_RUNNING
         and (task.service_id in scope.services or (scope.retry_waiting and scope.covers(task.service_id)))
+        and not is_needless(txn, task)
     ]
     waiting.sort()
     return [task for *_, task in waiting]

@@ -11,9 +11,9 @@ from aiohttp import web
 from swarm_api.addresses import join_address, split_address
 from swarm_api.naming import node_name, stable_task_name
 from swarm_api.objects_pb2 import NetworkAttachment, Node, Service, Task
-from swarm_api.states import is_wanted, state_name
+from swarm_api.states import state_name
 from swarm_api.text.enums import label
-from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeAvailability, NodeRole, NodeState
+from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.interface import Store
@@ -68,7 +68,7 @@ def task_targets(view: View, wanted: Mapping[str, str | None], network: str = ""
             continue
         for task in view.tasks_of_service(service.id).values():
             joined = _attachment(view, task, network)
-            if joined is not None and is_wanted(task) and task.status.state == TASK_STATE_RUNNING:
+            if joined is not None and view.is_known_to_run(task):
                 yield {
                     "targets": [f"{joined.address}:{labels[PORT_LABEL]}"],
                     "labels": _task_labels(view, service, task, joined),

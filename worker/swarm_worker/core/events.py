@@ -54,6 +54,7 @@ class Container:
     stop_grace_s: float = 10.0
     task_name: str = ""  # the same for all tasks of a slot: `web.3`
     writes: frozenset[str] = frozenset()  # the names of its writable volumes, and the paths of its writable binds
+    interrupted: bool = False  # it ended with its engine or machine, or may have
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # once it was started
 
 
@@ -169,6 +170,7 @@ class ContainerExited:
     error: str = ""
     last_output: str = ""
     was_stopped: bool = False  # after a signal to end, which the worker did not send for a task that should end
+    interrupted: bool = False  # while its engine or machine shuts down
 
 
 @dataclass(frozen=True, slots=True)

@@ -107,6 +107,7 @@ class Machine:
         status = task.status
         state = max(status.state, TaskState.TASK_STATE_ASSIGNED)
         record = TaskRecord(task, state, status.message, status.err, status.unhealthy, network_generation=generation)
+        record.interrupted = status.interrupted
         self.records[task.id] = record
         container = self._unclaimed.pop(task.id, None)
         if container:
@@ -240,6 +241,7 @@ class Machine:
             error=event.error,
             last_output=event.last_output,
             was_stopped=event.was_stopped,
+            interrupted=event.interrupted,
         )
         return self._plan([event.task_id])
 
@@ -354,7 +356,7 @@ def _reconcile(record: TaskRecord, container: Container | None) -> None:
         if known is not None and known.id == container.id:
             container = replace(container, last_output=known.last_output)
             if known.phase is Phase.EXITED:  # its exit event is authoritative
-                container = replace(container, was_stopped=known.was_stopped)
+                container = replace(container, was_stopped=known.was_stopped, interrupted=known.interrupted)
         record.container, record.started = container, True
         record.note_volumes(container.anonymous_volumes)
         if known is not None and known.paused != container.paused:

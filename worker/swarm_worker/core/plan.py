@@ -75,17 +75,18 @@ def _bring_up(record: TaskRecord, context: NodeContext) -> None:
     if record.task.networks and is_new and record.addresses is Addresses.NOT_AWAITED:
         record.addresses = Addresses.AWAITED
         record.pending_effects.append(AwaitNodes(record.task.id))
-    if not context.engine_up:
+    if record.container is not None and record.container.phase is Phase.EXITED:
+        record_exit(record, record.container)
+    elif not context.engine_up:
         if record.container is None and not record.started:
             record.advance(TaskState.TASK_STATE_PREPARING, "waiting for the Docker engine")
     elif record.container is None:
         _prepare(record, context)
     elif record.container.phase is Phase.CREATED:
         _start(record, record.container, context)
-    elif record.container.phase is Phase.RUNNING:
-        _record_health(record, record.container)
     else:
-        record_exit(record, record.container)
+        _record_health(record, record.container)
+        _answer_roll_call(record)
 
 
 def _prepare(record: TaskRecord, context: NodeContext) -> None:
@@ -135,6 +136,8 @@ def _start(record: TaskRecord, container: Container, context: NodeContext) -> No
     record.advance(TaskState.TASK_STATE_READY, waiting or "prepared")
     if waiting or record.addresses is Addresses.AWAITED or (record.task.spec.one_off and not record.has_user):
         return
+    if not context.confirmed:
+        return  # the assignment on disk may be from before a reboot
     if record.task.networks and (context.networking_is_late or context.network_generation < record.network_generation):
         return  # the firewall does not know its addresses yet, and would drop its first packets
     if record.task.desired_state == TaskState.TASK_STATE_RUNNING and not record.awaits_listing and check_data(record):
@@ -154,6 +157,13 @@ def _record_health(record: TaskRecord, container: Container) -> None:
         record.advance(TaskState.TASK_STATE_STARTING, "waiting for its health check")
     else:
         record.advance(TaskState.TASK_STATE_RUNNING, "running")
+
+
+def _answer_roll_call(record: TaskRecord) -> None:
+    """Confirm that the container still runs: the manager holds back tasks that depend on it."""
+    if record.roll_call_ns != record.task.roll_call_ns:
+        record.roll_call_ns = record.task.roll_call_ns
+        record.report()
 
 
 def _awaits_post_start(record: TaskRecord) -> bool:
@@ -176,6 +186,10 @@ def record_exit(record: TaskRecord, container: Container) -> None:
     """
     if record.stop is not Stop.NOT_REQUESTED or not record.wanted:
         record.advance(TaskState.TASK_STATE_SHUTDOWN, "stopped")
+    elif container.interrupted and not record.ended:
+        record.interrupted = True
+        reason = f"stopped by another program, or with the engine or machine (exit code {container.exit_code})"
+        record.advance(TaskState.TASK_STATE_FAILED, "interrupted", reason)
     elif container.error and not container.pid and container.exit_code:
         record.advance(TaskState.TASK_STATE_FAILED, "failed", container.error)
     elif container.oom_killed:

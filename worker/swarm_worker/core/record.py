@@ -67,6 +67,8 @@ class TaskRecord:
     found_data: tuple[FoundData, ...] | None = None  # only while the answer to Identify is handled
     unexpected_data: tuple[FoundData, ...] = ()  # what differs from `task.data`, until the manager changes those
     anonymous_volumes: dict[str, AnonymousVolume] = field(default_factory=dict)  # of its container, by name
+    interrupted: bool = False  # it failed because its engine or machine stopped
+    roll_call_ns: int = 0  # the latest of the manager's roll calls that found its container running
     timer: int = 0  # number of the latest one
     pending_effects: list[Effect] = field(default_factory=list)
 
@@ -135,6 +137,9 @@ class TaskRecord:
         status.data.extend(self.unexpected_data)
         for volume in self.anonymous_volumes.values():
             status.container.anonymous_volumes.add(name=volume.name, target=volume.target, has_data=volume.has_data)
+        status.interrupted = self.interrupted
+        if self.state in (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING):
+            status.roll_call_ns = self.roll_call_ns
         if container := self.container:
             status.container.container_id, status.container.pid = container.id, container.pid
             status.container.exit_code, status.container.oom_killed = container.exit_code, container.oom_killed

@@ -9,9 +9,13 @@ An engine that hangs keeps its stream open and sends nothing, so a second thread
 A container that exits with 0 has finished its work, or was stopped.  Only the events before its end tell which: the
 engine reports each signal that it sends.  It remembers its last events until it restarts, which is enough for
 containers that ended while the stream was not open.  When the events are gone, the container counts as stopped.
+
+A container is *interrupted* if it ends while the engine or the machine shuts down, or is found ended without an event
+that says that it did so by itself.  Its exit code then says nothing about the program.
 """
 
 import contextlib
+import signal
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -38,6 +42,7 @@ from swarm_worker.engine import parse
 from swarm_worker.engine.anonymous_volumes import AnonymousVolumeWatch
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.process_watch import ProcessWatch
+from swarm_worker.shutdown import is_shutting_down
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RuntimeEvent
 
 MIN_BACKOFF_S = 0.05
@@ -74,6 +79,7 @@ class EngineWatch:
         self._stream: Any = None
         self._signaled: set[str] = set()  # containers that were sent a signal to end
         self._interrupted: dict[str, str] = {}  # container id -> task id; see `_poll_interrupted_checks`
+        self._is_stopping = False  # the engine was reported down, but its stream still brings the last exits
         self._backoff_s = MIN_BACKOFF_S
         self._thread = threading.Thread(target=self._run, name="engine-watch", daemon=True)
         self._pinger = threading.Thread(target=self._ping_loop, name="engine-ping", daemon=True)
@@ -118,6 +124,8 @@ class EngineWatch:
             if self._stream is not None and (why := self._ping_error()):
                 self._notify(EngineDown(why))
                 self._close_stream()  # so that `_run` opens it again when the engine is back
+            elif self._stream is not None and self._is_stopping:  # it answers after all
+                self._close_stream()
             elif self._stream is not None:
                 self._poll_interrupted_checks()
 
@@ -140,6 +148,7 @@ class EngineWatch:
         filters = self._filters("kill", "die", "destroy", "health_status", "pause", "unpause")
         with self._api.translated_errors(), contextlib.closing(self._api.events_client()) as client:
             self._stream = client.events(decode=True, filters=filters)
+            self._is_stopping = False
             try:
                 self._list()
                 self._backoff_s = MIN_BACKOFF_S
@@ -167,8 +176,8 @@ class EngineWatch:
                 self.processes.add(container)
 
     def _with_cause_of_exit(self, containers: list[Container]) -> list[Container]:
-        """The containers; those that exited with 0 say whether they were stopped."""
-        if not any(_may_have_finished(one) for one in containers):
+        """The containers; those that exited say whether they were stopped or interrupted."""
+        if not any(one.phase is Phase.EXITED for one in containers):
             return containers
         signaled: set[str] = set()
         finished: set[str] = set()
@@ -180,7 +189,7 @@ class EngineWatch:
                     signaled.add(container_id)
                 elif event["Action"] == "die" and container_id not in signaled:
                     finished.add(container_id)
-        return [replace(c, was_stopped=_may_have_finished(c) and c.id not in finished) for c in containers]
+        return [container if container.id in finished else _ended_from_outside(container) for container in containers]
 
     def _filters(self, *actions: str) -> dict[str, Any]:
         return {"type": "container", "event": list(actions), "label": self._label}
@@ -207,6 +216,8 @@ class EngineWatch:
 
     def _exit_event(self, task_id: str, container_id: str, exit_code: int) -> ContainerExited:
         was_stopped = container_id in self._signaled
+        if (was_stopped and self._engine_stops()) or _ended_by_shutdown(exit_code):
+            return ContainerExited(task_id, container_id, exit_code, was_stopped=True, interrupted=True)
         if exit_code == 0:
             return ContainerExited(task_id, container_id, 0, was_stopped=was_stopped)
         try:  # only an inspection tells whether the kernel's out-of-memory killer ended it
@@ -216,6 +227,18 @@ class EngineWatch:
         return ContainerExited(
             task_id, container_id, exit_code, found.oom_killed, found.error, found.last_output, was_stopped
         )
+
+    def _engine_stops(self) -> bool:
+        """Find out whether the engine shuts down, and report that. It then serves only connections that are open."""
+        if not self._is_stopping:
+            try:
+                with self._api.translated_errors(), contextlib.closing(self._api.events_client()) as client:
+                    client.timeout = self._ping_timeout_s
+                    client.ping()
+            except EngineError as problem:
+                self._notify(EngineDown(str(problem)))
+                self._is_stopping = True
+        return self._is_stopping
 
     def _notify_health(self, task_id: str, container_id: str, action: str) -> None:
         if action.endswith(" healthy"):
@@ -251,5 +274,12 @@ def _ends(event: dict[str, Any]) -> bool:
     return bool(event["Action"] == "kill" and event["Actor"]["Attributes"].get("signal") not in _NOT_TO_END)
 
 
-def _may_have_finished(container: Container) -> bool:
-    return container.phase is Phase.EXITED and container.exit_code == 0
+def _ended_by_shutdown(exit_code: int) -> bool:
+    """At a shutdown systemd may send SIGTERM to containers itself, of which the engine knows nothing."""
+    return exit_code in (0, 128 + signal.SIGTERM) and is_shutting_down(if_unanswered=False)
+
+
+def _ended_from_outside(container: Container) -> Container:
+    if container.phase is not Phase.EXITED or container.oom_killed:
+        return container
+    return replace(container, was_stopped=True, interrupted=True)

@@ -4,27 +4,17 @@ import asyncio
 import os
 import re
 import socket
-import subprocess
 
 import structlog
-from swarm_api.files.machine_files import machine_command
+
+from swarm_worker.shutdown import is_shutting_down
+
+__all__ = ["Notifier", "is_shutting_down"]
 
 _TIMEOUT_S = 2.0
 _REPORTS_PER_TIMEOUT = 4
 
 log = structlog.get_logger(__name__)
-
-
-def is_shutting_down() -> bool:
-    """Whether the machine is about to reboot or power off; False without systemd, True when it does not answer."""
-    command = machine_command("systemctl", "is-system-running")
-    try:
-        done = subprocess.run(command, capture_output=True, timeout=_TIMEOUT_S, check=False)
-    except subprocess.TimeoutExpired:
-        return True
-    except OSError:
-        return False
-    return done.stdout.strip() == b"stopping"
 
 
 class Notifier:

@@ -57,6 +57,8 @@ def cause_of_replacement(view: View, new: Task) -> Cause:
 
 
 def _cause_of_failure(task: Task) -> Cause:
+    if task.status.interrupted:
+        return Cause.NODE_LOST
     if task.status.container.oom_killed:
         return Cause.OUT_OF_MEMORY
     return Cause.UNHEALTHY if is_unhealthy(task.status) else Cause.FAILED

@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.outages import may_run_on, settle_stand_in
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, Test
 from swarm_manager.core.orchestrate.restart import earliest_start_ns, restart_decision
 from swarm_manager.core.schedule.network_faults import should_move
@@ -25,6 +26,7 @@ def heal(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, is_outdate
     """Take the next step in a slot of a replicated service."""
     if _is_quiet(reconciler, slot, rules):
         return
+    settle_stand_in(reconciler, slot)
     _replace_lost(reconciler, slot, rules)
     _release_volumes(reconciler, slot, rules)
     _replace_ended(reconciler, slot, is_outdated)
@@ -33,11 +35,13 @@ def heal(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, is_outdate
 
 
 def heal_in_place(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, is_outdated: Test) -> None:
-    """Take the next step in a slot of a global service: its tasks end with their node instead of moving."""
+    """Take the next step in a slot of a global service: its tasks wait for their node, or end, but never move."""
     if _is_quiet(reconciler, slot, rules):
         return
-    for task in slot.wanted():
-        if is_live(task) and rules.verdict(reconciler.txn, task) is not Stay.MAY_STAY:
+    for task in reversed(slot.wanted()):
+        if not is_live(task) or rules.verdict(reconciler.txn, task) is Stay.MAY_STAY:
+            continue
+        if is_outdated(task) or not may_run_on(reconciler, slot, rules, task):
             reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
     _replace_ended(reconciler, slot, is_outdated)
     finish_replacement(reconciler, slot)
@@ -97,14 +101,17 @@ def finish_replacement(reconciler: ServiceReconciler, slot: Slot) -> None:
 
 
 def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:
-    """Replace tasks on nodes that are down or removed. If such a node returns, what still runs there is stopped."""
+    """Replace tasks on nodes that are down or removed. One that may run on gets a stand-in (see `outages`)."""
     lost = [t for t in slot.wanted() if is_live(t) and rules.verdict(reconciler.txn, t) is Stay.LOST]
     if reconciler.restart.condition == RestartPolicy.CONDITION_NONE:
         for task in lost:  # never started again, so it stays as it is while its node may return
             if task.node_id not in reconciler.txn.nodes:
                 reconciler.set_observed(slot, task, TASK_STATE_ORPHANED, "its node was removed")
         return
-    _replace_now(reconciler, slot, lost)
+    if len(lost) != 1 or not may_run_on(reconciler, slot, rules, lost[0]):
+        _replace_now(reconciler, slot, lost)
+    elif len(slot.wanted()) == 1:
+        reconciler.create(slot, replaces=lost[0]).stands_in = True
 
 
 def _release_volumes(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:

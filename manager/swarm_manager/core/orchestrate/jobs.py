@@ -26,6 +26,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import heal, heal_in_place
+from swarm_manager.core.orchestrate.outages import is_left_out
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, restart_policy, slot_key
 from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import remove_tasks_of_removed_nodes
@@ -108,7 +109,8 @@ def _completions_wanted(view: View, service: Service, slots: Iterable[Slot]) -> 
         return int(service.spec.replicated_job.total_completions)
     rules = NodeRules(service)
     nodes = {node_id for node_id, facts in view.facts.items() if not facts.refusal and rules.admit(facts.node)}
-    return len(nodes | {slot.key[1] for slot in slots if slot.wanted()})
+    wanted = (task for slot in slots for task in slot.wanted())
+    return len(nodes | {task.node_id for task in wanted if not is_left_out(view, rules, task)})
 
 
 # Orchestration

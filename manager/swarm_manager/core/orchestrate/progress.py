@@ -24,6 +24,7 @@ from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.lost_data import lost_data
+from swarm_manager.core.orchestrate.outages import is_left_out
 from swarm_manager.core.orchestrate.reconciler import Slot, Test, restart_policy, slot_key
 from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import replicas_of
@@ -55,7 +56,8 @@ def progress(view: View, service_id: str, now_ns: int = 0, stable_ns: int = STAB
         return _of_ending(view, Service(id=service_id, pending_delete=True))
     if is_ending(service):
         return _of_ending(view, service)
-    wanted = list(filter(is_wanted, view.tasks_of_service(service_id).values()))
+    rules, tasks = NodeRules(service), view.tasks_of_service(service_id).values()
+    wanted = [task for task in tasks if is_wanted(task) and not is_left_out(view, rules, task)]
     if is_job(service.spec):
         return _of_job(view, service, wanted)
     found = _of_lasting(view, service, wanted, max(now_ns, view.clock_ns), stable_ns)
@@ -198,7 +200,7 @@ def _probation_ns(view: View, task: Task, is_outdated: Test) -> int:
     """How long a task must run because of crashes before it. In a crash loop it has to outlive its predecessors."""
     lifetimes_ns: list[int] = []
     while len(lifetimes_ns) < 2 and (previous := view.tasks.get(task.replaces)) is not None:
-        if previous.status.state != TASK_STATE_FAILED or is_outdated(previous):
+        if previous.status.state != TASK_STATE_FAILED or previous.status.interrupted or is_outdated(previous):
             break
         lifetimes_ns.append(ns(previous.status.timestamp) - _running_since_ns(previous))
         task = previous

@@ -3,7 +3,15 @@
 from collections.abc import Collection
 
 from swarm_api.defaults import ORPHAN_AFTER_S, TASK_HISTORY_LIMIT
-from swarm_api.objects_pb2 import OBJECT_KIND_NETWORK, OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Network, Service, Task
+from swarm_api.objects_pb2 import (
+    OBJECT_KIND_NETWORK,
+    OBJECT_KIND_SERVICE,
+    OBJECT_KIND_TASK,
+    Network,
+    Node,
+    Service,
+    Task,
+)
 from swarm_api.types_pb2 import (
     TASK_STATE_ORPHANED,
     TASK_STATE_REMOVE,
@@ -44,6 +52,8 @@ def reap_slot(reconciler: ServiceReconciler, slot: Slot, iterations: Collection[
     cluster = reconciler.txn.cluster
     configured = cluster.spec.task_history_limit if cluster is not None else 0
     limit = max(configured or TASK_HISTORY_LIMIT, history_needed(reconciler.service.spec.task.restart))
+    if reconciler.restart.max_attempts:  # reboots must not push the attempts out of the history
+        ended[:-1] = sorted(ended[:-1], key=lambda task: not task.status.interrupted)
     for task in ended[: max(0, len(ended) - limit)]:
         reconciler.delete(slot, task)
 
@@ -158,11 +168,15 @@ def _orphan_if_unreachable(txn: PlanningTransaction, task: Task) -> Task:
         return txn.set_status(task, TASK_STATE_ORPHANED, "its node was removed", task.status.err)
     if node.status.state != NodeState.NODE_STATE_DOWN:
         return task
-    orphaned_at_ns = ns(node.status.since) + _orphan_after_ns(txn)
-    if orphaned_at_ns <= txn.now_ns:
+    if orphaned_at_ns(txn, node) <= txn.now_ns:
         return txn.set_status(task, TASK_STATE_ORPHANED, "its node was down for too long", task.status.err)
-    txn.wake(task.service_id, orphaned_at_ns)
+    txn.wake(task.service_id, orphaned_at_ns(txn, node))
     return task
+
+
+def orphaned_at_ns(view: View, node: Node) -> int:
+    """When the tasks of a node that stays down are orphaned."""
+    return ns(node.status.since) + _orphan_after_ns(view)
 
 
 def _orphan_after_ns(view: View) -> int:

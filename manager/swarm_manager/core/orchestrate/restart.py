@@ -1,6 +1,7 @@
 """Whether and when a task that ended is replaced.
 
 The policy comes from the service as it is now, the attempts from the history of the slot: nothing is kept in memory.
+A task that was interrupted, as by a reboot, is no attempt, and is replaced without a delay.
 """
 
 import itertools
@@ -45,6 +46,8 @@ def restart_decision(
     slot: Slot, ended: Task, policy: RestartPolicy, is_outdated: Callable[[Task], bool]
 ) -> RestartDecision:
     """Apply the policy to a task of the slot that ended."""
+    if ended.status.interrupted:
+        return RestartDecision(replace=_condition_met(ended, policy), not_before_ns=0)
     attempts = _attempts(slot, policy, is_outdated)
     if not _condition_met(ended, policy) or _are_used_up(attempts, policy):
         return RestartDecision(replace=False, not_before_ns=0)
@@ -69,8 +72,14 @@ def history_needed(policy: RestartPolicy) -> int:
 def _attempts(slot: Slot, policy: RestartPolicy, is_outdated: Callable[[Task], bool]) -> list[_Attempt]:
     """The slot's tasks of the current spec that ended, in this order."""
     counted = _FAILURES if policy.condition == RestartPolicy.CONDITION_ON_FAILURE else {*_FAILURES, TASK_STATE_COMPLETE}
-    ended = (task for task in slot.tasks.values() if task.status.state in counted and not is_outdated(task))
-    return sorted(map(_attempt, ended))
+    ended = [task for task in slot.tasks.values() if task.status.state in counted and not is_outdated(task)]
+    attempts: list[_Attempt] = []
+    for attempt, is_interrupted in sorted((_attempt(task), task.status.interrupted) for task in ended):
+        if not is_interrupted:
+            attempts.append(attempt)
+        elif 0 < duration_ns(policy.window) <= attempt.lived_ns:  # it had started successfully
+            attempts.clear()
+    return attempts
 
 
 def _attempt(task: Task) -> _Attempt:

@@ -11,6 +11,9 @@ from swarm_api.types_pb2 import PortConfig
 
 from swarm_manager.core.state.objects import copy_of
 
+#: The author of a spec that an automatic rollback restored.
+AUTOMATIC_ROLLBACK = "automatic rollback"
+
 
 def is_replacing(before: ServiceSpec, after: ServiceSpec) -> bool:
     """Whether the change replaces the service's tasks."""

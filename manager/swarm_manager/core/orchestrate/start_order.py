@@ -3,31 +3,37 @@
 This holds for the first tasks of a service, for all that come after none was left, and for an update: with a new
 version of both, the dependency comes first.  While other tasks of the service run, replacements of failed or lost ones
 do not wait: a dependency that is down for a moment must not keep them from starting.
+
+A task on a node that is down counts for neither rule, and one that may have ended unnoticed is asked (`roll_call`).
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import ServiceDependency
-from swarm_api.states import is_wanted
+from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
-    TASK_STATE_FAILED,
     TASK_STATE_NEW,
-    TASK_STATE_REJECTED,
     TASK_STATE_RUNNING,
     TASK_STATE_STARTING,
+    RestartPolicy,
 )
 
 from swarm_manager.core.orchestrate.jobs import job_progress
+from swarm_manager.core.orchestrate.roll_call import RollCall
+from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
-_STARTED = frozenset({TASK_STATE_STARTING, TASK_STATE_RUNNING, TASK_STATE_COMPLETE})
+#: Says whether any of these tasks can be relied on to be as its status says.
+_FindsAny = Callable[[list[Task]], bool]
+
 _WORDS = {
     ServiceDependency.CONDITION_STARTED: "start",
     ServiceDependency.CONDITION_HEALTHY: "be running and healthy",
@@ -35,18 +41,19 @@ _WORDS = {
 }
 
 
-def waits_for(view: View, service: Service) -> str:
+def waits_for(txn: PlanningTransaction, service: Service) -> str:
     """What the service's new tasks wait for, as a sentence; empty if they may start."""
     if not service.spec.depends_on:
         return ""
-    tasks = view.tasks_of_service(service.id).values()
-    if any(is_live(task) and is_assigned(task) and task.desired_state == TASK_STATE_RUNNING for task in tasks):
+    tasks = list(txn.tasks_of_service(service.id).values())
+    finds_any = RollCall(txn, service.id).finds_any
+    if finds_any([task for task in tasks if _is_active(txn, task)]):
         return ""
     has_run = any(task.status.HasField("running_since") for task in tasks)
     if _is_rolling_back(service) and has_run:  # its old task is gone: do not wait for what will not run again
-        awaited = (d for d in service.spec.depends_on if not _is_one_shot(d) or _runs_again_for(view, d, service))
-        return _first_missing(view, awaited)
-    return _first_missing(view, service.spec.depends_on)
+        awaited = (d for d in service.spec.depends_on if not _is_one_shot(d) or _runs_again_for(txn, d, service))
+        return _first_missing(txn, awaited, finds_any)
+    return _undone_one_shot(txn, service) or _first_missing(txn, service.spec.depends_on, finds_any)
 
 
 def update_waits_for(view: View, service: Service) -> str:
@@ -56,7 +63,33 @@ def update_waits_for(view: View, service: Service) -> str:
     """
     if _is_rolling_back(service):
         return _first_missing(view, (d for d in service.spec.depends_on if _runs_again_for(view, d, service)))
-    return _first_missing(view, service.spec.depends_on)
+    return _undone_one_shot(view, service) or _first_missing(view, service.spec.depends_on)
+
+
+def _is_active(view: View, task: Task) -> bool:
+    """Whether the task runs or is on its way to, on a node that is up."""
+    is_released = is_live(task) and is_assigned(task) and task.desired_state == TASK_STATE_RUNNING
+    return is_released and not task.status.container.exited and not view.node_is_gone(task.node_id)
+
+
+def _was_given_up(view: View, task: Task) -> bool:
+    return is_live(task) and not is_wanted(task) and view.node_is_gone(task.node_id)
+
+
+def _undone_one_shot(view: View, service: Service) -> str:
+    """Name a one-shot that failed and was rolled back during the service's update: its old version is not enough."""
+    if service.update_status.state != UpdateStatus.STATE_UPDATING:
+        return ""
+    for dependency in filter(_is_one_shot, service.spec.depends_on):
+        one_shot = view.referred_to(SERVICE, dependency.service)
+        if one_shot is None or dependency.optional or one_shot.spec_changed_by != AUTOMATIC_ROLLBACK:
+            continue
+        if ns(one_shot.update_status.started_at) >= ns(service.update_status.started_at):
+            return (
+                f"Waits for service {dependency.service}, which failed and was rolled back: "
+                "deploy a version of it that completes, or roll this service back."
+            )
+    return ""
 
 
 def _is_rolling_back(service: Service) -> bool:
@@ -74,22 +107,24 @@ def _runs_again_for(view: View, dependency: ServiceDependency, rolled_back: Serv
     return _is_rolling_back(service) or ns(service.meta.updated_at) >= ns(rolled_back.update_status.started_at)
 
 
-def _first_missing(view: View, dependencies: Iterable[ServiceDependency]) -> str:
+def _first_missing(view: View, dependencies: Iterable[ServiceDependency], finds_any: _FindsAny = bool) -> str:
     """The first dependency that is not ready with its current version, as a sentence; empty: all are."""
-    return next((reason for dependency in dependencies if (reason := _missing(view, dependency))), "")
+    return next((reason for dependency in dependencies if (reason := _missing(view, dependency, finds_any))), "")
 
 
-def _missing(view: View, dependency: ServiceDependency) -> str:
+def _missing(view: View, dependency: ServiceDependency, finds_any: _FindsAny) -> str:
     service = view.referred_to(SERVICE, dependency.service)
     if service is None or service.pending_delete:
         return "" if dependency.optional else f"Waits for service {dependency.service}, which does not exist."
-    if _meets(view, service, dependency.condition) or (dependency.optional and _has_failed(view, service)):
+    if _meets(view, service, dependency.condition, finds_any) or (dependency.optional and _has_failed(view, service)):
         return ""
     return f"Waits for service {dependency.service} to {_WORDS[dependency.condition]}."
 
 
 def _has_failed(view: View, service: Service) -> bool:
-    return any(task.status.state in (TASK_STATE_FAILED, TASK_STATE_REJECTED) for task in _present_run(view, service))
+    stays_down = service.spec.task.restart.condition == RestartPolicy.CONDITION_NONE
+    statuses = (task.status for task in _present_run(view, service))
+    return any(is_failure(status) or (status.interrupted and stays_down) for status in statuses)
 
 
 def _present_run(view: View, service: Service) -> list[Task]:
@@ -102,17 +137,20 @@ def _present_run(view: View, service: Service) -> list[Task]:
     return [task for task in tasks if not is_earlier(task) and (is_wanted(task) or not is_update_due)]
 
 
-def _meets(view: View, service: Service, condition: ServiceDependency.Condition.ValueType) -> bool:
+def _meets(
+    view: View, service: Service, condition: ServiceDependency.Condition.ValueType, finds_any: _FindsAny
+) -> bool:
     if condition == ServiceDependency.CONDITION_COMPLETED and is_job(service.spec):
         job = job_progress(view, service)
         return job.completed >= job.wanted
     if service.spec.WhichOneof("mode") == "replicated" and not service.spec.replicated.replicas:
         return True
     current = _present_run(view, service)
-    states = [task.status.state for task in current]
     if condition == ServiceDependency.CONDITION_COMPLETED:
+        states = [task.status.state for task in current if not _was_given_up(view, task)]
         return TASK_STATE_COMPLETE in states and not any(TASK_STATE_NEW < s < TASK_STATE_COMPLETE for s in states)
-    states = [task.status.state for task in current if task.desired_state <= TASK_STATE_RUNNING]
+    active = [task for task in current if _is_active(view, task)]
     if condition == ServiceDependency.CONDITION_HEALTHY:
-        return TASK_STATE_RUNNING in states
-    return any(state in _STARTED for state in states)
+        return finds_any([task for task in active if task.status.state == TASK_STATE_RUNNING])
+    has_finished = any(is_wanted(task) and task.status.state == TASK_STATE_COMPLETE for task in current)
+    return has_finished or finds_any([task for task in active if task.status.state >= TASK_STATE_STARTING])

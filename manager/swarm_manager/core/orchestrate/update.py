@@ -22,6 +22,7 @@ from swarm_api.defaults import UPDATE_MONITOR_S
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task, UpdateStatus
 from swarm_api.spec.written_data import describe_data, prevents_start_first
+from swarm_api.states import is_failure
 from swarm_api.types_pb2 import (
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,
@@ -32,10 +33,12 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.orchestrate.canary import size_of
+from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import replace
+from swarm_manager.core.orchestrate.outages import is_left_out
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns
 from swarm_manager.core.orchestrate.restart import earliest_start_ns
-from swarm_manager.core.orchestrate.spec_changes import is_replacing, spec_before_update
+from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK, is_replacing, spec_before_update
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import or_superseded
 from swarm_manager.core.schedule.pipeline import fits_without, waits_for_node
@@ -52,9 +55,6 @@ _ROLLING_BACK = frozenset(
 _PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
 _FAILURES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
 
-#: The author of a spec that an automatic rollback restored.
-AUTOMATIC_ROLLBACK = "automatic rollback"
-
 
 class _Side(Enum):
     """Which spec a task matches."""
@@ -70,7 +70,9 @@ class Update:
     def __init__(self, reconciler: ServiceReconciler) -> None:
         self._reconciler = reconciler
         self._is_outdated = reconciler.is_outdated
-        self._slots = [(slot, newest) for slot in reconciler.in_order() if (newest := slot.newest()) is not None]
+        rules = NodeRules(reconciler.service)
+        filled = ((slot, newest) for slot in reconciler.in_order() if (newest := slot.newest()) is not None)
+        self._slots = [(slot, task) for slot, task in filled if not is_left_out(reconciler.txn, rules, task)]
 
     def advance(self) -> None:
         """Take the next step: start the update, replace the next tasks, pause, roll back or complete it."""
@@ -250,7 +252,7 @@ class Update:
                 yield max(failed, key=lambda t: ns(t.status.timestamp))
 
     def _is_failure(self, task: Task) -> bool:
-        if task.status.state not in _FAILURES or not self._is_of_update(task):
+        if not is_failure(task.status) or not self._is_of_update(task):
             return False
         ended_ns = ns(task.status.timestamp)
         if self._status.HasField("resumed_at") and ended_ns < ns(self._status.resumed_at):

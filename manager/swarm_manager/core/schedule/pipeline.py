@@ -236,6 +236,8 @@ def _counts_against_node(ended: Task, replacement: Task | None, now_ns: int) -> 
 
     A node that returns after a power cut reports all its old tasks as failed, which says nothing about new ones.
     """
+    if ended.status.interrupted:
+        return False
     ended_ns = ns(ended.status.timestamp)
     return ended_ns > now_ns - RECENT_NS and (replacement is None or ended_ns <= ns(replacement.meta.created_at))
 

@@ -15,6 +15,7 @@ from swarm_api.states import LEFT_IN_0_1, may_advance
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
+    TASK_STATE_FAILED,
     TASK_STATE_RUNNING,
     NodeState,
 )
@@ -59,6 +60,8 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     status.ClearField("states")
     status.states.extend(old.states)
     record_state(status, now)
+    if status.state == TASK_STATE_FAILED and task.desired_state > TASK_STATE_RUNNING:
+        status.interrupted = True  # such as on a node that was cut off from all that the task needs
     if is_same_state and old.container.exited:
         status.container.exited = True
     status.ClearField("running_since")

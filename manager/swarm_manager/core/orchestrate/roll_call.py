@@ -1,0 +1,61 @@
+"""Asks tasks whether they still run, before another task starts because they do.
+
+Theory of operation
+    After a power loss the state says "running" of every task until its node reports, or is found to be down.  So a
+    status is in doubt if it is older than its node's return, or than the loss of the task that is to be replaced:
+    what took one machine may have taken others.
+
+    The leader then writes that time into the task (`Task.roll_call_ns`).  The worker repeats it in the task's status
+    if the container runs.  Otherwise the task ends or its node goes down, so there is no timeout.  Workers of 0.2
+    cannot answer, and are believed.
+"""
+
+import heapq
+from collections.abc import Iterable
+
+from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
+
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+_NODES_ASKED = 3  # one answer is enough, and a service may have thousands of tasks
+
+
+class RollCall:
+    """The roll call for the waiting tasks of one service."""
+
+    def __init__(self, txn: PlanningTransaction, service_id: str) -> None:
+        self._txn = txn
+        waiting = (task for task in txn.tasks_of_service(service_id).values() if task.id in txn.unassigned)
+        self._lost_ns = max((ns(task.meta.created_at) for task in waiting if _follows_loss(txn, task)), default=0)
+
+    def finds_any(self, tasks: Iterable[Task]) -> bool:
+        """Say whether the status of one of these live tasks is beyond doubt. If not, ask some of them."""
+        in_doubt: dict[str, Task] = {}
+        for task in sorted(tasks, key=lambda task: task.id):
+            if not self._is_in_doubt(task):
+                return True
+            in_doubt[task.node_id] = task
+        for node_id in heapq.nsmallest(_NODES_ASKED, in_doubt):
+            self._ask(in_doubt[node_id])
+        return False
+
+    def _doubted_ns(self, task: Task) -> int:
+        return max(self._lost_ns, ns(self._txn.nodes[task.node_id].status.since))
+
+    def _is_in_doubt(self, task: Task) -> bool:
+        status = task.status
+        heard_ns = max(ns(status.timestamp), status.roll_call_ns)
+        return status.HasField("roll_call_ns") and heard_ns < self._doubted_ns(task)
+
+    def _ask(self, task: Task) -> None:
+        if task.roll_call_ns < self._doubted_ns(task):
+            asked = self._txn.copy_task(task)
+            asked.roll_call_ns = self._doubted_ns(task)
+            self._txn.put(OBJECT_KIND_TASK, asked)
+
+
+def _follows_loss(view: View, task: Task) -> bool:
+    old = view.tasks.get(task.replaces)
+    return old is not None and (task.stands_in or old.status.interrupted or view.node_is_gone(old.node_id))
