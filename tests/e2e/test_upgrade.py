@@ -99,6 +99,7 @@ def test_an_unchanged_file_keeps_its_tasks_and_data(cluster: Upgrading, swarm: S
     for cli in (cluster.new_cli, cluster.old_cli):
         compose(cluster, cli, "kept", "up -d --wait", f"exec db ls {FILES}")
         assert tasks() == before
+    swarm.wait(lambda: bool(cluster.client.volumes.get("kept_named").data[0].id), "the volume to get an id", 60)
 
 
 def test_an_old_client_does_its_everyday_work_with_new_managers(cluster: Upgrading, swarm: Swarm) -> None:

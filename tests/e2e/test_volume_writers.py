@@ -80,3 +80,20 @@ def test_an_anonymous_volume_outlives_its_container_if_it_has_data(swarm: Swarm)
     swarm.wait(lambda: names["/unused"] not in str(node.engine.request("GET", "/volumes")), "the empty one to go", 60)
     swarm.cli("service", "start", "saver")
     assert swarm.cli("exec", "saver.1", "cat", "/d/log").stdout == "saved\n"
+
+
+def test_a_service_waits_for_a_deleted_volume_until_it_is_restored(swarm: Swarm) -> None:
+    node, file = swarm.hosts[2], swarm.hosts[0].folder / "home" / "rows.tar.gz"
+    flags = ("--init", "--mount", "source=rows,target=/d", "--constraint", "node.hostname==n3")
+    swarm.cli("service", "create", "--name", "rows", *flags, "busybox:local", "sleep", "1h")
+    swarm.cli("exec", "rows.1", "touch", "/d/row")
+    swarm.cli("volume", "backup", "rows", file)
+    swarm.cli("service", "stop", "rows")
+    swarm.wait(lambda: bool(node.run(["docker", "volume", "rm", "rows"])), "the container to go", 60)
+    node.run(["docker", "volume", "create", "rows"])
+    for command in (("run", "--rm", "rows", "true"), ("service", "start", "rows")):
+        assert "volume rows has vanished from node n3" in swarm.cli(*command, check=False).stderr
+    assert "n3 (missing)" in swarm.cli("volume", "ls").stdout
+    swarm.cli("volume", "restore", "--force", "--node", "n3", "rows", file)
+    swarm.cli("service", "start", "rows")
+    assert swarm.cli("exec", "rows.1", "ls", "/d").stdout == "row\n"

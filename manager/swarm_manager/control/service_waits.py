@@ -43,7 +43,7 @@ class ServiceWaitRpcs(ServicerBase):
             if now >= deadline or _is_answer(request, response):
                 return response
             await asyncio.sleep(min(max(_MIN_PAUSE_S, _PAUSE_FACTOR * (now - began)), deadline - now))
-            is_settling = any(found.settling for found in response.progress.values())
+            is_settling = any(found.settling or found.without_data for found in response.progress.values())
             await self._next_commit(view.index, _SETTLING_INTERVAL_S if is_settling else deadline - time.monotonic())
             view = await self._view()
 

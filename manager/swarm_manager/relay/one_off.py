@@ -13,9 +13,9 @@ from collections.abc import AsyncIterator
 
 from swarm_api.containers_pb2 import RunStart
 from swarm_api.naming import MAX_NAME_LENGTH
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import Task, TaskStatus
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.states import is_over, message_of
+from swarm_api.states import is_over, is_wanted, message_of
 from swarm_api.types_pb2 import HealthConfig, RestartPolicy, TaskState
 
 from swarm_manager.errors import RefusedError
@@ -63,7 +63,9 @@ async def wait_until_ready(store: Store, service_id: str) -> AsyncIterator[Task 
         if service_id not in store.snapshot.services:
             raise RefusedError("the task was removed before it started")
         for task in store.snapshot.tasks_of_service(service_id).values():
-            if is_over(task):
+            if task.status.data and not is_wanted(task):  # its replacement says what is wrong with the data
+                continue
+            if is_over(task) or task.status.waiting_for == TaskStatus.WAITING_FOR_DATA:
                 raise RefusedError(f"the task cannot start: {task.status.err or message_of(task.status)}")
             if task.status.state == TaskState.TASK_STATE_READY:
                 yield task

@@ -123,7 +123,7 @@ class Machines(SimulatedCluster):
         return copy_of(volume)
 
     def complaint(self) -> str:
-        found = progress(self.snapshot, "s-db")
+        found = progress(self.snapshot, "s-db", self.now_ns)
         assert found.verdict == found.VERDICT_FAILED and found.without_data == 1
         assert not {task.status.state for task in self.tasks("db")} & {TASK_STATE_FAILED, TASK_STATE_REJECTED}
         return found.reason
@@ -188,6 +188,17 @@ def test_another_machine_does_not_stand_in_for_a_removed_node(cluster: Machines,
     cluster.remove_node("n1")
     cluster.join("n2")
     assert "was on node n1, which was removed" in cluster.complaint()
+
+
+def test_a_client_waits_until_a_new_node_has_been_asked(cluster: Machines) -> None:
+    cluster.up()
+    cluster.remove_node("n1")
+    cluster.add_node("n2")
+    cluster.run()
+    found = progress(cluster.snapshot, "s-db")
+    assert found.verdict == found.VERDICT_WAITING
+    cluster.run(30)
+    assert cluster.complaint()
 
 
 def test_a_volume_that_is_named_after_the_former_node_is_not_passed_over(cluster: Machines) -> None:

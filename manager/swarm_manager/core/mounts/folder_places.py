@@ -30,6 +30,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_manager.core.mounts.findings import Findings, Survey
 from swarm_manager.core.mounts.hidden_data import may_have_run
+from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, holds_data, place_of
 from swarm_manager.core.schedule.filters import admits, filters_for
@@ -210,6 +211,18 @@ class _FolderPlacer:
         is_everywhere = found == self._answered and len(found) > int(writes)
         return None if is_everywhere else found | (own & self._silent)
 
+    def _on_removed_nodes(self, service: str, path: str) -> list[Copy]:
+        """Return the service's copies of the folder if no node of the cluster has one."""
+        copies = (
+            () if recorded_nodes(self._view, path, service) else copies_of(self._view, self._view.named(VOLUME, path))
+        )
+        return [copy for copy in copies if folder_user(service) in copy.users]
+
+    def _may_be_returning(self, member: _Member) -> bool:
+        """Say whether a machine that has just joined may be the removed node that had a folder of the service."""
+        lost = (path for path in member.writes if self._on_removed_nodes(name_of(member.service), path))
+        return any(self._having(path) & newcomers(self._view, self._view.clock_ns) for path in lost)
+
     def _having(self, path: str) -> Nodes:
         return _nodes_with(self._found, path)
 
@@ -248,6 +261,8 @@ class _FolderPlacer:
 
     def _choose(self, member: _Member, ranked: Sequence[str], *, has_writer: bool) -> Nodes | None:
         """Return the nodes of the service's folders; None leaves its records as they are."""
+        if self._may_be_returning(member):
+            return None
         if not member.sources:
             return frozenset()
         name, existing = name_of(member.service), {path: nodes for path, nodes in member.sources.items() if nodes}
@@ -309,10 +324,7 @@ class _FolderPlacer:
         )
 
     def _object_if_lost(self, service: str, path: str) -> None:
-        own = [
-            copy for copy in copies_of(self._view, self._view.named(VOLUME, path)) if folder_user(service) in copy.users
-        ]
-        if own and not recorded_nodes(self._view, path, service):
+        if own := self._on_removed_nodes(service, path):
             self._findings.objections.append(
                 f"Service {service} does not get the folder {path} that it had on the removed node "
                 f"{place_of(self._view, own[0])}, unless that machine joins again first."

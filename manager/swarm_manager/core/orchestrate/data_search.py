@@ -17,7 +17,9 @@ from swarm_manager.core.schedule.copies import (
 )
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns
+from swarm_manager.core.state.times import SECOND_NS, ns
+
+_SEARCH_NS = 10 * SECOND_NS
 
 
 def questions(view: View) -> dict[str, set[str]]:
@@ -50,6 +52,11 @@ def answered(view: View, node_id: str, answers: Iterable[FoundData]) -> list[Vol
             if volume != known:
                 changed.append(volume)
     return changed
+
+
+def newcomers(view: View, now_ns: int) -> set[str]:
+    """Return the nodes that have only just joined, and may not have been asked yet which data they bring."""
+    return {node.id for node in view.nodes.values() if now_ns - ns(node.meta.created_at) < _SEARCH_NS}
 
 
 def _is_at_rest(volume: Volume) -> bool:

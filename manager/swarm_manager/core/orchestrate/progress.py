@@ -21,6 +21,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.orchestrate.canary import is_held_back
+from swarm_manager.core.orchestrate.data_search import newcomers
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.lost_data import lost_data
@@ -59,7 +60,7 @@ def progress(view: View, service_id: str, now_ns: int = 0, stable_ns: int = STAB
     rules, tasks = NodeRules(service), view.tasks_of_service(service_id).values()
     wanted = [task for task in tasks if is_wanted(task) and not is_left_out(view, rules, task)]
     if is_job(service.spec):
-        return _of_job(view, service, wanted)
+        return _of_job(view, service, wanted, max(now_ns, view.clock_ns))
     found = _of_lasting(view, service, wanted, max(now_ns, view.clock_ns), stable_ns)
     if found.verdict == found.VERDICT_CONVERGED:
         found.anonymous_targets.extend(anonymous_targets(wanted))
@@ -88,7 +89,7 @@ def _left_to_stop(view: View, service: Service) -> ServiceProgress:
     return found
 
 
-def _of_job(view: View, service: Service, wanted: list[Task]) -> ServiceProgress:
+def _of_job(view: View, service: Service, wanted: list[Task], now_ns: int) -> ServiceProgress:
     job = job_progress(view, service)
     current = [task for task in wanted if task.job_iteration.index == service.job_iteration.index]
     found = _left_to_stop(view, service) if is_stopped(service.spec) else ServiceProgress()
@@ -103,7 +104,7 @@ def _of_job(view: View, service: Service, wanted: list[Task]) -> ServiceProgress
     else:
         found.verdict = found.VERDICT_FAILED if _has_failed(found) else found.VERDICT_WAITING
         found.reason = found.waiting_for
-        _note_lost_data(view, current, found)
+        _note_lost_data(view, current, found, now_ns)
     return found
 
 
@@ -135,16 +136,18 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
         or _on_probation(view, settling, is_outdated),
     )
     found.verdict, found.reason = _verdict(service, found, len(wanted))
-    _note_lost_data(view, current, found)
+    _note_lost_data(view, current, found, now_ns)
     return found
 
 
-def _note_lost_data(view: View, current: list[Task], found: ServiceProgress) -> None:
+def _note_lost_data(view: View, current: list[Task], found: ServiceProgress, now_ns: int) -> None:
     """Waiting does not bring lost data back, so whoever waits for the service learns of them at once."""
     waiting = (task for task in current if task.status.waiting_for == TaskStatus.WAITING_FOR_DATA)
     reasons = sorted(filter(None, (lost_data(view, task) for task in waiting)))
     if reasons and found.verdict == found.VERDICT_WAITING:
-        found.verdict, found.reason, found.without_data = found.VERDICT_FAILED, reasons[0], len(reasons)
+        found.reason, found.without_data = reasons[0], len(reasons)
+        if not newcomers(view, now_ns):
+            found.verdict = found.VERDICT_FAILED
 
 
 def _verdict(service: Service, found: ServiceProgress, tasks: int) -> _Verdict:
