@@ -706,6 +706,146 @@ class RemoveNodeRequest(_message.Message):
 Global___RemoveNodeRequest: _TypeAlias = RemoveNodeRequest  # noqa: Y015
 
 @_typing.final
+class PreviewNodeChangesRequest(_message.Message):
+    """Changes to nodes that would be made together."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UPDATES_FIELD_NUMBER: _builtins.int
+    REMOVALS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def updates(self) -> _containers.RepeatedCompositeFieldContainer[Global___UpdateNodeRequest]: ...
+    @_builtins.property
+    def removals(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """ids or names"""
+
+    def __init__(
+        self,
+        *,
+        updates: _abc.Iterable[Global___UpdateNodeRequest] | None = ...,
+        removals: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["removals", b"removals", "updates", b"updates"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviewNodeChangesRequest: _TypeAlias = PreviewNodeChangesRequest  # noqa: Y015
+
+@_typing.final
+class PreviewNodeChangesResponse(_message.Message):
+    """What they would cost."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STRANDED_FIELD_NUMBER: _builtins.int
+    OUTAGES_FIELD_NUMBER: _builtins.int
+    MOVES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def stranded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a sentence for each volume or folder that tasks could no longer reach"""
+
+    @_builtins.property
+    def outages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a sentence for each service with tasks that no other node could take"""
+
+    @_builtins.property
+    def moves(self) -> _containers.RepeatedCompositeFieldContainer[Global___MoveVolumesRequest]:
+        """these, in order, would take the stranded volumes to nodes that can run their tasks"""
+
+    def __init__(
+        self,
+        *,
+        stranded: _abc.Iterable[_builtins.str] | None = ...,
+        outages: _abc.Iterable[_builtins.str] | None = ...,
+        moves: _abc.Iterable[Global___MoveVolumesRequest] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["moves", b"moves", "outages", b"outages", "stranded", b"stranded"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviewNodeChangesResponse: _TypeAlias = PreviewNodeChangesResponse  # noqa: Y015
+
+@_typing.final
+class WaitDrainedRequest(_message.Message):
+    """Names a node that is being drained."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    SEEN_REASON_FIELD_NUMBER: _builtins.int
+    MAX_WAIT_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """or its name"""
+    seen_reason: _builtins.str
+    """of the previous answer"""
+    @_builtins.property
+    def max_wait(self) -> _duration_pb2.Duration:
+        """at most, and by default, 25 s"""
+
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        seen_reason: _builtins.str = ...,
+        max_wait: _duration_pb2.Duration | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["max_wait", b"max_wait"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "max_wait", b"max_wait", "seen_reason", b"seen_reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WaitDrainedRequest: _TypeAlias = WaitDrainedRequest  # noqa: Y015
+
+@_typing.final
+class WaitDrainedResponse(_message.Message):
+    """How far the drain is."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Verdict:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _VerdictEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[WaitDrainedResponse._Verdict.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        VERDICT_WAITING: WaitDrainedResponse._Verdict.ValueType  # 0
+        VERDICT_DRAINED: WaitDrainedResponse._Verdict.ValueType  # 1
+        """the node has no tasks, and their replacements have nodes"""
+        VERDICT_BLOCKED: WaitDrainedResponse._Verdict.ValueType  # 2
+        """the node has no tasks, but no other can take some of their replacements"""
+
+    class Verdict(_Verdict, metaclass=_VerdictEnumTypeWrapper): ...
+    VERDICT_WAITING: WaitDrainedResponse.Verdict.ValueType  # 0
+    VERDICT_DRAINED: WaitDrainedResponse.Verdict.ValueType  # 1
+    """the node has no tasks, and their replacements have nodes"""
+    VERDICT_BLOCKED: WaitDrainedResponse.Verdict.ValueType  # 2
+    """the node has no tasks, but no other can take some of their replacements"""
+
+    VERDICT_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    verdict: Global___WaitDrainedResponse.Verdict.ValueType
+    reason: _builtins.str
+    """empty if it is drained"""
+    def __init__(
+        self,
+        *,
+        verdict: Global___WaitDrainedResponse.Verdict.ValueType = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["reason", b"reason", "verdict", b"verdict"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WaitDrainedResponse: _TypeAlias = WaitDrainedResponse  # noqa: Y015
+
+@_typing.final
 class RemoveCompromisedNodeRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -90,6 +90,16 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.RemoveNodeRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.RemoveResponse.FromString,
                 _registered_method=True)
+        self.PreviewNodeChanges = channel.unary_unary(
+                '/swarm.v1.Control/PreviewNodeChanges',
+                request_serializer=swarm__api_dot_control__pb2.PreviewNodeChangesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.PreviewNodeChangesResponse.FromString,
+                _registered_method=True)
+        self.WaitDrained = channel.unary_unary(
+                '/swarm.v1.Control/WaitDrained',
+                request_serializer=swarm__api_dot_control__pb2.WaitDrainedRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.WaitDrainedResponse.FromString,
+                _registered_method=True)
         self.RemoveCompromisedNode = channel.unary_unary(
                 '/swarm.v1.Control/RemoveCompromisedNode',
                 request_serializer=swarm__api_dot_control__pb2.RemoveCompromisedNodeRequest.SerializeToString,
@@ -451,6 +461,20 @@ class ControlServicer:
 
     def RemoveNode(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PreviewNodeChanges(self, request, context):
+        """Says what updates or removals of nodes would strand or take down, and changes nothing.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def WaitDrained(self, request, context):
+        """Answers when the verdict on a drain is final, or its reason differs from the one that the caller has seen, or the time is up.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -890,6 +914,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveNode,
                     request_deserializer=swarm__api_dot_control__pb2.RemoveNodeRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.RemoveResponse.SerializeToString,
+            ),
+            'PreviewNodeChanges': grpc.unary_unary_rpc_method_handler(
+                    servicer.PreviewNodeChanges,
+                    request_deserializer=swarm__api_dot_control__pb2.PreviewNodeChangesRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.PreviewNodeChangesResponse.SerializeToString,
+            ),
+            'WaitDrained': grpc.unary_unary_rpc_method_handler(
+                    servicer.WaitDrained,
+                    request_deserializer=swarm__api_dot_control__pb2.WaitDrainedRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.WaitDrainedResponse.SerializeToString,
             ),
             'RemoveCompromisedNode': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveCompromisedNode,
@@ -1479,6 +1513,60 @@ class Control:
             '/swarm.v1.Control/RemoveNode',
             swarm__api_dot_control__pb2.RemoveNodeRequest.SerializeToString,
             swarm__api_dot_control__pb2.RemoveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PreviewNodeChanges(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/PreviewNodeChanges',
+            swarm__api_dot_control__pb2.PreviewNodeChangesRequest.SerializeToString,
+            swarm__api_dot_control__pb2.PreviewNodeChangesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WaitDrained(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/WaitDrained',
+            swarm__api_dot_control__pb2.WaitDrainedRequest.SerializeToString,
+            swarm__api_dot_control__pb2.WaitDrainedResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -54,6 +54,10 @@ class ControlStub:
     GetNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetNodeResponse]
     UpdateNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateNodeRequest, _control_pb2.UpdateNodeResponse]
     RemoveNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveNodeRequest, _control_pb2.RemoveResponse]
+    PreviewNodeChanges: _grpc.UnaryUnaryMultiCallable[_control_pb2.PreviewNodeChangesRequest, _control_pb2.PreviewNodeChangesResponse]
+    """Says what updates or removals of nodes would strand or take down, and changes nothing."""
+    WaitDrained: _grpc.UnaryUnaryMultiCallable[_control_pb2.WaitDrainedRequest, _control_pb2.WaitDrainedResponse]
+    """Answers when the verdict on a drain is final, or its reason differs from the one that the caller has seen, or the time is up."""
     RemoveCompromisedNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveCompromisedNodeRequest, _control_pb2.RemoveCompromisedNodeResponse]
     """Removes a node that someone else controls, and replaces everything that it knew and that the managers can replace: the CA, the join tokens,
     the unlock key and, after the loss of a manager, people's certificates. The response has what people must change themselves.
@@ -167,6 +171,10 @@ class ControlAsyncStub(ControlStub):
     GetNode: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetNodeResponse]  # type: ignore[assignment]
     UpdateNode: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateNodeRequest, _control_pb2.UpdateNodeResponse]  # type: ignore[assignment]
     RemoveNode: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveNodeRequest, _control_pb2.RemoveResponse]  # type: ignore[assignment]
+    PreviewNodeChanges: _aio.UnaryUnaryMultiCallable[_control_pb2.PreviewNodeChangesRequest, _control_pb2.PreviewNodeChangesResponse]  # type: ignore[assignment]
+    """Says what updates or removals of nodes would strand or take down, and changes nothing."""
+    WaitDrained: _aio.UnaryUnaryMultiCallable[_control_pb2.WaitDrainedRequest, _control_pb2.WaitDrainedResponse]  # type: ignore[assignment]
+    """Answers when the verdict on a drain is final, or its reason differs from the one that the caller has seen, or the time is up."""
     RemoveCompromisedNode: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveCompromisedNodeRequest, _control_pb2.RemoveCompromisedNodeResponse]  # type: ignore[assignment]
     """Removes a node that someone else controls, and replaces everything that it knew and that the managers can replace: the CA, the join tokens,
     the unlock key and, after the loss of a manager, people's certificates. The response has what people must change themselves.
@@ -343,6 +351,22 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RemoveNodeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveResponse, _abc.Awaitable[_control_pb2.RemoveResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def PreviewNodeChanges(
+        self,
+        request: _control_pb2.PreviewNodeChangesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.PreviewNodeChangesResponse, _abc.Awaitable[_control_pb2.PreviewNodeChangesResponse]]:
+        """Says what updates or removals of nodes would strand or take down, and changes nothing."""
+
+    @_abc_1.abstractmethod
+    def WaitDrained(
+        self,
+        request: _control_pb2.WaitDrainedRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.WaitDrainedResponse, _abc.Awaitable[_control_pb2.WaitDrainedResponse]]:
+        """Answers when the verdict on a drain is final, or its reason differs from the one that the caller has seen, or the time is up."""
 
     @_abc_1.abstractmethod
     def RemoveCompromisedNode(

@@ -4,6 +4,7 @@ import grpc
 import warnings
 
 from swarm_api import dispatcher_pb2 as swarm__api_dot_dispatcher__pb2
+from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -54,6 +55,11 @@ class DispatcherStub:
                 request_serializer=swarm__api_dot_dispatcher__pb2.WaitAppliedRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_dispatcher__pb2.WaitAppliedResponse.FromString,
                 _registered_method=True)
+        self.PreviewLeave = channel.unary_unary(
+                '/swarm.v1.Dispatcher/PreviewLeave',
+                request_serializer=swarm__api_dot_types__pb2.PreviewLeaveRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_types__pb2.PreviewLeaveResponse.FromString,
+                _registered_method=True)
         self.DialNode = channel.unary_unary(
                 '/swarm.v1.Dispatcher/DialNode',
                 request_serializer=swarm__api_dot_dispatcher__pb2.DialNodeRequest.SerializeToString,
@@ -101,6 +107,13 @@ class DispatcherServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PreviewLeave(self, request, context):
+        """What the cluster loses if the caller leaves.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DialNode(self, request, context):
         """Has the leader ask a node to open a tunnel to the manager that calls. For a manager's own process.
         FAILED_PRECONDITION: the node is not connected.
@@ -139,6 +152,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.WaitApplied,
                     request_deserializer=swarm__api_dot_dispatcher__pb2.WaitAppliedRequest.FromString,
                     response_serializer=swarm__api_dot_dispatcher__pb2.WaitAppliedResponse.SerializeToString,
+            ),
+            'PreviewLeave': grpc.unary_unary_rpc_method_handler(
+                    servicer.PreviewLeave,
+                    request_deserializer=swarm__api_dot_types__pb2.PreviewLeaveRequest.FromString,
+                    response_serializer=swarm__api_dot_types__pb2.PreviewLeaveResponse.SerializeToString,
             ),
             'DialNode': grpc.unary_unary_rpc_method_handler(
                     servicer.DialNode,
@@ -259,6 +277,33 @@ class Dispatcher:
             '/swarm.v1.Dispatcher/WaitApplied',
             swarm__api_dot_dispatcher__pb2.WaitAppliedRequest.SerializeToString,
             swarm__api_dot_dispatcher__pb2.WaitAppliedResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PreviewLeave(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Dispatcher/PreviewLeave',
+            swarm__api_dot_types__pb2.PreviewLeaveRequest.SerializeToString,
+            swarm__api_dot_types__pb2.PreviewLeaveResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -6,6 +6,7 @@ Between workers and the leader. Messages carry the leader's term; a worker refus
 from collections import abc as _abc
 from grpc import aio as _aio
 from swarm_api import dispatcher_pb2 as _dispatcher_pb2
+from swarm_api import types_pb2 as _types_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -46,6 +47,8 @@ class DispatcherStub:
     stops a task. Nodes that are down, or more than ten seconds behind (a minute if their daemon restarts), are not waited for.
     A node also calls it before it starts a task: see `starting`.
     """
+    PreviewLeave: _grpc.UnaryUnaryMultiCallable[_types_pb2.PreviewLeaveRequest, _types_pb2.PreviewLeaveResponse]
+    """What the cluster loses if the caller leaves."""
     DialNode: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.DialNodeRequest, _dispatcher_pb2.DialNodeResponse]
     """Has the leader ask a node to open a tunnel to the manager that calls. For a manager's own process.
     FAILED_PRECONDITION: the node is not connected.
@@ -73,6 +76,8 @@ class DispatcherAsyncStub(DispatcherStub):
     stops a task. Nodes that are down, or more than ten seconds behind (a minute if their daemon restarts), are not waited for.
     A node also calls it before it starts a task: see `starting`.
     """
+    PreviewLeave: _aio.UnaryUnaryMultiCallable[_types_pb2.PreviewLeaveRequest, _types_pb2.PreviewLeaveResponse]  # type: ignore[assignment]
+    """What the cluster loses if the caller leaves."""
     DialNode: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.DialNodeRequest, _dispatcher_pb2.DialNodeResponse]  # type: ignore[assignment]
     """Has the leader ask a node to open a tunnel to the manager that calls. For a manager's own process.
     FAILED_PRECONDITION: the node is not connected.
@@ -121,6 +126,14 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         stops a task. Nodes that are down, or more than ten seconds behind (a minute if their daemon restarts), are not waited for.
         A node also calls it before it starts a task: see `starting`.
         """
+
+    @_abc_1.abstractmethod
+    def PreviewLeave(
+        self,
+        request: _types_pb2.PreviewLeaveRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_types_pb2.PreviewLeaveResponse, _abc.Awaitable[_types_pb2.PreviewLeaveResponse]]:
+        """What the cluster loses if the caller leaves."""
 
     @_abc_1.abstractmethod
     def DialNode(

@@ -27,6 +27,7 @@ NEW_FEATURES: dict[str, str] = {
     "ListServicePortsRequest": "Listing the ports of a service",
     "Mount.inherited": "An inherited volume",
     "PlaceVolumeRequest": "Placing a volume",
+    "PreviewNodeChangesRequest": "Asking what a change of nodes would strand",
     "RemoveStackRequest.as_project": "Taking a project down in one request",
     "RemoveStackRequest.file": "Taking a project down in one request",
     "RemoveStackRequest.remove_orphans": "Taking a project down in one request",
@@ -35,6 +36,7 @@ NEW_FEATURES: dict[str, str] = {
     "RestoreVolumeRequest.source": "Replacing a lost copy of a volume",
     "SignalServicesRequest": "A signal for whole services",
     "UpdateConfig.allow_overlap": "Overlapping tasks on one volume",
+    "WaitDrainedRequest": "Waiting on the manager",
     "WaitServicesRequest": "Waiting on the manager",
 }
 

@@ -4,6 +4,7 @@ import grpc
 import warnings
 
 from swarm_api import node_pb2 as swarm__api_dot_node__pb2
+from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -49,6 +50,11 @@ class NodeControlStub:
                 request_serializer=swarm__api_dot_node__pb2.LeaveRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_node__pb2.LeaveResponse.FromString,
                 _registered_method=True)
+        self.PreviewLeave = channel.unary_unary(
+                '/swarm.v1.NodeControl/PreviewLeave',
+                request_serializer=swarm__api_dot_types__pb2.PreviewLeaveRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_types__pb2.PreviewLeaveResponse.FromString,
+                _registered_method=True)
         self.Rejoin = channel.unary_unary(
                 '/swarm.v1.NodeControl/Rejoin',
                 request_serializer=swarm__api_dot_node__pb2.RejoinRequest.SerializeToString,
@@ -89,6 +95,13 @@ class NodeControlServicer:
 
     def Leave(self, request, context):
         """Stops this node's containers and manager, removes its identity. Without force, refused where it would cost the quorum.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PreviewLeave(self, request, context):
+        """Asks the managers what Leave would strand or take down.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -139,6 +152,11 @@ def add_NodeControlServicer_to_server(servicer, server):
                     servicer.Leave,
                     request_deserializer=swarm__api_dot_node__pb2.LeaveRequest.FromString,
                     response_serializer=swarm__api_dot_node__pb2.LeaveResponse.SerializeToString,
+            ),
+            'PreviewLeave': grpc.unary_unary_rpc_method_handler(
+                    servicer.PreviewLeave,
+                    request_deserializer=swarm__api_dot_types__pb2.PreviewLeaveRequest.FromString,
+                    response_serializer=swarm__api_dot_types__pb2.PreviewLeaveResponse.SerializeToString,
             ),
             'Rejoin': grpc.unary_unary_rpc_method_handler(
                     servicer.Rejoin,
@@ -242,6 +260,33 @@ class NodeControl:
             '/swarm.v1.NodeControl/Leave',
             swarm__api_dot_node__pb2.LeaveRequest.SerializeToString,
             swarm__api_dot_node__pb2.LeaveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PreviewLeave(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeControl/PreviewLeave',
+            swarm__api_dot_types__pb2.PreviewLeaveRequest.SerializeToString,
+            swarm__api_dot_types__pb2.PreviewLeaveResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -6,6 +6,7 @@ The local API of a node's daemon (swarm-worker), on a unix socket that only root
 from collections import abc as _abc
 from grpc import aio as _aio
 from swarm_api import node_pb2 as _node_pb2
+from swarm_api import types_pb2 as _types_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -36,6 +37,8 @@ class NodeControlStub:
     Join: _grpc.UnaryUnaryMultiCallable[_node_pb2.JoinRequest, _node_pb2.JoinResponse]
     Leave: _grpc.UnaryUnaryMultiCallable[_node_pb2.LeaveRequest, _node_pb2.LeaveResponse]
     """Stops this node's containers and manager, removes its identity. Without force, refused where it would cost the quorum."""
+    PreviewLeave: _grpc.UnaryUnaryMultiCallable[_types_pb2.PreviewLeaveRequest, _types_pb2.PreviewLeaveResponse]
+    """Asks the managers what Leave would strand or take down."""
     Rejoin: _grpc.UnaryUnaryMultiCallable[_node_pb2.RejoinRequest, _node_pb2.RejoinResponse]
     """Reconnects this node to its cluster with the same identity: to managers at other addresses, from another address of its own, or
     with a new certificate when the old one has expired. All changes are made, or none. The daemon and its manager restart; containers keep running.
@@ -54,6 +57,8 @@ class NodeControlAsyncStub(NodeControlStub):
     Join: _aio.UnaryUnaryMultiCallable[_node_pb2.JoinRequest, _node_pb2.JoinResponse]  # type: ignore[assignment]
     Leave: _aio.UnaryUnaryMultiCallable[_node_pb2.LeaveRequest, _node_pb2.LeaveResponse]  # type: ignore[assignment]
     """Stops this node's containers and manager, removes its identity. Without force, refused where it would cost the quorum."""
+    PreviewLeave: _aio.UnaryUnaryMultiCallable[_types_pb2.PreviewLeaveRequest, _types_pb2.PreviewLeaveResponse]  # type: ignore[assignment]
+    """Asks the managers what Leave would strand or take down."""
     Rejoin: _aio.UnaryUnaryMultiCallable[_node_pb2.RejoinRequest, _node_pb2.RejoinResponse]  # type: ignore[assignment]
     """Reconnects this node to its cluster with the same identity: to managers at other addresses, from another address of its own, or
     with a new certificate when the old one has expired. All changes are made, or none. The daemon and its manager restart; containers keep running.
@@ -87,6 +92,14 @@ class NodeControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_node_pb2.LeaveResponse, _abc.Awaitable[_node_pb2.LeaveResponse]]:
         """Stops this node's containers and manager, removes its identity. Without force, refused where it would cost the quorum."""
+
+    @_abc_1.abstractmethod
+    def PreviewLeave(
+        self,
+        request: _types_pb2.PreviewLeaveRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_types_pb2.PreviewLeaveResponse, _abc.Awaitable[_types_pb2.PreviewLeaveResponse]]:
+        """Asks the managers what Leave would strand or take down."""
 
     @_abc_1.abstractmethod
     def Rejoin(

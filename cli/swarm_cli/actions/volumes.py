@@ -10,12 +10,26 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
 
+from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
 from swarm_cli.errors import CliError
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.volumes import move_text, volume_users
+from swarm_cli.session import Session
 
 _POLL_INTERVAL_S = 0.1
 _LEFTOVER_TIMEOUT_S = 15.0
+
+
+def move_volumes(session: Session, names: Sequence[str], node: str, source: str, wait: Wait) -> None:
+    """Move volumes to a node, and wait until their services run there."""
+    client = session.client
+    if (move_id := client.volumes.move(names, node, source)) and not wait.detach:
+        with goes_on_when_interrupted():
+            moved = follow_move(client, names, move_id, wait.timeout_s, quiet=wait.quiet)
+        wait_for(session, services_of(client, moved), wait)
+    if not (wait.detach or wait.quiet):
+        for name in names:
+            echo(f"{name}: {'moved to' if move_id else 'nothing to copy; its place is'} {node}", err=True)
 
 
 def follow_move(client: Client, names: Sequence[str], move_id: str, timeout_s: float, *, quiet: bool) -> list[Volume]:

@@ -9,17 +9,17 @@ from swarm_api.checks import ESSENTIAL
 from swarm_api.doctor_pb2 import Check
 from swarm_api.node_pb2 import InitRequest, JoinRequest, JoinResponse, LeaveRequest, OverlayEncryption
 from swarm_api.text.enums import from_label, label
-from swarm_api.types_pb2 import NodeAvailability, NodeRole
+from swarm_api.types_pb2 import NodeAvailability, NodeRole, PreviewLeaveRequest
 
 from swarm_cli.commands.join_token import join_text, read_token, token_options
 from swarm_cli.commands.unlocking import unlock_text
-from swarm_cli.errors import CliError
+from swarm_cli.errors import CliError, DaemonError
 from swarm_cli.flags.common import format_option
 from swarm_cli.flags.param_type import Number
 from swarm_cli.local.consent import ask, yes_option
 from swarm_cli.local.daemon import Daemon, local_node_id, node_file
 from swarm_cli.render.document import print_document
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session, current
 
 _INIT_S = 120.0
@@ -232,7 +232,7 @@ def join(
 def leave(force: bool, yes: bool) -> None:
     """Remove this machine from its cluster.
 
-    Its containers stop, and its identity and data are deleted. The daemon also stops if 'init' or 'join' started it.
+    Its containers stop and its identity is deleted; volumes stay. The daemon also stops if 'init' or 'join' started it.
     Prompts for confirmation if the node has tasks, or if the cluster could not tolerate a manager failure afterwards.
     """
     session = current()
@@ -241,6 +241,9 @@ def leave(force: bool, yes: bool) -> None:
     if node is None and not force:
         raise CliError("This machine is not part of a cluster: there is nothing to leave.")
     daemon.ensure_running()
+    with contextlib.suppress(DaemonError):  # a daemon of 0.2 cannot ask
+        for warning in daemon.call(lambda stub: stub.PreviewLeave, PreviewLeaveRequest(), _LEAVE_S).warnings:
+            warn(warning)
     if node is not None and not force:
         _ask_to_leave(session, daemon, is_manager=node.is_manager, yes=yes)
     daemon.call(lambda stub: stub.Leave, LeaveRequest(force=force), _LEAVE_S)

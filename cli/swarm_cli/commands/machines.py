@@ -12,6 +12,7 @@ from swarm_api.naming import node_name
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.quorum_warning import cost_of_demotion, warning_of_promotion
 
+from swarm_cli.actions.node_changes import show_moves, warn_of
 from swarm_cli.commands.cluster import ignore_option
 from swarm_cli.errors import CliError, InputError, MachinesError
 from swarm_cli.flags.common import DEFAULT_TIMEOUT_S
@@ -191,8 +192,8 @@ def remove(
 ) -> None:
     """Remove machines from the cluster, over ssh.
 
-    Their tasks move to other nodes first. Docker, Raftswarm and volumes are kept. Prompts for confirmation if the
-    cluster could not tolerate a manager failure afterwards.
+    Their tasks move to other nodes first. Docker, Raftswarm and volumes are kept. Prompts for confirmation if a
+    service cannot do without them, or if the cluster could not tolerate a manager failure afterwards.
     """
     inventory = _inventory()
     _, unreachable = connections.reach(names)
@@ -201,9 +202,15 @@ def remove(
     node_ids = inventory.node_ids([connections[name] for name in names])
     manager = inventory.find_manager(connections, but=node_ids.values())
     plan = plan_removal(inventory, manager, node_ids, timeout_s, force=force)
+    known = {node.id for node in manager.ask(lambda client: client.nodes.list())}.intersection(node_ids.values())
+    preview = manager.ask(lambda client: client.node_changes.preview_removal(known))
+    warn_of(preview)
     if only_print:
         plan.print()
         return
+    if (preview.outages or preview.moves) and not (force or yes):
+        show_moves(preview)
+        ask("Services depend on these machines.", yes=False)
     if cost := manager.ask(lambda client: cost_of_demotion(client.info(), node_ids.values())):
         ask(cost, yes=yes)
     plan.run()

@@ -1,8 +1,10 @@
 """`swarm-cli node`, and `swarm-cli rebalance`, which is the same as `node rebalance`."""
 
+from contextlib import suppress
 from typing import Any
 
 import click
+from swarm_api.client.errors import DeniedError
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import ListNodesResponse
 from swarm_api.objects_pb2 import Node
@@ -11,8 +13,8 @@ from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.text.enums import choices, from_label, label
 from swarm_api.types_pb2 import NodeAvailability, NodeRole
 
+from swarm_cli.actions.node_changes import drain_nodes, show_moves, warn_of
 from swarm_cli.actions.rebalance import rebalance as even_out
-from swarm_cli.actions.rebalance import wait_drained
 from swarm_cli.actions.show_logs import node_log_options, show_logs
 from swarm_cli.actions.show_tasks import show_tasks, task_options
 from swarm_cli.actions.wait import Wait
@@ -137,26 +139,30 @@ def update(
             spec.annotations.labels.pop(key, None)
         spec.annotations.labels.update(label_add)
 
+    preview = current().client.node_changes.preview_edit([name], change, accept=accept)
+    warn_of(preview)
+    show_moves(preview)
     current().client.nodes.edit(name, change, accept=accept)
     echo(name)
 
 
 @node.command("drain")
 @click.argument("names", nargs=-1, required=True, type=NODE, metavar="NODE...")
-@click.option("--wait", is_flag=True, help="Wait until no tasks are left on the node.")
+@click.option("--wait", is_flag=True, help="Wait until the tasks have gone to other nodes; fail if some cannot.")
+@click.option(
+    "--move-volumes/--no-move-volumes",
+    default=None,
+    help="First move the volumes that services need to other nodes. Default: ask on a terminal.",
+)
 @wait_limits
-def drain(names: tuple[str, ...], wait: bool, quiet: bool, timeout_s: float) -> None:
+def drain(names: tuple[str, ...], wait: bool, move_volumes: bool | None, quiet: bool, timeout_s: float) -> None:
     """Drain nodes in preparation for maintenance.
 
     Each task is replaced on another node, and stops only once its replacement runs, unless the service allows one task
-    at a time. Drained nodes accept no tasks until 'swarm-cli node activate'.
+    at a time. Drained nodes accept no tasks until 'swarm-cli node activate'. A task whose data stay on the node
+    stops and waits.
     """
-    session = current()
-    drained = [(name, _set_availability(name, NodeAvailability.NODE_AVAILABILITY_DRAIN)) for name in names]
-    for name, one in drained:
-        if wait:
-            wait_drained(session, one, Wait(quiet=quiet, timeout_s=timeout_s))
-        echo(name)
+    drain_nodes(current(), names, Wait(not wait, quiet, timeout_s), moves_volumes=move_volumes)
 
 
 @node.command("activate")
@@ -249,11 +255,14 @@ def remove(names: tuple[str, ...], force: bool, compromised: bool) -> None:
     if compromised:
         if len(names) > 1:
             raise click.UsageError("--compromised takes one node at a time")
+        warn_of(session.client.node_changes.preview_removal(names))
         removed = session.client.nodes.remove_compromised(names[0])
         session.show(removed, lambda: exposure_table(removed))
         return
 
     def act(name: str) -> None:
+        with suppress(DeniedError):  # the removal says which permission it needs
+            warn_of(session.client.node_changes.preview_removal([name]))
         current().client.nodes.remove(name, force=force)
         echo(name)
 

@@ -16,8 +16,8 @@ from swarm_api.streams.volume_file import DamagedArchiveError, read_archive, wri
 from swarm_api.types_pb2 import Annotations
 from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest
 
-from swarm_cli.actions.volumes import follow_move, services_of
-from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
+from swarm_cli.actions.volumes import move_volumes
+from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import (
     each,
@@ -161,14 +161,7 @@ def move(names: tuple[str, ...], node: str, source: str, detach: bool, quiet: bo
     """
     if not names:  # click would say that VOLUME is missing
         raise click.UsageError(f"Name the volume and then the node, as in 'swarm-cli volume move {node} NODE'")
-    client = current().client
-    if (move_id := client.volumes.move(names, node, source)) and not detach:
-        with goes_on_when_interrupted():
-            moved = follow_move(client, names, move_id, timeout_s, quiet=quiet)
-        wait_for(current(), services_of(client, moved), Wait(quiet=quiet, timeout_s=timeout_s))
-    if not (detach or quiet):
-        for name in names:
-            echo(f"{name}: {'moved to' if move_id else 'nothing to copy; its place is'} {node}", err=True)
+    move_volumes(current(), names, node, source, Wait(detach, quiet, timeout_s))
     echo("\n".join(names))
 
 

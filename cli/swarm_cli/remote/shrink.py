@@ -4,9 +4,9 @@ from collections.abc import Sequence
 
 from swarm_api.client.client import Client
 from swarm_api.objects_pb2 import Node
-from swarm_api.types_pb2 import NodeAvailability, NodeRole
+from swarm_api.types_pb2 import NodeRole
 
-from swarm_cli.actions.rebalance import tasks_left
+from swarm_cli.actions.node_changes import set_drain
 from swarm_cli.errors import MachineError, MachinesError
 from swarm_cli.remote.inventory import Inventory
 from swarm_cli.remote.machine import Machine
@@ -57,12 +57,14 @@ def _leave(machine: Machine) -> Step:
 
 
 def _drain(manager: RemoteManager, node: Node, timeout_s: float) -> Step:
-    def drain(client: Client) -> None:
-        client.nodes.edit(node.id, lambda spec: setattr(spec, "availability", NodeAvailability.NODE_AVAILABILITY_DRAIN))
+    def missing(client: Client) -> str:
+        answer = client.node_changes.drain_verdict(node.id)
+        # The user has agreed to leave tasks that no node can take.
+        return answer.reason if answer.verdict == answer.VERDICT_WAITING else ""
 
     def run(say: Say) -> None:
-        manager.ask(drain)
-        manager.wait(lambda client: "; ".join(tasks_left(client, node)), timeout_s, say)
+        manager.ask(lambda client: client.nodes.edit(node.id, set_drain))
+        manager.wait(missing, timeout_s, say)
 
     return Step("move its tasks away", run, manager.shown("node", "drain", "--wait", node.id))
 

@@ -10,6 +10,7 @@ from swarm_manager.control.events import EventRpcs
 from swarm_manager.control.join_tokens import JoinTokenRpcs
 from swarm_manager.control.networks import NetworkRpcs
 from swarm_manager.control.node_certificates import NodeCertificateRpcs
+from swarm_manager.control.node_changes import NodeChangeRpcs
 from swarm_manager.control.nodes import NodeRpcs
 from swarm_manager.control.passwords import PasswordRpcs
 from swarm_manager.control.rebalance import RebalanceRpcs
@@ -27,6 +28,7 @@ from swarm_manager.control.watch import WatchRpcs
 class ControlRpcs(
     ClusterRpcs,
     NodeRpcs,
+    NodeChangeRpcs,
     CompromisedNodeRpcs,
     ServiceRpcs,
     ServiceChangeRpcs,

@@ -63,12 +63,7 @@ class NodeRpcs(ServicerBase):
             refuse_stale(self._store, node, request.version.index, f"Node {shown_name(node)}")
             if node.spec.role == NodeRole.NODE_ROLE_MANAGER and request.spec.role == NodeRole.NODE_ROLE_WORKER:
                 refuse_losing_quorum(snapshot, self._store.raft, node.id, "demoted")
-            changed = copy_of(node)
-            changed.spec.CopyFrom(request.spec)
-            if request.accept:
-                changed.accepted.CopyFrom(claims_of(node))
-                if changed.spec.hostname == own_hostname(node):  # which the managers chose
-                    changed.spec.hostname = ""
+            changed = updated_node(node, request)
             _refuse_taken_hostname(snapshot, node, changed)
             if changed != node:
                 changes.update(changed)
@@ -134,6 +129,17 @@ class NodeRpcs(ServicerBase):
             )
 
 
+def updated_node(node: Node, request: UpdateNodeRequest) -> Node:
+    """Return the node as the request would leave it."""
+    changed = copy_of(node)
+    changed.spec.CopyFrom(request.spec)
+    if request.accept:
+        changed.accepted.CopyFrom(claims_of(node))
+        if changed.spec.hostname == own_hostname(node):  # which the managers chose
+            changed.spec.hostname = ""
+    return changed
+
+
 def _refuse_taken_hostname(view: View, node: Node, changed: Node) -> None:
     hostname = hostname_of(changed)
     if hostname != hostname_of(node) and (holder := holder_of(view, hostname, but=node.id)) is not None:
@@ -141,7 +147,8 @@ def _refuse_taken_hostname(view: View, node: Node, changed: Node) -> None:
             f"Node {holder.id} has the host name {hostname} already:",
             Remedy(
                 action="Remove that node if it is gone, or choose another name.",
-                cli="remove that node if it is gone, or choose another name with --hostname",
+                cli=f"remove that node if it is gone ('swarm-cli node rm {holder.id}'), or "
+                "choose another name with --hostname",
                 rpc="RemoveNode",
                 target=holder.id,
             ),

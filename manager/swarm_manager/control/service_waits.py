@@ -1,26 +1,22 @@
 """Waiting for the verdicts on services: one call that answers when there is something to say."""
 
-import asyncio
-import contextlib
 import time
 from hashlib import sha256
 
 from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest, WaitServicesResponse
 from swarm_api.kinds import SERVICE
 
+from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.permitted import sees
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
 from swarm_manager.core.orchestrate.update import was_rolled_back
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns
-from swarm_manager.errors import BadRequestError, TooOldError
+from swarm_manager.core.state.times import duration_ns, ns
+from swarm_manager.errors import BadRequestError
 from swarm_manager.rpc.servicers import ServicerBase
 
-_MAX_WAIT_S = 25.0  # a follower waits 30 s for the leader's answer
 _MAX_SERVICES = 10_000
 _SETTLING_INTERVAL_S = 0.05  # time alone changes the verdict on a task that has just started
-_MIN_PAUSE_S = 0.02  # one look for a burst of commits
-_PAUSE_FACTOR = 10  # a wait for a huge service takes at most a tenth of the leader's time
 _FAILURES = frozenset(
     {ServiceProgress.VERDICT_FAILED, ServiceProgress.VERDICT_UPDATE_PAUSED, ServiceProgress.VERDICT_ROLLED_BACK}
 )
@@ -32,24 +28,17 @@ class ServiceWaitRpcs(ServicerBase):
     async def WaitServices(self, request: WaitServicesRequest) -> WaitServicesResponse:
         """Answer when the verdicts are final, or differ from those that the caller has seen, or the time is up."""
         _check(request)
-        asked_s = duration_ns(request.max_wait) / SECOND_NS if request.HasField("max_wait") else _MAX_WAIT_S
-        deadline = time.monotonic() + min(asked_s, _MAX_WAIT_S)
+        deadline = deadline_of(request)
         view = await self._view()
         since = request.since_version or view.index
         while True:
             began = time.monotonic()
             response = _judged(view, request, since, ns(self._store.clock.read().now))
-            now = time.monotonic()
-            if now >= deadline or _is_answer(request, response):
+            if time.monotonic() >= deadline or _is_answer(request, response):
                 return response
-            await asyncio.sleep(min(max(_MIN_PAUSE_S, _PAUSE_FACTOR * (now - began)), deadline - now))
             is_settling = any(found.settling or found.without_data for found in response.progress.values())
-            await self._next_commit(view.index, _SETTLING_INTERVAL_S if is_settling else deadline - time.monotonic())
+            await wait_for_news(self._store, view, began, deadline, _SETTLING_INTERVAL_S if is_settling else None)
             view = await self._view()
-
-    async def _next_commit(self, after: int, within_s: float) -> None:
-        with contextlib.suppress(TooOldError):  # then there have been many
-            await anext(self._store.follow(after, idle_s=max(within_s, 0)))
 
 
 def _check(request: WaitServicesRequest) -> None:

@@ -44,7 +44,7 @@ from swarm_manager.control.volume_checks import (
 from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import check_spec, write
 from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move
-from swarm_manager.core.schedule.copies import Copy, adopt, copies_of, is_lost
+from swarm_manager.core.schedule.copies import Copy, adopt, copies_of, copy_on, is_usable
 from swarm_manager.core.schedule.inherited_mounts import is_inherited
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -183,10 +183,7 @@ def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) ->
             refuse_taken_place(view, volume, target)
             volume.data.add(node_id=target, created_at=changes.now)
             changes.update(volume)
-        elif (
-            is_lost(view, copy := chosen_copy(view, volume, request.source, "--from"))
-            or copy.state == Copy.STATE_OCCUPIED
-        ):
+        elif (copy := _copy_to_adopt(view, volume, request.source, target)) is not None:
             _take_word(view, volume, copy, target)
             changes.update(volume)
         elif (source := node_with_data(view, volume, request.source, "--from")) != target:
@@ -203,6 +200,14 @@ def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) ->
         reason = why if sees(view)(service) else "could not follow"
         raise RefusedError(f"Nothing is moved to {view.name_of_node(target)}: {described(view, service)} {reason}.")
     return MoveVolumesResponse(move_id=move.id)
+
+
+def _copy_to_adopt(view: View, volume: Volume, source: str, target: str) -> Copy | None:
+    """Return the copy that a move means if there is nothing to read it from.  The target's own needs no `source`."""
+    copy = copy_on(volume, target)
+    if source or copy is None or is_usable(view, copy):
+        copy = chosen_copy(view, volume, source, "--from")
+    return None if is_usable(view, copy) else copy
 
 
 def _take_word(view: View, volume: Volume, copy: Copy, target: str) -> None:

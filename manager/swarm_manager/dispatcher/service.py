@@ -31,12 +31,13 @@ from swarm_api.security.trust_digest import trust_digest
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.states import is_restarting
-from swarm_api.types_pb2 import NODE_STATE_READY
+from swarm_api.types_pb2 import NODE_STATE_READY, PreviewLeaveRequest, PreviewLeaveResponse
 
 from swarm_manager.ca.issue import remember
 from swarm_manager.ca.rotation import trusted
 from swarm_manager.core.cluster.heartbeats import period_ns, until_next_ns
 from swarm_manager.core.dispatch import NOTHING, Assignments, nodes_awaited_by_starts
+from swarm_manager.core.node_changes.impact import cost_of_leaving
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
@@ -225,6 +226,11 @@ class DispatcherRpcs:
             node_id, list(request.reports), description, address, leaves=request.leaving, restarts=request.restarting
         )
         return UpdateTaskStatusResponse()
+
+    async def PreviewLeave(self, _: PreviewLeaveRequest) -> PreviewLeaveResponse:
+        """Say what the cluster loses if the caller leaves."""
+        self._refuse_unless_leading()
+        return PreviewLeaveResponse(warnings=cost_of_leaving(self._store.snapshot, caller().id))
 
     async def WaitApplied(self, request: WaitAppliedRequest) -> WaitAppliedResponse:
         """Wait until the nodes that matter to a stop, or to a start, have applied what was committed so far."""

@@ -47,6 +47,7 @@ from swarm_api.client.channel import CALL_BUDGET_S, ManagerConnection, answers_o
 from swarm_api.client.containers import Containers
 from swarm_api.client.context_renewal import is_outdated, renew
 from swarm_api.client.errors import ClientError
+from swarm_api.client.node_changes import NodeChanges
 from swarm_api.client.removal import Removals
 from swarm_api.client.streams import TIMEOUT_S, read_audit, read_backup, read_events
 from swarm_api.containers_pb2 import LogSelection
@@ -131,6 +132,7 @@ class Client:
         self.secrets = resources.Secrets(self.connection)
         self.configs = resources.Configs(self.connection)
         self.stacks = resources.Stacks(self.connection)
+        self.node_changes = NodeChanges(self.connection)
         self.removals = Removals(self.connection)
         self.users = resources.Users(self.connection)
         self.groups = resources.Groups(self.connection)

@@ -346,6 +346,14 @@ def test_a_machine_leaves_only_when_its_tasks_run_elsewhere(pair: Site, swarm: R
     assert (list(cluster.snapshot.nodes), Inventory.load("default").machines) == (["n1"], {"n1": "n1"})
 
 
+def test_a_machine_that_a_service_needs_is_removed_after_a_question(pair: Site, swarm: Run) -> None:
+    swarm("service", "create", "-d", "--name=web", "--constraint=node.id==n2", "nginx:1")
+    asked = swarm("cluster", "remove", "n2")
+    assert (asked.code, "web has 1 task that can run nowhere else" in asked.err) == (1, True)
+    assert pair.cluster.running("web")
+    assert swarm("cluster", "remove", "n2", "--yes").code == 0
+
+
 def test_a_manager_is_removed_after_a_question_and_leaves_raft_first(pair: Site, swarm: Run) -> None:
     pair.node("n3", is_manager=True)
     pair.cluster.members["n3"] = MemberStatus("n3", "10.0.0.3:2378", voter=True, reachable=True)

@@ -23,6 +23,7 @@ from swarm_api.control_pb2 import (
     GetAccessRequest,
     ListRequest,
     ListTasksRequest,
+    PreviewNodeChangesRequest,
     RebalanceRequest,
     RemoveNodeRequest,
     UpdateClusterRequest,
@@ -30,6 +31,7 @@ from swarm_api.control_pb2 import (
     UpdateNodeRequest,
     UpdateSecretRequest,
     UpdateServiceRequest,
+    WaitDrainedRequest,
     WaitServicesRequest,
     WatchRequest,
 )
@@ -154,6 +156,8 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
                 UpdateNodeRequest(),
             )
         ],
+        "PreviewNodeChanges": [PreviewNodeChangesRequest(removals=["w1"])],
+        "WaitDrained": [WaitDrainedRequest(id="w1", max_wait={})],
         "RemoveNode": [RemoveNodeRequest(id="w1", force=True)],
         "DeployStack": [ParseDict(stack, DeployStackRequest())],
         "CreateRole": [ParseDict({"spec": ROLE}, CreateRoleRequest())],

@@ -25,8 +25,10 @@ from swarm_api.node_pb2 import (
     StatusResponse,
 )
 from swarm_api.node_pb2_grpc import NodeControlServicer, add_NodeControlServicer_to_server
+from swarm_api.types_pb2 import PreviewLeaveRequest, PreviewLeaveResponse
 
 from swarm_worker.errors import JoinError, WorkerError
+from swarm_worker.node.leave_preview import preview_leave
 from swarm_worker.node.lifecycle import NodeLifecycle
 
 R = TypeVar("R")
@@ -52,6 +54,11 @@ class NodeControl(NodeControlServicer):
         """Stop being a node."""
         await _answer(self._node.leave(force=request.force), context)
         return LeaveResponse()
+
+    async def PreviewLeave(self, request: PreviewLeaveRequest, context: Any) -> PreviewLeaveResponse:  # noqa: N802, ARG002 - gRPC's
+        """Say what leaving would strand or take down."""
+        services = self._node.services
+        return PreviewLeaveResponse() if services is None else await preview_leave(services.identity)
 
     async def Rejoin(self, request: RejoinRequest, context: Any) -> RejoinResponse:  # noqa: N802 - gRPC's
         """Come back into the cluster."""

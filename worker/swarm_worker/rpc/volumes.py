@@ -217,7 +217,7 @@ class VolumeRpcs(ContainerRpcs):
         mark = folder.with_name(f"discarded.{quote(copy.fingerprint, safe='')}")
         if copy.fingerprint and not mark.exists() and await _on_thread(fingerprint, folder) != copy.fingerprint:
             raise RefusedError(
-                f"It has changed since it was copied; save it, and run 'docker volume rm {copy.volume}'."
+                f"It has changed since it was copied; save it, and run 'swarm-cli volume rm --node NODE {copy.volume}'."
             )
         for holder in holders:
             await self._wait_for_removals()
@@ -329,8 +329,8 @@ class VolumeRpcs(ContainerRpcs):
 def _refuse_other(found: _Volume, wanted: VolumeCopy) -> None:
     if found.copy_id != wanted.id:
         raise RefusedError(
-            f"Docker has another volume named {wanted.volume}; if its data are not needed, run 'docker volume rm "
-            f"{wanted.volume}' there."
+            f"Docker has another volume named {wanted.volume}; if its data are not needed, run 'swarm-cli volume rm "
+            f"--node NODE {wanted.volume}'."
         )
 
 

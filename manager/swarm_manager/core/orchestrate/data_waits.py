@@ -27,8 +27,9 @@ class DataWaits:
         if not task.spec.container.mounts:
             return ""
         for name in sorted(volumes_of(self._view, task)):
-            if (volume := self._view.named(VOLUME, name)) is not None and is_removed(volume):
-                return f"Waits until the old data of the volume {name} are deleted."
+            volume = self._view.named(VOLUME, name)
+            if volume is not None and is_removed(volume) and not volume.removal.keeps_volume:
+                return f"Waits until the old data of the volume {name} are deleted; see 'swarm-cli volume ls'."
         if data := common_data(written_data(task.spec), self._written_by_removed_services):
             return f"Waits for a removed service to stop writing {describe_data(data)}."
         return ""

@@ -27,6 +27,7 @@ from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
 from swarm_manager.core.schedule.volumes import expected_data, has_local_volumes, node_with_folders, record_volumes
+from swarm_manager.core.schedule.ways_out import way_out
 from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -228,7 +229,8 @@ class _Placer:
 
     def _report(self, tasks: Iterable[Task], reason: str) -> None:
         for task in tasks:
-            self._txn.set_waiting(task, TaskStatus.WAITING_FOR_NODE, reason)
+            advice = way_out(self._txn, task) if task.spec.container.mounts else ""
+            self._txn.set_waiting(task, TaskStatus.WAITING_FOR_NODE, f"{reason} {advice}".rstrip())
 
 
 def _counts_against_node(ended: Task, replacement: Task | None, now_ns: int) -> bool:

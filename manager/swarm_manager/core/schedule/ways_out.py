@@ -5,6 +5,7 @@ from shlex import quote
 
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
+from swarm_api.spec.constraints import parse_constraints
 from swarm_api.states import has_options, is_folder, is_moving
 
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on
@@ -30,35 +31,49 @@ def give_up_command(view: View, volume: Volume, copy: Copy) -> str:
 
 
 def way_out(view: View, task: Task) -> str:
-    """Say what to do for a task that finds no node; empty unless the node with its data is down or not active."""
+    """Say what to do for a task that finds no node; empty unless the nodes with its data are the obstacle."""
     for name, node_ids in chain(nodes_with_folders(view, task), nodes_with_data(view, task)):
         volume = view.named(VOLUME, name)
-        copy = copy_on(volume, min(node_ids, default=""))
-        refusals = [view.facts[node_id].refusal for node_id in sorted(node_ids) if node_id in view.facts]
-        if volume is None or copy is None or copy.node_id not in view.nodes or is_moving(volume) or not all(refusals):
+        if volume is None:
             continue
-        if view.node_is_gone(copy.node_id):
-            return _for_down_node(view, volume, copy)
-        if refusals[0] in (DRAINED, PAUSED, IN_MAINTENANCE):
-            return _for_inactive_node(view, task, volume, copy)
+        copies = (copy for copy in volume.data if copy.node_id in node_ids and copy.node_id in view.nodes)
+        advice = [_advice(view, task, volume, copy) for copy in copies]
+        if advice and all(advice):
+            return advice[0]
+    return ""
+
+
+def _advice(view: View, task: Task, volume: Volume, copy: Copy) -> str:
+    if view.node_is_gone(copy.node_id):
+        return _for_down_node(view, volume, copy)
+    if is_moving(volume):
+        return ""
+    move = _move_command(view, task, volume, copy)
+    constraints = parse_constraints(task.spec.placement.constraints, skip_unreadable=True)
+    if not all(constraint.soft or constraint.matches(view.nodes[copy.node_id]) for constraint in constraints):
+        return move and f"Change the constraint, or run '{move}' for a node that meets it."
+    if view.facts[copy.node_id].refusal in (DRAINED, PAUSED, IN_MAINTENANCE):
+        activate = f"swarm-cli node activate {node_argument(view, copy)}"
+        return f"Run '{activate}' or '{move}'." if move else f"Run '{activate}'."
     return ""
 
 
 def _for_down_node(view: View, volume: Volume, copy: Copy) -> str:
     node, give_up = view.name_of_node(copy.node_id), give_up_command(view, volume, copy)
+    if is_moving(volume):
+        return f"Bring {node} back, or end the move with 'swarm-cli volume cancel {name_of(volume)}'."
     if is_folder(volume):
         return f"Bring {node} back, or start empty: run '{give_up}' and deploy again."
     restore = "" if has_options(volume) else f" restore a backup with '{restore_command(view, volume, copy)}',"
     return f"Bring {node} back,{restore} or start empty with '{give_up}'."
 
 
-def _for_inactive_node(view: View, task: Task, volume: Volume, copy: Copy) -> str:
-    activate = f"Run 'swarm-cli node activate {view.name_of_node(copy.node_id)}'"
+def _move_command(view: View, task: Task, volume: Volume, copy: Copy) -> str:
     if is_folder(volume) or has_options(volume) or not task.slot:
-        return f"{activate}."
+        return ""
     mounted = local_volumes(task, view.nodes[copy.node_id])
     names = sorted({name_of(volume), *(name for name in mounted if copy_on(view.named(VOLUME, name), copy.node_id))})
-    return f"{activate} or 'swarm-cli volume move {_selector(view, volume, copy, '--from')}{' '.join(names)} NODE'."
+    return f"swarm-cli volume move {_selector(view, volume, copy, '--from')}{' '.join(names)} NODE"
 
 
 def _selector(view: View, volume: Volume, copy: Copy, flag: str) -> str:

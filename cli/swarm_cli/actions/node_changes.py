@@ -1,0 +1,64 @@
+"""Says what a change to nodes costs before it is made, and drains nodes."""
+
+import sys
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+
+import click
+from swarm_api.control_pb2 import PreviewNodeChangesRequest, PreviewNodeChangesResponse
+from swarm_api.specs_pb2 import NodeSpec
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN
+
+from swarm_cli.actions.volumes import move_volumes
+from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
+from swarm_cli.render.output import echo, warn
+from swarm_cli.session import Session
+
+
+def warn_of(preview: PreviewNodeChangesResponse) -> None:
+    """Print what the managers say would be stranded or taken down."""
+    for warning in (*preview.stranded, *preview.outages):
+        warn(warning)
+
+
+def show_moves(preview: PreviewNodeChangesResponse) -> None:
+    """Print the commands that save the stranded volumes, which work while their node is in the cluster."""
+    for move in preview.moves:
+        command = f"swarm-cli volume move --from {move.source} {' '.join(move.volumes)} {move.target}"
+        echo(f"To move the data, run '{command}'.", err=True)
+
+
+def set_drain(spec: NodeSpec) -> None:
+    """Change a node's spec so that its tasks leave."""
+    spec.availability = NODE_AVAILABILITY_DRAIN
+
+
+def drain_nodes(session: Session, names: Sequence[str], wait: Wait, *, moves_volumes: bool | None) -> None:
+    """Drain nodes.  If `moves_volumes` is None, a user at a terminal is asked."""
+    client = session.client
+    if moves_volumes:
+        client.connection.refuse_new_feature(PreviewNodeChangesRequest())
+    preview = client.node_changes.preview_edit(names, set_drain)
+    if not moves_volumes:
+        warn_of(preview)
+    if moves_volumes or (moves_volumes is None and _agrees_to_moves(preview)):
+        for move in preview.moves:  # before the drain, so that a failed move leaves its service running
+            move_volumes(session, move.volumes, move.target, move.source, replace(wait, detach=False))
+        warn_of(client.node_changes.preview_edit(names, set_drain))
+    elif preview.moves:
+        echo(f"To move the volumes, run 'swarm-cli node drain --move-volumes {' '.join(names)}'.", err=True)
+    for name in names:
+        client.nodes.edit(name, set_drain)
+    for name in names:
+        if not wait.detach:
+            with goes_on_when_interrupted():
+                client.node_changes.wait_drained(name, wait.timeout_s, None if wait.quiet else partial(echo, err=True))
+        echo(name)
+
+
+def _agrees_to_moves(preview: PreviewNodeChangesResponse) -> bool:
+    if not preview.moves or not sys.stdin.isatty():
+        return False
+    moves = "; ".join(f"{', '.join(move.volumes)} to {move.target}" for move in preview.moves)
+    return click.confirm(f"Move {moves} before the drain? Tasks stop while their data are copied.", err=True)

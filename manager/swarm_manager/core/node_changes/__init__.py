@@ -1,0 +1,1 @@
+"""What a drain, update or removal of nodes strands or takes down."""

@@ -1,0 +1,78 @@
+"""The verdict on a drain: it is done when the node has no tasks, and those that it had have found other nodes."""
+
+from collections.abc import Callable
+from itertools import chain
+from typing import NamedTuple
+
+from swarm_api.control_pb2 import WaitDrainedResponse
+from swarm_api.kinds import VOLUME
+from swarm_api.naming import task_name
+from swarm_api.objects_pb2 import Task
+from swarm_api.states import is_moving, is_wanted
+
+from swarm_manager.core.node_changes.trial import without_place
+from swarm_manager.core.orchestrate.reconciler import created_ns
+from swarm_manager.core.orchestrate.volume_removal import volumes_of
+from swarm_manager.core.schedule.folders import nodes_with_folders
+from swarm_manager.core.schedule.volumes import nodes_with_data
+from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.snapshot import View
+
+_MAX_NAMED = 10
+
+
+class DrainState(NamedTuple):
+    """What a drain has yet to do."""
+
+    left: list[Task]  #: still on the node
+    pending: list[Task]  #: without a node, because of this one
+    blocked: list[Task]  #: those of them that no node can take, once none is left
+
+
+def drain_state(view: View, node_id: str) -> DrainState:
+    """Find the tasks that keep a drain from being done."""
+    # A node that is down never reports that a task has stopped.
+    held = filter(is_live, view.tasks_on_node(node_id).values())
+    left = [task for task in held if is_wanted(task) or not view.node_is_gone(node_id)]
+    waiting = (task for task in view.unassigned.values() if task.slot and is_wanted(task))
+    pending = [task for task in waiting if _comes_from(view, task, node_id)]
+    stuck = {} if left else without_place(view, (task for task in pending if not _follows_a_move(view, task)))
+    return DrainState(left, pending, [task for task in pending if task.id in stuck])
+
+
+def drain_verdict(view: View, node_id: str, sees: Callable[[Task], bool]) -> WaitDrainedResponse:
+    """Judge a drain, and name the tasks that the reader may see."""
+    left, pending, blocked = drain_state(view, node_id)
+    if not (tasks := left or blocked or pending):
+        return WaitDrainedResponse(verdict=WaitDrainedResponse.VERDICT_DRAINED)
+    node, reasons = view.name_of_node(node_id), {task.replaces: task.status.err for task in pending}
+    named = sorted(_describe(task, node, reasons.get(task.id, task.status.err)) for task in filter(sees, tasks))
+    count = f"{len(tasks)} {'task' if len(tasks) == 1 else 'tasks'} {'left' if left else 'pending'}"
+    return WaitDrainedResponse(
+        verdict=WaitDrainedResponse.VERDICT_BLOCKED if blocked else WaitDrainedResponse.VERDICT_WAITING,
+        reason=f"{node}: {count}: {'; '.join(named[:_MAX_NAMED])}".removesuffix(": "),
+    )
+
+
+def _describe(task: Task, node: str, reason: str) -> str:
+    name = task_name(task, node)
+    if not is_wanted(task):
+        return f"{name} is being stopped"
+    return f"{name} ({reason.rstrip('.')})" if reason else name
+
+
+def _comes_from(view: View, task: Task, node_id: str) -> bool:
+    """Say whether the task's slot last ran on the node, or needs data that are there."""
+    places = chain(nodes_with_folders(view, task), nodes_with_data(view, task))
+    if any(node_ids == {node_id} for _, node_ids in places):
+        return True
+    previous = view.tasks.get(task.replaces)
+    if previous is None and task.replaces:  # one that never had a node leaves no history
+        earlier = (old for old in view.tasks_of_service(task.service_id).values() if old.slot == task.slot)
+        previous = max(filter(is_assigned, earlier), key=created_ns, default=None)
+    return previous is not None and previous.node_id == node_id
+
+
+def _follows_a_move(view: View, task: Task) -> bool:
+    volumes = (view.named(VOLUME, name) for name in volumes_of(view, task))
+    return any(volume is not None and is_moving(volume) for volume in volumes)

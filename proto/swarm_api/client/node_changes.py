@@ -1,0 +1,67 @@
+"""Asks what a change to nodes would cost, and waits for a drain."""
+
+import time
+from collections.abc import Callable, Iterable
+from datetime import timedelta
+
+from swarm_api.client.channel import ManagerConnection
+from swarm_api.client.compat.drain import drain_verdict
+from swarm_api.client.errors import NotConvergedError
+from swarm_api.control_pb2 import (
+    GetRequest,
+    PreviewNodeChangesRequest,
+    PreviewNodeChangesResponse,
+    WaitDrainedRequest,
+    WaitDrainedResponse,
+)
+from swarm_api.specs_pb2 import NodeSpec
+
+_MAX_WAIT_S = 1.0  # well within the time after which a client tries another manager
+
+
+class NodeChanges:
+    """Requests that change nothing.  Previews are empty until an upgrade from 0.2 is finalized."""
+
+    def __init__(self, connection: ManagerConnection) -> None:
+        self._connection = connection
+
+    def preview_edit(
+        self, names: Iterable[str], change: Callable[[NodeSpec], None], *, accept: bool = False
+    ) -> PreviewNodeChangesResponse:
+        """Say what `Nodes.edit` of all these nodes would strand or take down."""
+        request = PreviewNodeChangesRequest()
+        for name in names:
+            node = self._connection.call(lambda stub: stub.GetNode, GetRequest(id=name)).node
+            change(request.updates.add(id=node.id, spec=node.spec, accept=accept).spec)
+        return self._preview(request)
+
+    def preview_removal(self, names: Iterable[str]) -> PreviewNodeChangesResponse:
+        """Say what the removal of all these nodes would strand or take down."""
+        return self._preview(PreviewNodeChangesRequest(removals=names))
+
+    def drain_verdict(self, name: str, seen_reason: str = "", max_wait_s: float = 0.0) -> WaitDrainedResponse:
+        """Say how far a drain is, once that differs from `seen_reason` or the time is up."""
+        if not self._connection.is_finalized():
+            return drain_verdict(self._connection, name, max_wait_s if seen_reason else 0.0)
+        request = WaitDrainedRequest(id=name, seen_reason=seen_reason)
+        request.max_wait.FromTimedelta(timedelta(seconds=max_wait_s))
+        return self._connection.call(lambda stub: stub.WaitDrained, request)
+
+    def wait_drained(
+        self, name: str, timeout_s: float | None = None, on_progress: Callable[[str], object] | None = None
+    ) -> None:
+        """Wait until a node's tasks have gone to others; raise NotConvergedError if some cannot, or time is up."""
+        began, seen, wait_s = time.monotonic(), "", min(timeout_s or _MAX_WAIT_S, _MAX_WAIT_S)
+        while (answer := self.drain_verdict(name, seen, wait_s)).verdict != answer.VERDICT_DRAINED:
+            if answer.verdict == answer.VERDICT_BLOCKED:
+                raise NotConvergedError(f"The drain leaves tasks without a node; {answer.reason}.")
+            if on_progress and answer.reason != seen:
+                on_progress(answer.reason)
+            seen = answer.reason
+            if timeout_s and time.monotonic() - began > timeout_s:
+                raise NotConvergedError(f"Not complete after {timeout_s:g} s; it continues in the background; {seen}.")
+
+    def _preview(self, request: PreviewNodeChangesRequest) -> PreviewNodeChangesResponse:
+        if not self._connection.is_finalized():
+            return PreviewNodeChangesResponse()
+        return self._connection.call(lambda stub: stub.PreviewNodeChanges, request)

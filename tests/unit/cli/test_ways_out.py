@@ -1,0 +1,248 @@
+"""A refusal or a waiting task names a command, and that command works as it is printed."""
+
+import io
+import os
+import re
+import shlex
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from swarm_api.kinds import VOLUME
+from swarm_api.objects_pb2 import Volume
+from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE
+from swarm_manager.leader.volume_mover import VolumeMover
+
+from tests.unit.cli.conftest import Run
+from tests.unit.cli.test_volume_data import archive, files, nodes  # noqa: F401 - a fixture
+from tests.unit.nodes_with_volumes import NodesWithVolumes
+from tests.unit.previous_release import set_cluster_version
+from tests.unit.served_cluster import ServedCluster, in_background, on_loop
+
+# ruff: noqa: F811 - the fixture
+
+pytestmark = pytest.mark.long
+
+
+class Operator:
+    """Looks after the service pg, whose volume db is on n2."""
+
+    def __init__(self, cluster: ServedCluster, swarm: Run, backup: str) -> None:
+        self._cluster, self._swarm, self._backup = cluster, swarm, backup
+
+    def run(self, command: str, code: int = 0) -> str:
+        done = self._swarm(*shlex.split(command.replace("FILE", self._backup)))
+        assert done.code == code, done.err
+        return done.err
+
+    def follow(self, message: str, verb: str, node: str = "n3") -> str:
+        """Run the last command of this kind that the message names."""
+        commands = re.findall(rf"'swarm-cli ({verb}[^']*)'", message)
+        assert commands, message
+        return self.run(commands[-1].replace("NODE", node))
+
+    def deploy(self, flags: str = "") -> None:
+        self.run(f"service create -d --name pg --mount source=db,target=/d {flags} sha256:{'1' * 64}")
+        self.mark(Volume.NodeData.STATE_PRESENT)
+
+    def mark(self, state: "Volume.NodeData.State.ValueType") -> None:
+        volume = self._cluster.get(VOLUME, "db")
+        for copy in volume.data:
+            copy.state = state
+        self._cluster.put(volume)
+
+    def reason(self) -> str:
+        return next(task.status.err for task in self._cluster.tasks("pg") if not task.node_id)
+
+    def places(self) -> list[str]:
+        return [task.node_id for task in self._cluster.tasks("pg") if self._cluster.snapshot.is_known_to_run(task)]
+
+    def revive(self, node: str) -> None:
+        on_loop(self._cluster.core.connect, node)
+        self._cluster.run()
+
+
+@pytest.fixture
+def operator(cluster: ServedCluster, swarm: Run, tmp_path: Path) -> Operator:
+    return Operator(cluster, swarm, archive(tmp_path))
+
+
+@pytest.fixture
+def mover(cluster: ServedCluster, nodes: NodesWithVolumes) -> Iterator[None]:
+    work = in_background(VolumeMover(cluster, cluster.nodes).run(cluster.term))
+    yield
+    work.cancel()
+
+
+@pytest.mark.parametrize("verb", ["volume restore", "volume rm"])
+@pytest.mark.parametrize("loss", ["down", "removed", "vanished"])
+def test_a_waiting_task_names_both_ways_on(
+    operator: Operator, cluster: ServedCluster, nodes: NodesWithVolumes, loss: str, verb: str
+) -> None:
+    operator.deploy()
+    if loss == "vanished":
+        operator.run("service stop pg")
+        nodes["n2"].delete("db")
+        operator.mark(Volume.NodeData.STATE_MISSING)
+        operator.run("service start -d pg")
+    else:
+        cluster.lose_node("n2")
+    if loss == "removed":
+        assert "Volume db stays on n2, and pg cannot start without it" in operator.run("node rm n2")
+    operator.follow(operator.reason(), verb)
+    (place,) = operator.places()
+    assert files(nodes).get(place) == (["new"] if verb == "volume restore" else None)
+
+
+@pytest.mark.parametrize("flags", ["--on-disconnect keep", "--restart-condition none"])
+def test_the_old_copy_is_neither_used_nor_deleted(
+    operator: Operator, cluster: ServedCluster, nodes: NodesWithVolumes, flags: str
+) -> None:
+    operator.deploy(flags)
+    cluster.lose_node("n2")
+    warning = operator.follow(operator.run("volume move db n3", 1), "volume restore")
+    operator.revive("n2")
+    assert (operator.places(), files(nodes)) == (["n3"], {"n2": ["old"], "n3": ["new"]})
+    operator.follow(warning, "volume rm")
+    assert (operator.places(), files(nodes)) == (["n3"], {"n3": ["new"]})
+
+
+def test_a_failed_restore_changes_nothing(
+    operator: Operator, cluster: ServedCluster, nodes: NodesWithVolumes, tmp_path: Path
+) -> None:
+    (tmp_path / "large").write_bytes(os.urandom(2**21))
+    with tarfile.open(cut_off := tmp_path / "cut.tar.gz", "w:gz", compresslevel=0) as made:
+        made.add(tmp_path / "large", "large")
+    os.truncate(cut_off, 2**21 - 1)
+    operator.deploy()
+    cluster.lose_node("n2")
+    before = dict(cluster.snapshot.volumes)
+    for name in ("db", "other"):
+        operator.run(f"volume restore --node n3 {name} {cut_off}", 1)
+    assert nodes.calls["RestoreVolume"] == 2
+    assert (dict(cluster.snapshot.volumes), nodes["n3"].volumes, operator.places()) == (before, {}, [])
+
+
+def test_a_node_that_returns_during_a_restore_keeps_its_newer_data(
+    operator: Operator, cluster: ServedCluster, nodes: NodesWithVolumes
+) -> None:
+    operator.deploy()
+    cluster.lose_node("n2")
+    nodes.before["RestoreVolume"] = lambda: operator.revive("n2")
+    operator.follow(operator.run("volume restore --node n3 db FILE", 1), "volume rm")
+    assert (operator.places(), files(nodes)) == (["n2"], {"n2": ["old"]})
+
+
+@pytest.mark.parametrize("verb", ["volume restore", "volume rm"])
+def test_other_replicas_keep_their_copies(
+    operator: Operator, cluster: ServedCluster, nodes: NodesWithVolumes, verb: str
+) -> None:
+    operator.deploy("--replicas 2")
+    healthy, lost = operator.places()
+    (free,) = nodes.keys() - {healthy, lost}
+    first = cluster.running("pg")[0].id
+    cluster.lose_node(lost)
+    operator.follow(operator.run("volume rm --force db", 1) if verb == "volume rm" else operator.reason(), verb, free)
+    assert (operator.places(), cluster.running("pg")[0].id, files(nodes)[healthy]) == ([healthy, free], first, ["old"])
+
+
+@pytest.mark.parametrize("flags", ["", "--mode global", "--mode replicated-job"])
+def test_a_volume_in_use_names_what_frees_it(operator: Operator, flags: str) -> None:
+    operator.deploy(flags)
+    operator.follow(operator.run("volume rm db", 1), "service")
+    operator.run("volume rm db")
+
+
+def test_a_stopped_service_on_a_dead_node_is_no_obstacle_during_an_upgrade(
+    operator: Operator, cluster: ServedCluster
+) -> None:
+    operator.deploy()
+    cluster.lose_node("n2")
+    operator.run("service stop pg")
+    set_cluster_version(cluster)
+    refusal = operator.run("volume restore db FILE", 1)
+    operator.follow(refusal, "volume rm")
+    operator.follow(refusal, "volume restore")
+    operator.run("service start -d pg")
+    assert operator.places() == ["n3"]
+
+
+def test_a_move_whose_source_died_can_be_replaced_by_a_restore(operator: Operator, cluster: ServedCluster) -> None:
+    operator.deploy()
+    operator.run("volume move -d db n3")
+    volume = cluster.get(VOLUME, "db")
+    volume.move.phase = volume.move.PHASE_COPYING
+    cluster.put(volume)
+    cluster.lose_node("n2")
+    operator.follow(operator.reason(), "volume cancel")
+    operator.follow(operator.run("volume restore --node n3 db FILE", 1), "volume rm")
+    operator.follow(operator.reason(), "volume restore")
+    assert operator.places() == ["n3"]
+
+
+@pytest.mark.usefixtures("mover")
+@pytest.mark.parametrize("verb", ["node activate", "volume move", "node drain"])
+def test_a_drain_that_strands_a_volume_says_so_and_fails(
+    operator: Operator, nodes: NodesWithVolumes, verb: str
+) -> None:
+    operator.deploy()
+    said = operator.run("node drain --wait n2", 4)
+    assert "Volume db stays on n2" in said.splitlines()[0]
+    operator.follow(said, verb)
+    assert files(nodes)[operator.places()[0]] == ["old"]
+
+
+@pytest.mark.usefixtures("mover")
+def test_a_terminal_is_offered_the_move(
+    operator: Operator, nodes: NodesWithVolumes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Terminal(io.StringIO):
+        def isatty(self) -> bool:
+            return True
+
+    operator.deploy()
+    monkeypatch.setattr("sys.stdin", Terminal("y\n"))
+    operator.run("node drain --wait n2")
+    assert (operator.places(), files(nodes)) == (["n1"], {"n1": ["old"]})
+
+
+@pytest.mark.usefixtures("mover")
+def test_a_failed_move_leaves_the_node_active(
+    operator: Operator, cluster: ServedCluster, nodes: NodesWithVolumes
+) -> None:
+    operator.deploy()
+    nodes["n1"].create("db")
+    refusal = operator.run("node drain --move-volumes n2", 1)
+    assert (operator.places(), cluster.node("n2").spec.availability) == (["n2"], NODE_AVAILABILITY_ACTIVE)
+    operator.follow(refusal, "volume rm", "n1")
+    assert files(nodes) == {"n2": ["old"]}
+
+
+def test_a_drain_fails_during_an_upgrade_too(operator: Operator, cluster: ServedCluster) -> None:
+    operator.deploy()
+    set_cluster_version(cluster)
+    assert "cluster finalize" in operator.run("node drain --move-volumes n2", 1)
+    assert "pg.1 (No suitable node" in operator.run("node drain --wait n2", 4)
+
+
+@pytest.mark.usefixtures("mover")
+def test_a_label_that_a_constraint_needs(operator: Operator) -> None:
+    for node in ("n2", "n3"):
+        assert not operator.run(f"node update --label-add disk=ssd {node}")
+    operator.deploy("--constraint node.labels.disk==ssd")
+    warning = operator.run("node update --label-rm disk n2")
+    assert "'swarm-cli volume move db NODE'" in operator.reason()
+    operator.follow(warning, "volume move")
+    assert operator.places() == ["n3"]
+
+
+@pytest.mark.parametrize("verb", ["volume move", "volume rm"])
+def test_a_given_up_copy_in_the_way_is_used_or_deleted(operator: Operator, nodes: NodesWithVolumes, verb: str) -> None:
+    operator.deploy("--replicas 2")
+    operator.run("service stop pg")
+    operator.mark(Volume.NodeData.STATE_OCCUPIED)
+    operator.run("service start -d pg")
+    operator.follow(operator.reason(), verb)
+    assert operator.places()
+    assert files(nodes) == ({"n2": ["old"]} if verb == "volume move" else {})
