@@ -116,6 +116,8 @@ def why(task: Task, *, whole: bool = False, most: int = _LONG) -> str:
     text = problem_of(task.status)
     if not text and task.status.state < TaskState.TASK_STATE_RUNNING:
         text = " ".join(message_of(task.status).split())
+    # The scheduler's reasons end with commands, and half a command may do something else.
+    whole = whole or task.status.state == TaskState.TASK_STATE_PENDING
     return text if whole or len(text) <= most else f"{text[: most - 1]}…"
 
 

@@ -155,3 +155,21 @@ def test_config_says_that_the_folder_is_on_a_node(shop: ComposeFolder, swarm: Ru
     said = swarm("config", "-f", str(shop.folder / "compose.yaml")).err
     assert "/srv/app" in said
     assert "/etc/localtime" not in said
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_the_command_that_a_waiting_task_names_gives_up_its_folder(
+    shop: ComposeFolder, cluster: ServedCluster, swarm: Run, is_removed: bool
+) -> None:
+    exists(cluster, "/srv/app", "n3")
+    shop.up(db=DATA)
+    lose(cluster, "n3")
+    if is_removed:
+        assert "Folder /srv/app stays on n3, and shop_db cannot" in swarm("node", "rm", "n3").err
+    for node in ("n1", "n2"):
+        cluster.freeze_node(node)
+    reason = swarm("service", "ps", "shop_db").out
+    (command,) = re.findall("'swarm-cli (.*?)'", reason)
+    assert swarm(*command.split()).code == 0
+    done = shop.up("--detach", *re.findall(ALLOW, reason), db=DATA)
+    assert done.code == 0 and re.search("is made on n[12];", done.out), done.err

@@ -53,7 +53,7 @@ class Operator:
         self._cluster.put(volume)
 
     def reason(self) -> str:
-        return next(task.status.err for task in self._cluster.tasks("pg") if not task.node_id)
+        return next(line for line in self._swarm("service", "ps", "pg").out.splitlines() if "Pending" in line)
 
     def places(self) -> list[str]:
         return [task.node_id for task in self._cluster.tasks("pg") if self._cluster.snapshot.is_known_to_run(task)]

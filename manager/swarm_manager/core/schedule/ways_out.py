@@ -63,7 +63,7 @@ def _for_down_node(view: View, volume: Volume, copy: Copy) -> str:
     if is_moving(volume):
         return f"Bring {node} back, or end the move with 'swarm-cli volume cancel {name_of(volume)}'."
     if is_folder(volume):
-        return f"Bring {node} back, or start empty: run '{give_up}' and deploy again."
+        return f"Bring {node} back, or start empty: run '{give_up}' and deploy with --allow-mount-changes."
     restore = "" if has_options(volume) else f" restore a backup with '{restore_command(view, volume, copy)}',"
     return f"Bring {node} back,{restore} or start empty with '{give_up}'."
 
