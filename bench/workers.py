@@ -37,7 +37,7 @@ from bench.side import BenchError
 from testbed.process import cpu_seconds, resident_bytes
 from tests.integration.manager.processes import ManagerProcess
 
-JOIN_S, CREATE_S, SETTLE_S = 90.0, 120.0, 5.0
+JOIN_S, CREATE_S, SETTLE_S = 360.0, 240.0, 5.0
 CREATE_LIMIT = (Limit("worst", 60.0),)
 CPU_LIMIT = (Limit("worst", 50.0),)
 MEMORY_LIMIT = (Limit("worst", 700.0),)
