@@ -45,7 +45,7 @@ class SessionAdmission:
     def _reaches_leader(self) -> bool:
         raft = self._store.raft
         leader = raft.members.get(raft.leader_id)
-        return leader is not None and leader.node_id != raft.node_id and leader.reachable
+        return leader is not None and leader.node_id != raft.node_id and bool(leader.reachable)
 
     async def wait_for_turn(self) -> None:
         """Return when it is the caller's turn, which lasts until it next waits for anything.

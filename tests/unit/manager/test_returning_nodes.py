@@ -156,7 +156,7 @@ async def test_nothing_is_resumed_from_disk_where_the_secrets_are_missing(scene:
     assert not (await scene.connect("n1")).resumed
 
 
-async def test_waiting_nodes_share_a_confirmation_and_one_that_gives_up_holds_nobody_up(scene: Scene) -> None:
+async def test_waiting_nodes_share_a_confirmation_and_one_that_gives_up_holds_no_one_up(scene: Scene) -> None:
     scene.store.answers.clear()
     impatient, *others = [asyncio.create_task(scene.connect(node_id)) for node_id in NODES]
     await until(lambda: scene.store.reads)
