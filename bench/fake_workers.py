@@ -21,9 +21,11 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING
 
+import grpc
 import structlog
-from swarm_api.ca_pb2 import IssueNodeCertificateRequest
+from swarm_api.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from swarm_api.ca_pb2_grpc import CaStub
+from swarm_api.client.manager_channel import is_retried
 from swarm_api.dispatcher_pb2 import SessionMessage, TaskReport
 from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import NodeDescription, Task, TaskStatus
@@ -197,7 +199,7 @@ class _Crew:
         async with self._joining:
             key_pem, csr_pem = identity.new_key_and_csr()
             request = IssueNodeCertificateRequest(csr_pem=csr_pem, hostname=name, request_id=new_id())
-            issued = await authority.IssueNodeCertificate(request, timeout=JOIN_S)
+            issued = await _issued(authority, request)
         own = NodeCredentials(issued.ca_pem, issued.certificate_pem, key_pem)
         worker = FakeWorker(name, self._wanted.start_s, self._wanted.unrest_s)
         session = Session(
@@ -235,6 +237,17 @@ class _Crew:
             assignments=sum(worker.received for worker in workers),
             reports=sum(worker.acknowledged.count for worker in workers),
         )
+
+
+async def _issued(authority: "CaAsyncStub", request: IssueNodeCertificateRequest) -> IssueNodeCertificateResponse:
+    """Ask until the manager has time: gRPC cancels a call that has waited for half a minute."""
+    while True:
+        try:
+            return await authority.IssueNodeCertificate(request, timeout=JOIN_S)
+        except grpc.aio.AioRpcError as error:
+            if not is_retried(error):
+                raise
+        await asyncio.sleep(1)
 
 
 async def _tell(crew: _Crew) -> None:
