@@ -133,6 +133,7 @@ def test_a_holder_that_is_down_confirms_or_contradicts_the_others(testbed: Testb
         make_image(host, name, 0)
     run_on(swarm, other, "copy", "agreed:1")
     assert outcome(swarm, "copy") == "running"
+    swarm.cli("image", "ls")  # else the nodes report these images within a minute
     origin.power_off()
     try:
         for name in ("agreed", "disputed"):
