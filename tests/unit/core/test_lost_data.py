@@ -190,6 +190,14 @@ def test_another_machine_does_not_stand_in_for_a_removed_node(cluster: Machines,
     assert "was on node n1, which was removed" in cluster.complaint()
 
 
+def test_a_machine_that_joins_again_also_has_its_empty_folder(cluster: Machines) -> None:
+    cluster.up("/srv/db")
+    next(cluster.n1.files("/srv/db").iterdir()).unlink()
+    cluster.lose("n1")
+    cluster.join("n2", disk="n1")
+    assert cluster.nodes_of("db") == ["n2"]
+
+
 def test_a_client_waits_until_a_new_node_has_been_asked(cluster: Machines) -> None:
     cluster.up()
     cluster.remove_node("n1")
@@ -208,7 +216,7 @@ def test_a_volume_that_is_named_after_the_former_node_is_not_passed_over(cluster
     assert "data-n1 is named after" in cluster.complaint()
 
 
-def test_a_global_service_begins_anew_on_a_further_machine_but_not_on_a_reinstalled_one(cluster: Machines) -> None:
+def test_a_global_service_starts_empty_on_a_further_machine_but_not_on_a_reinstalled_one(cluster: Machines) -> None:
     cluster.up(mode="global")
     cluster.join("n2")
     assert cluster.nodes_of("db") == ["n1", "n2"]

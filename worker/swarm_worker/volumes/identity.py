@@ -9,6 +9,7 @@ import ctypes
 import os
 import struct
 from contextlib import suppress
+from hashlib import sha256
 from pathlib import Path
 from urllib.parse import quote
 
@@ -46,12 +47,20 @@ def identify_folder(path: str) -> FoundData:
     try:
         checked(libc.statx(_AT_FDCWD, bytes(found), 0, _STATX_INO | _STATX_BTIME, answer))
         mask, inode, seconds, nanos = _STATX.unpack(answer)
-        identity = f"{inode}.{seconds}.{nanos}" if mask & _STATX_BTIME else NO_IDENTITY  # inodes are used again
+        identity = _of_machine(f"{inode}.{seconds}.{nanos}") if mask & _STATX_BTIME else NO_IDENTITY
         return FoundData(name=path, id=identity, is_empty=found.is_dir() and _is_empty(found))
     except PermissionError:  # as on a file server that distrusts root
         return FoundData(name=path, id=NO_IDENTITY)
     except OSError:
         return FoundData(name=path)
+
+
+def _of_machine(birth: str) -> str:
+    """Machines that are installed from one disk image have the same inodes, but other machine ids."""
+    digest = sha256(birth.encode())
+    with suppress(OSError):
+        digest.update(on_machine("/etc/machine-id").read_bytes())
+    return digest.hexdigest()
 
 
 def _is_empty(folder: Path) -> bool:

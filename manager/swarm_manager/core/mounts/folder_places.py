@@ -25,7 +25,7 @@ from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.states import is_folder
+from swarm_api.states import has_left, is_folder
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_manager.core.mounts.findings import Findings, Survey
@@ -219,9 +219,13 @@ class _FolderPlacer:
         return [copy for copy in copies if folder_user(service) in copy.users]
 
     def _may_be_returning(self, member: _Member) -> bool:
-        """Say whether a machine that has just joined may be the removed node that had a folder of the service."""
-        lost = (path for path in member.writes if self._on_removed_nodes(name_of(member.service), path))
-        return any(self._having(path) & newcomers(self._view, self._view.clock_ns) for path in lost)
+        """Say whether a machine that has just joined may have had a folder of the service as an earlier node."""
+        view, name = self._view, name_of(member.service)
+        for path in member.writes:
+            is_left = any(has_left(view.nodes[node_id]) for node_id in recorded_nodes(view, path, name))
+            if (is_left or self._on_removed_nodes(name, path)) and self._having(path) & newcomers(view, view.clock_ns):
+                return True
+        return False
 
     def _having(self, path: str) -> Nodes:
         return _nodes_with(self._found, path)

@@ -109,8 +109,6 @@ def _is_same(volume: Volume, copy: Copy, found: FoundData) -> bool:
 
 def _brought_along(view: View, volume: Volume, node: Node, found: FoundData) -> Copy | None:
     """Return the copy that the node's machine had as an earlier node."""
-    if is_folder(volume) and found.is_empty:  # all machines from one disk image have it
-        return None
     for copy, since_ns, address in strays(view, volume):
         if copy.id == found.id and (ns(node.meta.created_at) >= since_ns or node.status.address == address):
             return copy

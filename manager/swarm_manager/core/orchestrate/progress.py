@@ -141,7 +141,7 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
 
 
 def _note_lost_data(view: View, current: list[Task], found: ServiceProgress, now_ns: int) -> None:
-    """Waiting does not bring lost data back, so whoever waits for the service learns of them at once."""
+    """Waiting does not bring lost data back, so anyone who waits for the service learns of them at once."""
     waiting = (task for task in current if task.status.waiting_for == TaskStatus.WAITING_FOR_DATA)
     reasons = sorted(filter(None, (lost_data(view, task) for task in waiting)))
     if reasons and found.verdict == found.VERDICT_WAITING:
