@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs PostgreSQL on /data. Like the usual images, it makes a new database where it finds none.
 set -eu
-as_nobody="setpriv --reuid nobody --regid nogroup --clear-groups /usr/lib/postgresql/15/bin"
+as_nobody="/usr/bin/setpriv --reuid nobody --regid nogroup --clear-groups /usr/lib/postgresql/15/bin"
 
 # PostgreSQL's own lock holds a process id, which says nothing in another container.
 exec 9>/data/lock
