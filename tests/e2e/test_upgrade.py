@@ -47,6 +47,8 @@ def cluster(hosts: list[Host], old: Build) -> Iterator[Upgrading]:
     with formed.client:
         formed.new_cli("cluster", "update", "--node-down-after", "1m").check_returncode()
         compose(formed, formed.old_cli, "kept", "up -d --wait", f"exec db touch {FILES}")
+        create = ("service", "create", "--name", "unnamed", "--init", "--mount", "target=/d", "busybox:local")
+        formed.old_cli(*create, "sh", "-c", "mktemp -p /d; exec sleep 9999").check_returncode()
         yield formed
 
 
@@ -100,6 +102,15 @@ def test_an_unchanged_file_keeps_its_tasks_and_data(cluster: Upgrading, swarm: S
         compose(cluster, cli, "kept", "up -d --wait", f"exec db ls {FILES}")
         assert tasks() == before
     swarm.wait(lambda: bool(cluster.client.volumes.get("kept_named").data[0].id), "the volume to get an id", 60)
+
+
+def test_an_old_container_hands_on_its_anonymous_volume(swarm: Swarm) -> None:
+    swarm.cli("cluster", "finalize", "--yes")
+    assert len(swarm.ask("service", "ps", "unnamed")["tasks"]) == 1
+    [written] = swarm.cli("exec", "unnamed", "ls", "/d").stdout.split()
+    swarm.cli("service", "stop", "unnamed")
+    swarm.cli("service", "start", "unnamed")
+    assert written in swarm.cli("exec", "unnamed", "ls", "/d").stdout
 
 
 def test_an_old_client_does_its_everyday_work_with_new_managers(cluster: Upgrading, swarm: Swarm) -> None:

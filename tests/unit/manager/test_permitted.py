@@ -742,3 +742,23 @@ async def test_whatever_a_deployer_sends_nothing_changes_outside_of_its_namespac
             if service.id not in before:
                 assert not set(references(service.spec.task)) & before.keys(), rpc
     assert done
+
+
+async def test_an_anonymous_volume_is_in_the_namespace_of_its_service(ask: Ask, store: MemoryStore) -> None:
+    own, foreign = "a" * 64, "b" * 64
+    for name, service in ((own, "shop_service"), (foreign, "blog_service")):
+        store.put(Volume(id=service, spec={"annotations": {"name": name}}, anonymous={"service": service}))
+    listed = str(await ask("bob", "ListVolumes", api.ListRequest()))
+    assert (own in listed, foreign in listed) == (True, False)
+
+    async def mount(name: str, *, inherited: bool = False) -> Any:
+        request = api.CreateServiceRequest(spec={"annotations": {"name": "shop_new"}, "replicated": {}})
+        request.spec.task.container.image = "app"
+        request.spec.task.container.mounts.add(type="TYPE_VOLUME", source=name, target="/d", inherited=inherited)
+        return await ask("bob", "CreateService", request)
+
+    assert "blog" not in refused(await mount(foreign))
+    assert "inherited" in refused(await mount(own, inherited=True), grpc.StatusCode.INVALID_ARGUMENT)
+    assert isinstance(await mount(own), api.CreateServiceResponse)
+    deleted = await ask("bob", "DeleteVolumes", api.DeleteVolumesRequest(volumes=[own]))
+    assert deleted.volume_ids == ["shop_service"]
