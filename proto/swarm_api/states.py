@@ -5,6 +5,7 @@ A task's states are SwarmKit's; they only move forward (types.proto, TaskState).
 
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS
 from swarm_api.objects_pb2 import Node, Task, TaskStatus, Volume, VolumeMove
+from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY, TaskState
 
@@ -120,3 +121,13 @@ def has_options(volume: Volume) -> bool:
 def is_folder(volume: Volume) -> bool:
     """Say whether this is the record of a folder that services bind.  Its name is the path; nothing deletes it."""
     return volume.spec.annotations.name.startswith("/")
+
+
+def without_inherited(spec: TaskSpec) -> TaskSpec:
+    """Return a copy of a task's spec as its service gave it."""
+    given = TaskSpec()
+    given.CopyFrom(spec)
+    for mount in spec.container.mounts:
+        if mount.inherited:
+            given.container.mounts.remove(mount)
+    return given

@@ -4,9 +4,7 @@ import re
 from collections.abc import Collection
 from pathlib import PurePosixPath
 
-from swarm_api.specs_pb2 import TaskSpec
-
-#: What the engine calls a volume that nobody named.
+#: What the engine calls a volume that no one named.
 ENGINE_GIVEN_NAME = re.compile(r"[0-9a-f]{64}")
 _SCRATCH = ("/tmp", "/run", "/var/tmp", "/var/run", "/var/cache")  # noqa: S108 - paths in containers
 
@@ -15,13 +13,3 @@ def is_disposable(target: str, other_targets: Collection[str] = ()) -> bool:
     """Say whether a volume at this path is for scratch files, or only hides a part of another mount."""
     path = PurePosixPath(target)
     return any(str(parent) in other_targets for parent in path.parents) or any(map(path.is_relative_to, _SCRATCH))
-
-
-def without_inherited(spec: TaskSpec) -> TaskSpec:
-    """Return a copy of a task's spec as its service gave it."""
-    given = TaskSpec()
-    given.CopyFrom(spec)
-    for mount in spec.container.mounts:
-        if mount.inherited:
-            given.container.mounts.remove(mount)
-    return given

@@ -1,7 +1,7 @@
 """The fields of a task's spec that its container depends on: a change to them replaces running tasks."""
 
-from swarm_api.spec.anonymous_volumes import without_inherited
 from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.states import without_inherited
 
 #: Fields that no container depends on: they say where tasks run, and when they are replaced.
 _MANAGEMENT_FIELDS = ("restart", "placement", "on_disconnect")

@@ -99,7 +99,7 @@ def test_only_data_prevent_a_failover(has_data: bool) -> None:
     assert len(places(cluster)) == (0 if has_data else 1)
 
 
-def test_a_waiting_task_starts_anew_when_its_volume_is_given_up() -> None:
+def test_a_waiting_task_starts_empty_when_its_volume_is_given_up() -> None:
     cluster, task = started(database())
     write(cluster, task)
     cluster.lose(task.node_id)

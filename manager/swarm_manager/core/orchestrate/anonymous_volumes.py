@@ -123,7 +123,7 @@ def _was_succeeded(slot: Slot, task: Task) -> bool:
 
 
 def _replace_successor(reconciler: ServiceReconciler, task: Task, target: str) -> None:
-    """Stop the slot's later tasks that lack the volume. If this one is still in service, its update begins anew."""
+    """Stop the slot's later tasks that lack the volume. If this one is still in service, its update begins again."""
     slot = reconciler.slot(slot_key(task))
     wanted = slot.wanted()
     later = wanted[wanted.index(task) + 1 :] if task in wanted else wanted

@@ -31,7 +31,7 @@ def kept_for(view: View, service: Service) -> list[Volume]:
 
 
 def slot_of(view: View, volume: Volume) -> tuple[int, str]:
-    """Return the number of the volume's slot, or for a global service its machine, which may have joined anew."""
+    """Return the number of the volume's slot, or for a global service its machine, which may have joined again."""
     if volume.anonymous.slot or not volume.data:
         return (volume.anonymous.slot, "")
     copy = volume.data[0]
