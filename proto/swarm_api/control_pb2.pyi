@@ -1826,7 +1826,12 @@ class ListTasksRequest(_message.Message):
     NODE_IDS_FIELD_NUMBER: _builtins.int
     DESIRED_STATES_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
+    EXACT_DESIRED_STATES_FIELD_NUMBER: _builtins.int
     stale: _builtins.bool
+    exact_desired_states: _builtins.bool
+    """A task on a node that is down stays wanted until another node takes over. Without this it is listed with the
+    desired state SHUTDOWN meanwhile: clients of 0.2 would count it as running.
+    """
     @_builtins.property
     def filter(self) -> Global___Filter: ...
     @_builtins.property
@@ -1843,10 +1848,11 @@ class ListTasksRequest(_message.Message):
         node_ids: _abc.Iterable[_builtins.str] | None = ...,
         desired_states: _abc.Iterable[_types_pb2.TaskState.ValueType] | None = ...,
         stale: _builtins.bool = ...,
+        exact_desired_states: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["desired_states", b"desired_states", "filter", b"filter", "node_ids", b"node_ids", "service_ids", b"service_ids", "stale", b"stale"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["desired_states", b"desired_states", "exact_desired_states", b"exact_desired_states", "filter", b"filter", "node_ids", b"node_ids", "service_ids", b"service_ids", "stale", b"stale"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

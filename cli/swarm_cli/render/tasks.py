@@ -61,6 +61,9 @@ def task_table(
         )
         name = naming.task_name(task, node_name(task.node_id, nodes) or short_id(task.id))
         loss = _loss(task, nodes) or (_FAULT if task.id in evaded and not task.status.err else "")
+        reported = Cell(
+            f"{state} {ago(task.status.timestamp, now_s)}".strip(), _STYLES.get(task.status.state, "yellow")
+        )
         most = _SHORT if slot in explained else _LONG
         table.add(
             task.id if whole else short_id(task.id),
@@ -69,7 +72,7 @@ def task_table(
             *version,
             node_name(task.node_id, nodes),
             state_name(task.desired_state).capitalize(),
-            Cell(f"{state} {ago(task.status.timestamp, now_s)}".strip(), _STYLES.get(task.status.state, "yellow")),
+            Cell("Unknown", "red") if is_wanted(task) and _loss(task, nodes) else reported,
             Cell(loss or why(task, whole=whole, most=most), "red" if loss or task.status.err else ""),
             ports(task),
             of=task,

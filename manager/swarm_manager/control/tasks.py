@@ -9,6 +9,7 @@ from swarm_api.objects_pb2 import Task
 
 from swarm_manager.control.permitted import select
 from swarm_manager.control.resource import ResourceServicer
+from swarm_manager.core.orchestrate.outages import as_listed_by_0_2
 from swarm_manager.core.state.snapshot import View
 
 
@@ -34,6 +35,8 @@ def _candidates(view: View, request: ListTasksRequest) -> Iterable[Task]:
         tasks = (t for node_id in nodes for t in view.tasks_on_node(node_id).values())
     else:
         tasks = view.tasks.values()
+    if not request.exact_desired_states:
+        tasks = (as_listed_by_0_2(view, task) for task in tasks)
     for task in tasks:
         if nodes is not None and task.node_id not in nodes:
             continue

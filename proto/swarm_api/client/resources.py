@@ -401,7 +401,11 @@ class Tasks(_Resource):
         if node is not None:
             nodes.append(self._connection.call(lambda stub: stub.GetNode, api.GetRequest(id=node)).node.id)
         request = api.ListTasksRequest(
-            filter=filter, service_ids=services, node_ids=nodes, desired_states=list(desired_states)
+            filter=filter,
+            service_ids=services,
+            node_ids=nodes,
+            desired_states=list(desired_states),
+            exact_desired_states=True,
         )
         response = self._connection.call(lambda stub: stub.ListTasks, request)
         return Listing(sorted(response.tasks, key=_reading_order), response.version)

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 import pytest
+from swarm_api.client.compat.convergence import judge
 from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.objects_pb2 import Task, TaskStatus, UpdateStatus
@@ -17,6 +18,7 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 from swarm_manager.core import planner
+from swarm_manager.core.orchestrate.outages import as_listed_by_0_2
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.state.status import merge_reports
 
@@ -91,6 +93,16 @@ def test_a_global_service_converges_without_a_node_that_is_down(mode: str) -> No
     cluster.lose("n2")
     cluster.run()
     assert progress(cluster.snapshot, "s-agent").verdict == ServiceProgress.VERDICT_CONVERGED
+
+
+@pytest.mark.parametrize(("mode", "is_done"), [("replicated", False), ("global", True)])
+def test_a_client_of_0_2_does_not_count_a_task_on_a_node_that_is_down(mode: str, is_done: bool) -> None:
+    cluster = cluster_with(pinned("db", mode=mode))
+    cluster.lose("n2")
+    cluster.run()
+    listed = [as_listed_by_0_2(cluster.snapshot, task) for task in cluster.tasks("db")]
+    found = judge(cluster.service("db"), progress(cluster.snapshot, "s-db"), listed)
+    assert (found.running, found.done) == (0, is_done)
 
 
 @pytest.mark.parametrize("committed", range(4))
@@ -239,7 +251,7 @@ def test_reboots_neither_use_up_attempts_nor_give_them_back(mode: str) -> None:
     assert progress(cluster.snapshot, "s-db").verdict == ServiceProgress.VERDICT_FAILED
 
 
-def test_a_reboot_is_no_failure_of_an_update() -> None:
+def test_a_reboot_does_not_fail_an_update() -> None:
     cluster = cluster_with(pinned("db"))
     cluster.update("db", image="app:2")
     cluster.run(1)

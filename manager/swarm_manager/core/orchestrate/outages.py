@@ -13,13 +13,13 @@ from collections.abc import Iterable
 
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import has_left, is_wanted
-from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING, RestartPolicy
 
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.reap import orphaned_at_ns
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner
-from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 
@@ -60,6 +60,19 @@ def give_up_replaced(txn: PlanningTransaction, assigned: Iterable[Task]) -> None
     for task in assigned:
         if task.stands_in and (old := txn.tasks.get(task.replaces)) is not None:
             txn.set_desired(old, TASK_STATE_SHUTDOWN)
+
+
+def as_listed_by_0_2(view: View, task: Task) -> Task:
+    """Return the task as given up if release 0.2 would have done so: its clients judge a service by its tasks."""
+    service = view.services.get(task.service_id)
+    if service is None or not (is_wanted(task) and is_live(task) and view.node_is_gone(task.node_id)):
+        return task
+    is_never_replaced = task.slot and service.spec.task.restart.condition == RestartPolicy.CONDITION_NONE
+    if is_never_replaced or NodeRules(service).verdict(view, task) is not Stay.LOST:
+        return task
+    listed = copy_of(task)
+    listed.desired_state = TASK_STATE_SHUTDOWN
+    return listed
 
 
 def is_left_out(view: View, rules: NodeRules, task: Task) -> bool:

@@ -87,7 +87,7 @@ def _undone_one_shot(view: View, service: Service) -> str:
         if ns(one_shot.update_status.started_at) >= ns(service.update_status.started_at):
             return (
                 f"Waits for service {dependency.service}, which failed and was rolled back: "
-                "deploy a version of it that completes, or roll this service back."
+                "deploy a new version of it, or roll this service back."
             )
     return ""
 
