@@ -24,6 +24,7 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
+    "ListTasksRequest.exact_desired_states",
     "BuildStart.base_images",  # the build says which base it lacks
     "BuildStart.context_digest",  # it is built again
     "CreateServiceRequest.await_images",  # these three: an old manager waits for no registry
