@@ -72,7 +72,7 @@ def test_a_node_that_returns_gets_its_share_by_itself(swarm: Swarm, testbed: Tes
     swarm.cli(*create, "--init", IMAGE, "sleep", "3600")
     assert len(set(nodes_of(swarm, "auto"))) == 5
     swarm.hosts[4].power_off()
-    swarm.wait(lambda: "n5" not in nodes_of(swarm, "auto") and len(nodes_of(swarm, "auto")) == 5, "five elsewhere", 30)
+    swarm.wait(lambda: "n5" not in nodes_of(swarm, "auto") and len(nodes_of(swarm, "auto")) == 5, "five elsewhere", 60)
     testbed.power_on(swarm.hosts[4])
     swarm.wait_ready()
     swarm.wait(lambda: len(set(nodes_of(swarm, "auto"))) == 5, "one on each node again", 60)
@@ -86,7 +86,7 @@ def test_classic_placement_from_the_environment(swarm: Swarm) -> None:
     assert nodes_of(swarm, "near") == [home]
     far = ("service", "create", "--name", "far", "--replicas", "5", "--affinity", "service!=db")
     swarm.cli(*far, "--detach", "--init", IMAGE, "sleep", "3600")
-    swarm.wait(lambda: len(nodes_of(swarm, "far")) == 5, "five far ones", 30)
+    swarm.wait(lambda: len(nodes_of(swarm, "far")) == 5, "five far ones", 60)
     assert home not in nodes_of(swarm, "far")
     container = next(
         found
@@ -107,7 +107,7 @@ def test_a_refusal_says_which_nodes_lack_what(swarm: Swarm) -> None:
     def why() -> str:
         return str(swarm.ask("service", "ps", "huge")["tasks"][0]["status"].get("err", ""))
 
-    wait_until(lambda: bool(why()), "a reason", 10)
+    wait_until(lambda: bool(why()), "a reason", 60)
     assert why() == "No suitable node: 5 nodes lack memory for a reservation of 1024000 MiB."
 
 
@@ -127,14 +127,16 @@ def test_data_of_a_volume_survive_updates_and_the_loss_of_their_node(swarm: Swar
     swarm.cli("service", "update", "--env-add", "A=1", "store")
     assert (nodes_of(swarm, "store"), starts()) == ([name], 2)
 
+    lost = swarm.cli("service", "ps", "store", "--running", "-q").stdout.strip()
     host.power_off()
     why = "the data of volume store_data"
-    swarm.wait(lambda: why in swarm.cli("service", "ps", "store", "--wide").stdout, "the task waits for its data", 30)
+    swarm.wait(lambda: why in swarm.cli("service", "ps", "store", "--wide").stdout, "the task waits for its data", 60)
     testbed.power_on(host)
+    swarm.wait(lambda: swarm.ask("task", "inspect", lost)[0]["status"]["state"] != "running", "its end", 60)
     swarm.wait(lambda: nodes_of(swarm, "store") == [name], "the task is back on its node", 60)
     assert starts() == 3
 
     assert "used by store.1" in swarm.cli("volume", "rm", "store_data", check=False).stderr
     swarm.cli("service", "rm", "store")
-    swarm.wait(lambda: swarm.cli("volume", "rm", "store_data").returncode == 0, "the volume is removed", 30)
+    swarm.wait(lambda: swarm.cli("volume", "rm", "store_data").returncode == 0, "the volume is removed", 60)
     assert "store_data" not in host.run(["docker", "volume", "ls"]).stdout

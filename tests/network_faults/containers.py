@@ -34,6 +34,11 @@ class Container:
         if self.life.until == inf:
             self.life = replace(self.life, until=time.monotonic(), end=change)
 
+    def resume(self) -> None:
+        """Take back its end if it still runs."""
+        if self.process.alive():
+            self.life = replace(self.life, until=inf, end=Change.STOPPED)
+
 
 class Containers:
     """All containers that ever served. `find` runs in one thread for each host, and `follow` in another."""

@@ -245,12 +245,14 @@ class Stage:
         with self.outage(Change.NODE_BACK, [host.name]):
             self._present = {other: init for other, init in self._present.items() if other is not host}
             self.replicas[CLIENT] -= 1
+            (client,) = self.containers.serving(CLIENT, host.name)
             for container in self.containers.serving(host=host.name):
                 container.end(change)
             try:
                 yield
             finally:
                 self.replicas[CLIENT] += 1
+                client.resume()  # a node that returns keeps the tasks of global services
                 self._present = {**self._present, host: init_of(host)}
 
     @contextlib.contextmanager
