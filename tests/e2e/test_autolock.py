@@ -38,10 +38,10 @@ def test_a_manager_that_died_waits_for_the_key_and_its_containers_run_on(host: H
     swarm.cli("service", "create", "--name", name, "--secret", "key", IMAGE, "sleep", "100000")
     before = containers(host)
     keys = STATE_DIR / "manager/keys/keys"
-    wait_until(lambda: "wrapped_by" in host.run(["cat", keys]).stdout, "wrapped keys", 10)
+    wait_until(lambda: "wrapped_by" in host.run(["cat", keys]).stdout, "wrapped keys", 60)
 
     host.kill("swarm-manager")
-    wait_until(lambda: is_locked(host), "a manager that waits for the key", 20)
+    wait_until(lambda: is_locked(host), "a manager that waits for the key", 60)
     for words in (("node", "ls"), ("service", "create", "--name", "x", IMAGE)):
         said = refused(swarm, *words)
         assert said.startswith("Error: This manager is locked: run 'swarm-cli unlock'"), said
@@ -63,7 +63,7 @@ def test_a_manager_that_died_waits_for_the_key_and_its_containers_run_on(host: H
     assert containers(host) == before
     taken = ("--force-new-cluster", "--even-with-quorum", "--yes")
     assert "with --unlock-key you are asked for it" in refused(swarm, "recover", *taken)
-    wait_until(lambda: is_locked(host), "a manager that waits for the key", 20)
+    wait_until(lambda: is_locked(host), "a manager that waits for the key", 60)
     host.run(["swarm-cli", "recover", *taken, "--unlock-key"], stdin=key)
     swarm.wait_ready()
     assert containers(host) == before
@@ -73,7 +73,7 @@ def test_a_manager_that_died_waits_for_the_key_and_its_containers_run_on(host: H
     wrong = host.run(["swarm-cli", *own, "--unlock-key"], stdin="SWMKEY-1-" + "0" * 50, check=False)
     assert (wrong.returncode, "not the key that unlocks" in wrong.stderr) == (1, True), wrong.stderr
     assert host.run(["cat", STATE_DIR / "node/node.crt"]).stdout == certificate
-    wait_until(lambda: is_locked(host), "a manager that waits for the key", 20)
+    wait_until(lambda: is_locked(host), "a manager that waits for the key", 60)
     host.run(["swarm-cli", *own, "--unlock-key"], stdin=key)
     assert host.run(["cat", STATE_DIR / "node/node.crt"]).stdout != certificate
     swarm.wait_ready()

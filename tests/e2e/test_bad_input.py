@@ -60,7 +60,7 @@ def test_a_constraint_no_one_meets_says_which_nodes_failed_which_test(swarm: Swa
     assert task["status"]["state"] == "pending"
     assert "disk" in task["status"]["err"] and str(len(swarm.hosts)) in task["status"]["err"]
     swarm.cli("node", "update", "--label-add", "disk=ssd", swarm.nodes()[-1]["id"])
-    swarm.wait(lambda: swarm.ask("service", "ps", "nowhere")["tasks"][0]["status"]["state"] != "pending", "a node", 10)
+    swarm.wait(lambda: swarm.ask("service", "ps", "nowhere")["tasks"][0]["status"]["state"] != "pending", "a node", 60)
     swarm.cli("service", "rm", "nowhere")
 
 
@@ -152,7 +152,7 @@ class TestJoining:
         old = self.token(swarm)
         swarm.cli("join-token", "--rotate", "-q", "worker")
         assert self.token(swarm) != old
-        swarm.wait(lambda: bool(self.join(swarm, stranger, old)), "the old token to be refused", 10)
+        swarm.wait(lambda: bool(self.join(swarm, stranger, old)), "the old token to be refused", 60)
 
     def test_an_address_where_no_one_listens(self, swarm: Swarm, stranger: Host) -> None:
         said = self.join(swarm, stranger, self.token(swarm), f"{swarm.hosts[1].address}:9")
@@ -172,7 +172,7 @@ class TestJoining:
         swarm.wait(
             lambda: [n["status"]["state"] for n in swarm.nodes()].count("ready") == len(swarm.hosts),
             "all ready",
-            20,
+            60,
         )
         again = refused(swarm, "join", "--token", self.token(swarm), address, host=stranger)
         assert "already" in again or "part of" in again

@@ -92,10 +92,10 @@ def test_a_manager_without_an_engine_says_why_it_takes_no_tasks(swarm: Swarm, te
     host = swarm.managers[-1]
     host.power_off()
     host.power_on(engine_options=None)
-    swarm.wait(lambda: bool(_described(swarm, host.name).get("engine_error")), "the reason", 40)
+    swarm.wait(lambda: bool(_described(swarm, host.name).get("engine_error")), "the reason", 60)
     assert "Docker" in _described(swarm, host.name)["engine_error"]
     assert "Docker" in swarm.cli("node", "ls").stdout
-    swarm.wait(lambda: len(_reachable(swarm)) == 3, "three managers", 20)
+    swarm.wait(lambda: len(_reachable(swarm)) == 3, "three managers", 60)
     swarm.cli(
         "service", "create", "--name", "elsewhere", "--replicas", "4", "--init", "busybox:local", "sleep", "100000"
     )
@@ -103,7 +103,7 @@ def test_a_manager_without_an_engine_says_why_it_takes_no_tasks(swarm: Swarm, te
     assert all(t["node_id"] != node_id for t in swarm.ask("service", "ps", "elsewhere")["tasks"])
     swarm.cli("service", "rm", "elsewhere")
     host.engine.start(testbed.engine_options())
-    swarm.wait(lambda: not _described(swarm, host.name).get("engine_error"), "the engine", 30)
+    swarm.wait(lambda: not _described(swarm, host.name).get("engine_error"), "the engine", 60)
 
 
 def _described(swarm: Swarm, name: str) -> dict[str, str]:

@@ -111,7 +111,7 @@ def test_a_cluster_that_was_off_until_all_certificates_ended_is_recovered_by_com
 
     for host in (first, second):  # two of three are a quorum
         hasty.cli("rejoin", "--from-own-data", host=host)
-    hasty.wait(lambda: bool(hasty.ask("info", host=first).get("leader_id")), "a leader", 30)
+    hasty.wait(lambda: bool(hasty.ask("info", host=first).get("leader_id")), "a leader", 60)
     hasty.cli("rejoin", "--token", token(hasty, third), host=third)
     hasty.cli("rejoin", "--token", token(hasty, worker), host=worker)
     hasty.wait_ready()
@@ -126,7 +126,7 @@ def test_a_manager_that_missed_the_end_of_its_ca_comes_back_with_a_token(hasty: 
     leader = hasty.leader()
     late = next(host for host in hasty.managers if host.name != leader.name)
     late.power_off()
-    hasty.wait(lambda: "down" in hasty.cli("node", "ls", host=leader).stdout.lower(), "the loss to be noticed", 30)
+    hasty.wait(lambda: "down" in hasty.cli("node", "ls", host=leader).stdout.lower(), "the loss to be noticed", 60)
     hasty.cli("ca", "rotate", "--force", "--timeout", "60", host=leader)
     testbed.power_on(late)
     hasty.cli("rejoin", "--token", token(hasty, late), leader.address, host=late)

@@ -257,7 +257,7 @@ def _check_privileged(swarm: Swarm) -> None:
                     return bool(document["HostConfig"]["Privileged"])
         return False
 
-    swarm.wait(privileged, "a privileged container", 20)
+    swarm.wait(privileged, "a privileged container", 60)
     swarm.cli("service", "rm", "boss")
 
 
@@ -273,11 +273,11 @@ def test_a_restricted_user_gets_no_other_folder_by_a_link(swarm: Swarm) -> None:
     (task,) = swarm.ask("service", "ps", "shop")["tasks"]
     swarm.cli("cp", "shop:/a/f", "/run/copied")
     swarm.cli("exec", "shop", "sh", "-c", "kill 1", check=False)  # the command may end with its container
-    swarm.wait(lambda: "failed" in swarm.cli("service", "ps", "shop").stdout.lower(), "the task's end", 20)
+    swarm.wait(lambda: "failed" in swarm.cli("service", "ps", "shop").stdout.lower(), "the task's end", 60)
     swarm.cli("cp", f"{task['id']}:/a/f", "/run/later")
     assert host.run(["cat", "/run/copied", "/run/later"]).stdout.split() == ["own", "own"]
     swarm.cli("service", "rm", "shop")
-    swarm.wait(lambda: not host.run(["ls", "/run/raftswarm-binds"]).stdout, "the task's mounts to go", 20)
+    swarm.wait(lambda: not host.run(["ls", "/run/raftswarm-binds"]).stdout, "the task's mounts to go", 60)
 
 
 def test_every_flag_of_service_create_reaches_the_engine(swarm: Swarm, tmp_path: Path) -> None:

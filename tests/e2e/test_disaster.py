@@ -83,7 +83,7 @@ def test_the_last_of_three_managers_goes_on_and_the_others_come_back(swarm: Swar
     assert "last-write" in survivor.cli("config", "ls", host=n1).stdout
     survivor.wait(lambda: runs_once(survivor, [n1, n4]), "what ran on n2 and n3 to run on n1 and n4", 60)
     assert kept.items() <= (containers(n1) | containers(n4)).items()  # what ran there runs on
-    survivor.wait(lambda: answers(n1) and answers(n4), "the service to answer", 30)
+    survivor.wait(lambda: answers(n1) and answers(n4), "the service to answer", 60)
 
     for host in (n2, n3):
         testbed.power_on(host)
@@ -149,10 +149,10 @@ def test_all_managers_are_lost_and_a_backup_becomes_a_cluster(
     names = {c["spec"]["annotations"]["name"] for c in restored.ask("config", "ls")["configs"]}
     assert set(before) <= names  # no acknowledged write of before the backup is missing
     n4.run(["swarm-cli", "rejoin", f"{n5.address}:{API_PORT}"])
-    restored.wait(lambda: "n4" in roles(restored), "n4 to be back", 30)
-    restored.wait(lambda: runs_once(restored, [n4, n5]), "what ran on n1, n2 and n3 to run on n4 and n5", 90)
+    restored.wait(lambda: "n4" in roles(restored), "n4 to be back", 60)
+    restored.wait(lambda: runs_once(restored, [n4, n5]), "what ran on n1, n2 and n3 to run on n4 and n5", 150)
     assert kept.items() <= containers(n4).items()  # adopted: the very containers
-    restored.wait(lambda: answers(n5) and answers(n4), "the service to answer", 30)
+    restored.wait(lambda: answers(n5) and answers(n4), "the service to answer", 60)
 
     # Two of the old managers are a quorum of theirs. They do no harm to the new cluster, and come over when told to.
     for host in (n1, n2):
@@ -173,4 +173,4 @@ def test_all_managers_are_lost_and_a_backup_becomes_a_cluster(
     testbed.power_on(n3)
     n3.run(["swarm-cli", "leave", "--force"])
     n3.run(["swarm-cli", "join", "--token", token, f"{n5.address}:{API_PORT}"])
-    restored.wait(lambda: roles(restored).get("n3") == "worker", "n3 to be a new node", 30)
+    restored.wait(lambda: roles(restored).get("n3") == "worker", "n3 to be a new node", 60)

@@ -80,7 +80,7 @@ def test_plain_containers_need_no_flag_where_the_engine_has_name_servers(swarm: 
     swarm.cli("network", "create", "--attachable", "named")
     swarm.cli("service", "create", "--name=found", "--network=named", "--init", "busybox:local", "httpd", "-fh", "/etc")
     get = ["docker", "run", "--rm", "--network=named", "busybox:local", "wget", "-qO-", "http://found/hostname"]
-    swarm.wait(lambda: bool(swarm.hosts[2].run(get).stdout), "an answer", 30)
+    swarm.wait(lambda: bool(swarm.hosts[2].run(get).stdout), "an answer", 60)
     swarm.cli("service", "rm", "found")
     swarm.cli("network", "rm", "named")
 

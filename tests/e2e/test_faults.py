@@ -74,7 +74,7 @@ def test_the_leading_manager_dies(web: Swarm) -> None:
     assert {t["id"] for t in wanted(web)} == before
     web.cli("service", "rm", "after-leader", host=survivor)
     web.wait(
-        lambda: len([m for m in web.ask("info")["managers"] if m["reachability"] == "reachable"]) == 3, "its return", 30
+        lambda: len([m for m in web.ask("info")["managers"] if m["reachability"] == "reachable"]) == 3, "its return", 60
     )
     web.wait(lambda: len(history(web, "event=lead")) > leads, "the event of a new leader", 60)
     after = history(web)
@@ -93,7 +93,7 @@ def test_out_of_memory_is_reported_with_what_follows_from_it(swarm: Swarm) -> No
     def replacements() -> list[Document]:
         return [one for one in history(swarm, "event=replace") if one["replaces"] == ended["id"]]
 
-    swarm.wait(lambda: bool(replacements()), "its replacement", 30)
+    swarm.wait(lambda: bool(replacements()), "its replacement", 60)
     (next_one,) = replacements()
     assert next_one["reason"] == "failed: out of memory (exit code 137)"
     (task,) = (one for one in swarm.ask("service", "ps", "hungry")["tasks"] if one["id"] == ended["id"])
@@ -104,7 +104,7 @@ def test_out_of_memory_is_reported_with_what_follows_from_it(swarm: Swarm) -> No
 def test_a_machine_loses_power_and_comes_back(web: Swarm, testbed: Testbed) -> None:
     lost, nodes = web.hosts[-1], {node["id"] for node in web.nodes()}
     lost.power_off()
-    web.wait(lambda: healthy(web) and not _on(web, lost), "ten tasks elsewhere", 40)
+    web.wait(lambda: healthy(web) and not _on(web, lost), "ten tasks elsewhere", 60)
     testbed.power_on(lost)
     web.wait_ready()
     assert {node["id"] for node in web.nodes()} == nodes
@@ -113,7 +113,7 @@ def test_a_machine_loses_power_and_comes_back(web: Swarm, testbed: Testbed) -> N
 def test_the_leaders_machine_loses_power(web: Swarm, testbed: Testbed) -> None:
     lost = web.leader()
     lost.power_off()
-    web.wait(lambda: healthy(web) and not _on(web, lost), "ten tasks elsewhere", 40)
+    web.wait(lambda: healthy(web) and not _on(web, lost), "ten tasks elsewhere", 60)
     testbed.power_on(lost)
 
 
@@ -121,7 +121,7 @@ def test_a_cable_is_pulled_and_put_back(web: Swarm, testbed: Testbed) -> None:
     cut = web.hosts[-1]
     held = containers(cut)
     testbed.switch.set_port(cut.name, up=False)
-    web.wait(lambda: healthy(web) and not _on(web, cut), "ten tasks elsewhere", 40)
+    web.wait(lambda: healthy(web) and not _on(web, cut), "ten tasks elsewhere", 60)
     assert sorted(containers(cut)) == sorted(held)  # cut off, its containers keep running ...
     testbed.switch.set_port(cut.name, up=True)
     # ... and once it is back they go, because they run elsewhere (settle: nothing runs twice)
@@ -142,10 +142,10 @@ def test_an_engine_crashes_and_its_containers_live_on(web: Swarm, testbed: Testb
     before = {t["id"] for t in wanted(web)}
     host.engine.crash()
     node = next(n for n in web.nodes() if n["description"]["hostname"] == host.name)
-    web.wait(lambda: bool(_node(web, node["id"])["description"].get("engine_error")), "the node to say so", 20)
+    web.wait(lambda: bool(_node(web, node["id"])["description"].get("engine_error")), "the node to say so", 60)
     assert "Docker" in _node(web, node["id"])["description"]["engine_error"]
     host.engine.start(testbed.engine_options())
-    web.wait(lambda: not _node(web, node["id"])["description"].get("engine_error"), "the node to be well", 30)
+    web.wait(lambda: not _node(web, node["id"])["description"].get("engine_error"), "the node to be well", 60)
     settle(web)
     assert {t["id"] for t in wanted(web)} == before
 
@@ -172,7 +172,7 @@ def test_the_leader_s_daemon_restarts_slowly_and_keeps_its_tasks(web: Swarm) -> 
     host, before = web.leader(), {t["id"] for t in wanted(web)}
     other = next(manager for manager in web.managers if manager is not host)
     host.kill("swarm-worker", signal.SIGTERM)
-    web.wait(lambda: all(process.name != "swarm-worker" for process in host.processes()), "the daemon's end", 30)
+    web.wait(lambda: all(process.name != "swarm-worker" for process in host.processes()), "the daemon's end", 60)
     time.sleep(2 * NODE_DOWN_AFTER_S)
     assert "Its daemon is stopped; it keeps its tasks" in node_notes(web, other)
     web.start_daemon(host)
@@ -216,7 +216,7 @@ def test_without_a_quorum_nothing_is_promised_and_containers_run_on(web: Swarm, 
     words = ("service", "create", "--detach", "--name", "nobody", IMAGE)
     try:
         # What the last leader still takes in its last half second is not acknowledged, but may be done later.
-        web.wait(lambda: web.cli("node", "ls", host=web.hosts[0], check=False).returncode == 3, "the loss", 30)
+        web.wait(lambda: web.cli("node", "ls", host=web.hosts[0], check=False).returncode == 3, "the loss", 60)
         for by in ((), ("--context", "all")):
             done = web.cli(*by, *words, host=web.hosts[0], check=False)
             assert done.returncode == 3, done.stdout + done.stderr

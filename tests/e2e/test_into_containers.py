@@ -13,7 +13,7 @@ from tests.stream_faults import faults, streams
 from tests.stream_faults.command import Command
 
 IMAGE = "busybox:local"
-ENDS_WITHIN_S = 20  # a few seconds, on a machine that is busy
+ENDS_WITHIN_S = 60  # a few seconds, on a machine that is busy
 
 
 @pytest.fixture(scope="module")

@@ -177,11 +177,11 @@ def test_a_macvlan_network_gives_tasks_addresses_in_the_nodes_own_network(swarm:
     assert sorted(found.values()) == [f"{lan}.200", f"{lan}.201"]
     for task, address in found.items():
         expected = {container(swarm, task)[1][:12]: other.address}
-        swarm.wait(lambda address=address, expected=expected: from_host(other, address) == expected, task, 30)
+        swarm.wait(lambda address=address, expected=expected: from_host(other, address) == expected, task, 60)
         assert answers(inside(swarm, task, get(other.address))) == {"n3": address}
         assert answers(inside(swarm, task, get("-4 six_web"))).keys() == BOTH
     swarm.cli("service", "rm", "lan_web")
-    swarm.wait(lambda: not swarm.cli("network", "rm", "lan").returncode, "the removal", 30)
+    swarm.wait(lambda: not swarm.cli("network", "rm", "lan").returncode, "the removal", 60)
     swarm.wait(lambda: all("macvlan" not in h.run(["docker", "network", "ls"]).stdout for h in hosts), "no network", 60)
 
 

@@ -106,6 +106,7 @@ def test_a_node_that_does_not_answer_is_named_and_the_others_lines_come(swarm: S
     frozen.cgroup.freeze()
     try:
         done = swarm.cli("service", "logs", "hello", check=False, timeout_s=AT_ONCE_S)
+        swarm.wait_ready(4)  # else it might be declared down after it was last seen ready
     finally:
         frozen.cgroup.thaw()
     assert (done.returncode, done.stdout.count("hello\n")) == (4, 4), done.stderr

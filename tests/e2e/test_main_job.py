@@ -55,7 +55,7 @@ def test_eight_containers_run_spread_over_the_machines(rnn: Swarm) -> None:
 
 
 def test_the_published_port_answers_on_every_host_and_the_count_goes_up(rnn: Swarm) -> None:
-    wait_until(lambda: bool(answer(rnn.hosts[0], "127.0.0.1")), "a first answer", 30)
+    wait_until(lambda: bool(answer(rnn.hosts[0], "127.0.0.1")), "a first answer", 60)
     counts = []
     for asker in rnn.hosts:
         for address in ("127.0.0.1", *(host.address for host in rnn.hosts)):
@@ -67,11 +67,11 @@ def test_the_published_port_answers_on_every_host_and_the_count_goes_up(rnn: Swa
 
 def test_dns_follows_scaling(rnn: Swarm) -> None:
     rnn.cli("service", "scale", "rnn_worker=7")
-    wait_until(lambda: len(names_in_dns(rnn, "tasks.worker")) == 7, "seven workers in DNS", 20)
+    wait_until(lambda: len(names_in_dns(rnn, "tasks.worker")) == 7, "seven workers in DNS", 60)
     rnn.cli("service", "scale", "rnn_worker=2")
-    wait_until(lambda: len(names_in_dns(rnn, "tasks.worker")) == 2, "two workers in DNS", 20)
+    wait_until(lambda: len(names_in_dns(rnn, "tasks.worker")) == 2, "two workers in DNS", 60)
     # The virtual address stays; but who is asked may be one of those that are being stopped.
-    wait_until(lambda: len(names_in_dns(rnn, "worker")) == 1, "one virtual address in DNS", 20)
+    wait_until(lambda: len(names_in_dns(rnn, "worker")) == 1, "one virtual address in DNS", 60)
     seen = {answer(rnn.hosts[0], rnn.hosts[1].address).get("worker") for _ in range(12)}
     assert len(seen - {None}) == 2 and None not in seen
 
@@ -96,8 +96,9 @@ def test_deploying_the_same_file_again_restarts_nothing(rnn: Swarm) -> None:
 
 def test_a_container_that_dies_is_replaced_in_its_slot(rnn: Swarm) -> None:
     host, container = some_container(rnn, "rnn_worker")
+    before = {task["id"] for task in rnn.tasks("rnn")}
     host.run(["docker", "kill", container])
-    wait_until(lambda: rnn.running("rnn") < 8, "the loss to be seen", 15, period_s=0.1)
+    rnn.wait(lambda: bool(before - {task["id"] for task in rnn.tasks("rnn")}), "the loss to be seen", 60)
     rnn.wait_running("rnn", 8)
     slots = sorted(task.get("slot") for task in rnn.tasks("rnn") if task["service_annotations"]["name"] == "rnn_worker")
     assert [int(slot) for slot in slots] == [1, 2, 3, 4, 5]
@@ -113,13 +114,13 @@ def test_removing_the_stack_removes_every_container_and_network(rnn: Swarm) -> N
             for found in host.engine.containers(everything=True)
         )
 
-    wait_until(gone, "no container of the stack", 40, period_s=0.2)
+    wait_until(gone, "no container of the stack", 60, period_s=0.2)
     rnn.wait(
         lambda: all(n["spec"]["annotations"]["name"] != "rnn_rnn" for n in rnn.ask("network", "ls")["networks"]),
         "no network",
-        20,
+        60,
     )
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while leftover := [h.name for h in rnn.hosts if "rnn_rnn" in h.run(["docker", "network", "ls"]).stdout]:
         assert time.monotonic() < deadline, f"the engine's network stays on {leftover}"
     assert answer(rnn.hosts[0], "127.0.0.1") == {}

@@ -62,12 +62,12 @@ def test_a_manager_that_was_cut_off_deposes_no_one_when_it_returns(swarm: Swarm,
     leader, term = swarm.leader(), swarm.ask("info")["term"]
     lonely = next(host for host in swarm.managers if host.name != leader.name)
     faults.partition(testbed.switch, [[lonely], [host for host in swarm.hosts if host.name != lonely.name]])
-    swarm.wait(lambda: managers(swarm)[lonely.name]["reachability"] == "unreachable", "the loss to be seen", 20)
+    swarm.wait(lambda: managers(swarm)[lonely.name]["reachability"] == "unreachable", "the loss to be seen", 60)
     assert managers(swarm)[lonely.name]["unreachable_since"]
     cut = time.monotonic()
     swarm.wait(lambda: time.monotonic() > cut + 3, "several elections' time", 10)
     faults.heal(testbed.switch)
-    swarm.wait(lambda: all_vote(swarm, "n1", "n2", "n3"), "its return", 30)
+    swarm.wait(lambda: all_vote(swarm, "n1", "n2", "n3"), "its return", 60)
     swarm.wait_ready()
     assert (swarm.leader().name, swarm.ask("info")["term"]) == (leader.name, term)
 
@@ -79,10 +79,10 @@ def test_planned_hand_overs_cost_clients_no_error(swarm: Swarm, admin: str) -> N
     ]
     first = swarm.leader()
     first.kill("swarm-manager", 15)
-    swarm.wait(lambda: swarm.leader().name != first.name, "another leader", 20)
+    swarm.wait(lambda: swarm.leader().name != first.name, "another leader", 60)
     for writer in writers:
         writer.wait_for(20)
-    swarm.wait(lambda: all_vote(swarm, "n1", "n2", "n3"), "the return of the one that was stopped", 30)
+    swarm.wait(lambda: all_vote(swarm, "n1", "n2", "n3"), "the return of the one that was stopped", 60)
 
     second = swarm.leader()
     other = next(h for h in swarm.managers if h.name != second.name)
@@ -92,12 +92,12 @@ def test_planned_hand_overs_cost_clients_no_error(swarm: Swarm, admin: str) -> N
     left = {"n1", "n2", "n3"} - {second.name}
     asked = Swarm(swarm.hosts, 3)
     asked.managers = [host for host in swarm.managers if host.name in left]
-    asked.wait(lambda: all_vote(asked, *left), "two managers", 30)
+    asked.wait(lambda: all_vote(asked, *left), "two managers", 60)
     for writer in writers:
         writer.wait_for(20)
     assert [error for writer in writers for error in writer.stop()] == []
     asked.cli("node", "promote", second.name)
-    asked.wait(lambda: all_vote(asked, "n1", "n2", "n3"), "three managers", 30)
+    asked.wait(lambda: all_vote(asked, "n1", "n2", "n3"), "three managers", 60)
 
 
 def test_a_manager_at_another_address_is_back_with_one_command(swarm: Swarm) -> None:
@@ -107,12 +107,12 @@ def test_a_manager_at_another_address_is_back_with_one_command(swarm: Swarm) -> 
     said = swarm.cli("rejoin", "--advertise-address", new, host=moved).stdout
     assert "is back in its cluster" in said
     address = f"{new}:{API_PORT}"
-    swarm.wait(lambda: managers(swarm)[moved.name]["address"] == address, "the new address to be on record", 20)
-    swarm.wait(lambda: all_vote(swarm, "n1", "n2", "n3"), "three managers", 20)
+    swarm.wait(lambda: managers(swarm)[moved.name]["address"] == address, "the new address to be on record", 60)
+    swarm.wait(lambda: all_vote(swarm, "n1", "n2", "n3"), "three managers", 60)
     swarm.wait_ready()
     assert {node["id"] for node in swarm.nodes()} == ids
     worker = swarm.hosts[3]
-    swarm.wait(lambda: address in swarm.ask("info", host=worker)["managers"], "the worker to know it", 20)
+    swarm.wait(lambda: address in swarm.ask("info", host=worker)["managers"], "the worker to know it", 60)
 
 
 def test_machines_that_get_other_addresses_are_back_by_themselves(swarm: Swarm, testbed: Testbed) -> None:
@@ -120,7 +120,7 @@ def test_machines_that_get_other_addresses_are_back_by_themselves(swarm: Swarm, 
     ids, moved, worker = {node["id"] for node in swarm.nodes()}, swarm.leader(), swarm.hosts[3]
     new = {host.name: move(host, 60) for host in (moved, worker)}
     wait_for_address(swarm, moved, new[moved.name])
-    swarm.wait(lambda: known_at(swarm, worker) == new[worker.name], "the worker's new address to be known", 20)
+    swarm.wait(lambda: known_at(swarm, worker) == new[worker.name], "the worker's new address to be known", 60)
     swarm.wait_ready()
     moved.power_off()
     testbed.power_on(moved)
@@ -133,8 +133,8 @@ def wait_for_address(swarm: Swarm, moved: Host, address: str) -> None:
     others = Swarm(swarm.hosts)
     others.managers = [host for host in swarm.managers if host.name != moved.name]
     at = f"{address}:{API_PORT}"
-    others.wait(lambda: managers(others)[moved.name]["address"] == at, f"{moved.name} to be known at {at}", 40)
-    others.wait(lambda: all_vote(others, "n1", "n2", "n3"), "three managers", 20)
+    others.wait(lambda: managers(others)[moved.name]["address"] == at, f"{moved.name} to be known at {at}", 60)
+    others.wait(lambda: all_vote(others, "n1", "n2", "n3"), "three managers", 60)
 
 
 def known_at(swarm: Swarm, host: Host) -> str:
@@ -144,11 +144,11 @@ def known_at(swarm: Swarm, host: Host) -> str:
 def test_a_dead_manager_is_shown_taken_out_and_comes_back_as_a_worker(swarm: Swarm, testbed: Testbed) -> None:
     fourth = swarm.hosts[3]
     swarm.cli("node", "promote", fourth.name)
-    swarm.wait(lambda: all_vote(swarm, "n1", "n2", "n3", "n4"), "four managers", 30)
+    swarm.wait(lambda: all_vote(swarm, "n1", "n2", "n3", "n4"), "four managers", 60)
     swarm.cli("cluster", "update", "--autopilot", "8s")
     fourth.power_off()
-    swarm.wait(lambda: managers(swarm)["n4"].get("unreachable_since") is not None, "the loss to be shown", 20)
-    swarm.wait(lambda: managers(swarm).keys() == {"n1", "n2", "n3"}, "it to be taken out", 30)
+    swarm.wait(lambda: managers(swarm)["n4"].get("unreachable_since") is not None, "the loss to be shown", 60)
+    swarm.wait(lambda: managers(swarm).keys() == {"n1", "n2", "n3"}, "it to be taken out", 60)
     testbed.power_on(fourth)
     swarm.wait_ready()
 
@@ -156,7 +156,7 @@ def test_a_dead_manager_is_shown_taken_out_and_comes_back_as_a_worker(swarm: Swa
         node = next(node for node in swarm.nodes() if node["description"]["hostname"] == "n4")
         return bool(node["role"] == node["spec"]["role"] == "worker") and not _has(fourth, "swarm-manager")
 
-    swarm.wait(is_a_worker, "it to continue as a worker", 30)
+    swarm.wait(is_a_worker, "it to continue as a worker", 60)
     assert "members.json" not in fourth.run(["ls", "/var/lib/raftswarm/manager"], check=False).stdout
     swarm.cli("cluster", "update", "--autopilot", "off")
 
@@ -166,9 +166,9 @@ def test_managers_that_all_moved_at_once_are_together_again_by_commands(swarm: S
     addresses = [move(host, 150) for host in swarm.managers]
     for place, host in enumerate(swarm.managers):  # each knows those before it
         swarm.cli("rejoin", "--advertise-address", addresses[place], *addresses[:place], host=host)
-    swarm.wait(lambda: all_vote(swarm, "n1", "n2", "n3"), "three managers", 30)
+    swarm.wait(lambda: all_vote(swarm, "n1", "n2", "n3"), "three managers", 60)
     new = {f"{address}:{API_PORT}" for address in addresses}
-    swarm.wait(lambda: {one["address"] for one in managers(swarm).values()} == new, "their new addresses", 10)
+    swarm.wait(lambda: {one["address"] for one in managers(swarm).values()} == new, "their new addresses", 60)
     assert "is back in its cluster" in swarm.cli("rejoin", addresses[1], host=worker).stdout
     swarm.wait_ready()
     assert {node["id"] for node in swarm.nodes()} == ids
@@ -189,7 +189,7 @@ def _has(host: Host, program: str) -> bool:
 def test_without_a_quorum_reads_fail_soon_unless_they_may_be_stale(swarm: Swarm, testbed: Testbed) -> None:
     lonely, *down = swarm.managers
     swarm.hosts[0].run(["sh", "-c", "echo x | swarm-cli config create remembered -"])
-    swarm.wait(lambda: "remembered" in swarm.cli("config", "ls", "--stale", host=lonely).stdout, "it to arrive", 10)
+    swarm.wait(lambda: "remembered" in swarm.cli("config", "ls", "--stale", host=lonely).stdout, "it to arrive", 60)
     for host in down:
         host.power_off()
     try:

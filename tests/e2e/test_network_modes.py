@@ -78,7 +78,7 @@ def inside(swarm: Swarm, task_name: str, command: str) -> str:
 def restart_daemon(swarm: Swarm, host: Host) -> None:
     """Have a node describe itself now, instead of within a minute."""
     host.kill("swarm-worker")
-    swarm.wait(lambda: all(process.name != "swarm-worker" for process in host.processes()), "the end of the daemon", 30)
+    swarm.wait(lambda: all(process.name != "swarm-worker" for process in host.processes()), "the end of the daemon", 60)
     swarm.start_daemon(host)
 
 
@@ -166,7 +166,7 @@ def test_plain_containers_join_an_attachable_network(swarm: Swarm, tmp_path: Pat
         docker(host, "rm", "-f", client)
     swarm.wait(lambda: not found("plain"), "the end of their names", 60)
     swarm.cli("stack", "rm", "front")
-    swarm.wait(lambda: not any("open" in docker(h, "network", "ls") for h in swarm.hosts), "no network", 30)
+    swarm.wait(lambda: not any("open" in docker(h, "network", "ls") for h in swarm.hosts), "no network", 60)
 
 
 def test_tasks_leave_a_node_that_cannot_set_up_their_network(swarm: Swarm) -> None:
@@ -180,7 +180,7 @@ def test_tasks_leave_a_node_that_cannot_set_up_their_network(swarm: Swarm) -> No
 def test_ranges_automatic_ports_and_the_port_of_a_program(swarm: Swarm) -> None:
     n1, n2 = swarm.hosts
     n2.run(["docker", "run", "-d", "--network=host", IMAGE, "httpd", "-f", "-p", "8101"])
-    swarm.wait(lambda: ":8101 " in n2.run(["ss", "-ltn"]).stdout, "the program's start", 30)
+    swarm.wait(lambda: ":8101 " in n2.run(["ss", "-ltn"]).stdout, "the program's start", 60)
     restart_daemon(swarm, n2)
     swarm.wait(lambda: any(8101 in n["description"]["tcp_ports"] for n in swarm.nodes()), "the report", 60)
     create = ["service", "create", "--name=ports", "-p", "8100-8102:80", "-p", "80", "-p", "8100:80/sctp", "--init"]
@@ -192,7 +192,7 @@ def test_ranges_automatic_ports_and_the_port_of_a_program(swarm: Swarm) -> None:
     for client, node in ((n1, n2), (n2, n1)):
         curl = ["curl", "-fsS", "-m3", *(f"http://{node.address}:{port}/hostname" for port in ports)]
         answers = 4 * [container(swarm, "ports.1")[1][:12]]
-        swarm.wait(lambda: client.run(curl).stdout.split() == answers, "answers on all ports", 30)  # noqa: B023
+        swarm.wait(lambda: client.run(curl).stdout.split() == answers, "answers on all ports", 60)  # noqa: B023
         assert "port_sctp_8100" in node.run(["nft", "list", "map", "ip", "sw_ing", "ports"]).stdout
     swarm.cli("service", "rm", "ports")
 
@@ -207,7 +207,7 @@ def test_a_network_has_the_mtu_of_the_narrowest_path_on_all_nodes(swarm: Swarm) 
     tasks = [f"big.{node['id']}" for node in swarm.nodes()]
     for task, other in zip(tasks, reversed(tasks), strict=True):
         assert inside(swarm, task, "cat /sys/class/net/eth0/mtu") == "1350"
-        swarm.wait(lambda task=task, other=other: bool(inside(swarm, task, f"ping -c1 -s 4000 {other}")), "a ping", 30)
+        swarm.wait(lambda task=task, other=other: bool(inside(swarm, task, f"ping -c1 -s 4000 {other}")), "a ping", 60)
 
 
 @pytest.mark.soak

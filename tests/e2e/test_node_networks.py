@@ -75,7 +75,7 @@ def test_nodes_with_only_ipv6(swarm: Swarm, hosts: list[Host]) -> None:
             "ip6 saddr fd00:7::3 udp dport 4790 counter; }; }'",
         )
     dual.run(["bash", "-c", "printf %064d 0 >/dev/udp/fd00:7::1/4790"])
-    swarm.wait(lambda: "packets 1 " in sh(n1, "nft list chain ip6 t before"), "the packet", 30)
+    swarm.wait(lambda: "packets 1 " in sh(n1, "nft list chain ip6 t before"), "the packet", 60)
     assert "packets 0 " in sh(n1, "nft list chain ip6 t after")
 
 

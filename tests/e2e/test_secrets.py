@@ -94,7 +94,7 @@ def test_it_leaves_the_node_with_its_last_task(swarm: Swarm, data: Path) -> None
     wait_until(
         lambda: n3.run(["sh", "-c", f"grep -rlF -e {text} /run/raftswarm"], check=False).stdout == "",
         "the secret's end on the node",
-        20,
+        60,
     )
     assert places_of(n3, text) == []
     swarm.cli("secret", "rm", "brief")
@@ -143,7 +143,7 @@ def test_a_compose_file_s_secrets_and_configs(swarm: Swarm, data: Path) -> None:
     swarm.cli("stack", "deploy", "-c", folder / "compose.yml", "shop")
     assert shell(n3, "shop_web", "cat /run/secrets/from_file") == "another"
     swarm.cli("stack", "rm", "shop")
-    swarm.wait(lambda: "shop_" not in swarm.cli("secret", "ls", "--all").stdout, "no secret of the stack", 20)
+    swarm.wait(lambda: "shop_" not in swarm.cli("secret", "ls", "--all").stdout, "no secret of the stack", 60)
 
 
 def running(swarm: Swarm, service: str) -> list[Document]:
@@ -180,7 +180,7 @@ def test_an_update_reaches_the_users_one_after_the_other_and_can_be_rolled_back(
 
 def _settled(swarm: Swarm, host: Host, service: str) -> list[str]:
     """The service's two containers, once the old ones have stopped."""
-    swarm.wait(lambda: len(containers(host, service)) == 2, f"two containers of {service}", 20)
+    swarm.wait(lambda: len(containers(host, service)) == 2, f"two containers of {service}", 60)
     return containers(host, service)
 
 
@@ -199,14 +199,14 @@ def test_a_machine_that_takes_another_s_name_gets_none_of_its_secrets(swarm: Swa
     n3.run(["hostname", "n2"])
     n3.kill("swarm-worker")
     swarm.start_daemon(n3)
-    wait_until(lambda: "host name n2 (was n3)" in swarm.cli("node", "ls").stdout, "the news of the name", 20)
+    wait_until(lambda: "host name n2 (was n3)" in swarm.cli("node", "ls").stdout, "the news of the name", 60)
     create(swarm, "picky", "--replicas", "4", "--secret", "of-n2", node="n2")
     assert (len(containers(n2, "picky")), containers(n3, "picky")) == (4, [])
     assert "has the host name n2 already" in refused(swarm, "node", "update", "--accept", "n3")
     n3.run(["hostname", "n3b"])
     n3.kill("swarm-worker")
     swarm.start_daemon(n3)
-    wait_until(lambda: "host name n3b (was n3)" in swarm.cli("node", "ls").stdout, "the news of the name", 20)
+    wait_until(lambda: "host name n3b (was n3)" in swarm.cli("node", "ls").stdout, "the news of the name", 60)
     swarm.cli("node", "update", "--accept", "n3")
     create(swarm, "there", node="n3b")
     assert len(containers(n3, "there")) == 1

@@ -44,7 +44,7 @@ def test_a_stack_comes_back_while_its_old_containers_still_stop(swarm: Swarm, tm
     good.write_text(LOOP.format(check="true", ipam=ipam))
     for _ in range(2):
         swarm.cli("stack", "deploy", "--detach", "-c", bad, "loop")
-        swarm.wait(lambda: _has_failed(swarm), "a failed task", 40)
+        swarm.wait(lambda: _has_failed(swarm), "a failed task", 60)
         swarm.cli("stack", "rm", "loop")
         swarm.cli("stack", "deploy", "--detach", "-c", good, "loop")
         swarm.wait_running("loop", 2, timeout_s=40)

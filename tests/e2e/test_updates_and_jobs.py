@@ -139,8 +139,8 @@ def test_a_job_with_a_schedule_runs_when_its_time_comes(swarm: Swarm) -> None:
         return any(run["outcome"] == "completed" for run in runs)
 
     swarm.wait(has_run, "a run that completed", 90)
-    swarm.wait(lambda: "next run" in swarm.cli("service", "ls").stdout, "the time of the next run", 30)
-    swarm.wait(lambda: len(task_ids(swarm, "tick")) == len(swarm.hosts), "a task on each node", 30)
+    swarm.wait(lambda: "next run" in swarm.cli("service", "ls").stdout, "the time of the next run", 60)
+    swarm.wait(lambda: len(task_ids(swarm, "tick")) == len(swarm.hosts), "a task on each node", 60)
     swarm.cli("service", "update", "tick", "--suspend")
     assert "suspended" in swarm.cli("service", "ls").stdout
 

@@ -9,6 +9,7 @@ from swarm_api.types_pb2 import NodeState
 
 from bench.fleet import Fleet, client_of, placed_tasks, ready_since
 from tests.integration.manager.processes import ManagerProcess, service, wait_for
+from tests.integration.manager.test_three_managers import leader_of
 
 WORKERS, TASKS = 50, 300
 LIMIT_S = 60.0
@@ -27,9 +28,10 @@ def test_many_workers_run_what_they_are_given_under_one_leader_and_the_next(
     managers: list[ManagerProcess], fleet: Fleet
 ) -> None:
     fleet.wait(lambda now: now.sessions == WORKERS, "all sessions", LIMIT_S)
-    leader, *others = managers
-    leader.control.CreateService(CreateServiceRequest(spec=service("web", TASKS)), timeout=5)
+    managers[0].control.CreateService(CreateServiceRequest(spec=service("web", TASKS)), timeout=LIMIT_S)
     fleet.wait(lambda now: now.running == TASKS, f"{TASKS} running tasks", LIMIT_S)
+    leader = leader_of(managers)
+    others = [manager for manager in managers if manager is not leader]
     client = client_of(others)
     ready, placed, before = ready_since(client), placed_tasks(client), fleet.now()
     assert (len(ready), len(placed)) == (WORKERS, TASKS)
@@ -42,5 +44,5 @@ def test_many_workers_run_what_they_are_given_under_one_leader_and_the_next(
     fleet.wait(
         lambda now: now.joined == WORKERS - 1 and now.running == TASKS, "the lost one's tasks elsewhere", LIMIT_S
     )
-    nodes = others[0].control.ListNodes(ListRequest(), timeout=5).nodes
+    nodes = others[0].control.ListNodes(ListRequest(), timeout=LIMIT_S).nodes
     assert sum(node.status.state == NodeState.NODE_STATE_DOWN for node in nodes) == 1
