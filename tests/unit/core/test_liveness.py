@@ -115,7 +115,7 @@ def test_only_the_dead_node_is_lost_however_long_the_queue(is_new_term: bool) ->
     assert (leader.down, leader.moved) == (["n59"], 1)
 
 
-def test_a_crowd_is_waited_for_while_others_struggle_in_but_not_for_ever() -> None:
+def test_a_crowd_is_waited_for_while_others_struggle_in_but_not_forever() -> None:
     leader = Leader(8)
     for node_id in leader.nodes[4:7]:
         leader.liveness.knocked(node_id)

@@ -110,6 +110,18 @@ class TestNodeMonitor:
         await until(lambda: not store.snapshot.nodes["rebooting"].status.HasField("expected_by"))
         assert self._down(store) == {"m1", "late", "rebooting"}
 
+    async def test_a_session_opened_during_the_commit_ends_too(self, store: MemoryStore) -> None:
+        settings = cluster()
+        settings.spec.node_down_after.FromMilliseconds(1)
+        store.put(settings)
+        sessions, opened = Sessions(asyncio.get_running_loop().time), []
+        sessions.begin(store.term)
+        store.before_propose = lambda: opened.append(sessions.open("m1", 1))
+        loop = asyncio.ensure_future(NodeMonitor(store, sessions).run(store.term))
+        await until(lambda: self._down(store))
+        loop.cancel()
+        assert opened[0].ended is not None, "or the node would stay down while it sends heartbeats"
+
     async def test_a_node_that_may_still_come_back_is_not_given_up(
         self, store: MemoryStore, watching: Callable[[], None]
     ) -> None:

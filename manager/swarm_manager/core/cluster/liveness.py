@@ -3,14 +3,14 @@
 Theory of operation
     A node is lost after `node_down_after` of silence.  All times are those of a clock that stops while the leader's
     event loop is late, and a node whose request for a session waits at the leader is not silent.  A new leader has
-    heard nobody: for the nodes that are still missing, silence begins anew whenever another one returns.
+    heard no one: for the nodes that are still missing, silence begins again whenever another one returns.
 
     The leader cannot see what waits in the kernel, in TLS or in gRPC.  So three signs of that add to a node's time:
 
     a stall   The loop was very late.  Workers may have left, and a new session takes many turns of the loop.
     a queue   Other nodes were just heard late, so this one may be as late.  One node alone proves nothing.
     a crowd   Many nodes are missing at once, which is more often the fault of the leader or its link than theirs.
-              Their time begins anew while others still struggle in: who gets through an overload is a matter of luck.
+              Their time begins again while others still struggle in: who gets through an overload is a matter of luck.
 
     A dead node is found all the same.  A stall and a crowd add a bounded time.  A queue adds only what a living node
     has waited, and a dead one soon has waited longer than all of them.
@@ -152,9 +152,9 @@ class Liveness:
         """Each keeps its time when the crowd shrinks: the last to return is as healthy as the first."""
         extra_s = min(_CROWD_S + _CROWD_PER_NODE_S * len(missing), _MAX_EXTRA_S)
         struggling = self._latecomers.keys() | (self._at_door.keys() & self._awaited)
-        begins_anew = len(struggling) >= max(_STRUGGLING, _STRUGGLING_SHARE * len(self._awaited))
+        is_overload = len(struggling) >= max(_STRUGGLING, _STRUGGLING_SHARE * len(self._awaited))
         for node_id in missing:
-            forgiven_s = min(self.silence_s(node_id, now_s), _MAX_STRUGGLE_S) if begins_anew else 0.0
+            forgiven_s = min(self.silence_s(node_id, now_s), _MAX_STRUGGLE_S) if is_overload else 0.0
             self._crowd_extra_s[node_id] = max(forgiven_s + extra_s, self._crowd_extra_s.get(node_id, 0.0))
 
     def _stall_extra_s(self, now_s: float, limit_s: float) -> float:
