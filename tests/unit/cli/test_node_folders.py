@@ -101,7 +101,7 @@ def test_a_service_waits_for_its_lost_node_and_has_a_way_out(
     shop.up(db=DATA)
     lose(cluster, "n3")
     assert "/srv/app is on n3" in shop.up("--dry-run", db=DATA).out
-    assert shop.nodes("db") == {""}
+    assert shop.nodes("db") == {"n3", ""}, "the task stays, and its stand-in finds no node"
     assert "lack the data in /srv/app" in swarm("service", "ps", "shop_db").out
     for node in ("n1", "n2"):  # real ones would start no task without its folder
         cluster.freeze_node(node)
