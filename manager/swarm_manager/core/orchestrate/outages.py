@@ -12,7 +12,7 @@ Theory of operation
 from collections.abc import Iterable
 
 from swarm_api.objects_pb2 import Task
-from swarm_api.states import has_left, is_wanted
+from swarm_api.states import has_left, is_rebooting, is_wanted
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING, RestartPolicy
 
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
@@ -79,4 +79,6 @@ def is_left_out(view: View, rules: NodeRules, task: Task) -> bool:
     """Say whether a global service or job does without this task until its node returns."""
     if task.slot or not is_live(task) or not view.node_is_gone(task.node_id):
         return False
+    if not is_assigned(task):  # the node went before it got the task
+        return task.node_id in view.nodes and not is_rebooting(view.nodes[task.node_id])
     return rules.verdict(view, task) is Stay.LOST

@@ -30,7 +30,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.scale import replicas_of
 from swarm_manager.core.schedule.balance import MAX_STARTING, Balance, Move, is_spread
-from swarm_manager.core.schedule.inherited_mounts import inherits
+from swarm_manager.core.schedule.volumes import has_local_volumes
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -103,7 +103,7 @@ def _movable(tasks: Iterable[Task]) -> list[Task]:
         if t.status.state == TASK_STATE_RUNNING
         and t.desired_state == TASK_STATE_RUNNING
         and t.id not in replaced
-        and not inherits(t)
+        and not has_local_volumes(t.spec)
     ]
 
 
