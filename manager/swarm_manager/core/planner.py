@@ -26,6 +26,7 @@ from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_
 from swarm_manager.core.orchestrate.data_waits import DataWaits
 from swarm_manager.core.orchestrate.dirty import FREED
 from swarm_manager.core.orchestrate.found_data import judge_reports
+from swarm_manager.core.orchestrate.handover import name_predecessors, stop_predecessors
 from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.outages import give_up_replaced, is_needless
 from swarm_manager.core.orchestrate.reap import reap_networks
@@ -123,12 +124,15 @@ def plan(
             allocate_network(txn, network)
     for service_id in sorted(scope.services) if snapshot.volumes else ():
         judge_reports(txn, service_id)
+    for service_id in sorted(scope.services):
+        stop_predecessors(txn, service_id)
     active = scope.services - hold_dependencies(txn, scope.services)
     for service_id in sorted(active):
         orchestrate(txn, service_id)
     rebalance(txn, active)
     assigned = place(txn, _ready_to_place(txn, _waiting(txn, scope)))
     give_up_replaced(txn, assigned)
+    name_predecessors(txn, assigned)
     _allocate_gateways(txn, scope, assigned)
     leaving = set(filter(covers, snapshot.leaving_networks))
     reap_networks(txn, leaving)

@@ -129,6 +129,29 @@ async def test_a_task_runs_and_stops_when_asked(worker: Worker, host: Host) -> N
     await until(lambda: docker(host, "ps", "-aq", "--filter", f"label=swarm.task.id={web.id}") == "")
 
 
+async def test_a_writer_of_an_earlier_membership_stops_first(host: Host, tmp_path: Path, node_id: str) -> None:
+    script = "trap 'sleep 1; echo stop >> /d/log; exit' TERM; echo start >> /d/log; while :; do sleep 0.1; done"
+    old, new, unrelated = (task("sh", "-c", script) for _ in range(3))
+    for writer, volume in ((old, node_id), (new, node_id), (unrelated, new_id())):
+        writer.spec.container.mounts.add(type=Mount.TYPE_VOLUME, source=volume, target="/d")
+
+    def log() -> list[str]:
+        return host.run(["sh", "-c", f"cat /var/lib/docker/volumes/{node_id}/_data/log || true"]).stdout.split()
+
+    (tmp_path / "earlier").mkdir()
+    async with at_work(host, tmp_path / "earlier", new_id()) as worker:
+        worker.assign(old, unrelated)
+        bystander = (await worker.reaches(unrelated, TaskState.TASK_STATE_RUNNING)).container.container_id
+        await until(lambda: log() == ["start"], 60)
+    async with at_work(host, tmp_path, node_id) as worker:
+        worker.assign(new)
+        await until(lambda: log().count("start") == 2, 60)
+        assert log() == ["start", "stop", "start"]
+        assert await worker.agent.drain(30)
+    assert docker(host, "inspect", "-f", "{{.State.Running}}", bystander) == "true"
+    docker(host, "rm", "-f", bystander)
+
+
 async def test_a_task_that_ignores_the_signal_is_killed(worker: Worker) -> None:
     deaf = task("sh", "-c", "trap '' TERM; while :; do sleep 0.1; done")
     deaf.spec.container.stop_grace_period.FromMilliseconds(300)

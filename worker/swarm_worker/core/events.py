@@ -107,6 +107,7 @@ class EngineUp:
     """
 
     containers: tuple[Container, ...]
+    strays: tuple[Container, ...] = ()  # running writers of nodes that this machine was before
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from swarm_api.types_pb2 import TaskState
 from swarm_worker.core import events
 from swarm_worker.core.effects import Effect, Forget, Remove, Resync
 from swarm_worker.core.events import Container, Event, Health, Phase, Step
+from swarm_worker.core.one_writer import strays_in_the_way
 from swarm_worker.core.plan import NodeContext, plan, send_kill, send_stop_signal
 from swarm_worker.core.record import Addresses, PostStart, Stop, TaskRecord
 
@@ -30,6 +31,7 @@ class Machine:
         self._listing = False
         self._changed_while_listing: set[str] = set()  # tasks with a step under way at any moment of it
         self._unclaimed: dict[str, Container] = {}  # containers of ours whose task has not been assigned yet
+        self._strays: dict[str, Container] = {}  # by task; one that is being stopped has a record instead
         self._handlers: dict[type, Callable[[Any], list[Effect]]] = {
             events.TasksAssigned: self._on_assigned,
             events.NetworksApplied: self._on_networks,
@@ -116,13 +118,16 @@ class Machine:
 
     def _adopt_orphans(self, generation: int) -> None:
         """Give containers of tasks that are no longer assigned a record: they are shut down like any other."""
-        for task_id, container in self._unclaimed.items():
-            orphan = TaskRecord(
-                Task(id=task_id), TaskState.TASK_STATE_ASSIGNED, assigned=False, network_generation=generation
-            )
-            _reconcile(orphan, container)
-            self.records[task_id] = orphan
+        for container in self._unclaimed.values():
+            self._adopt(container, generation)
         self._unclaimed = {}
+
+    def _adopt(self, container: Container, generation: int) -> None:
+        orphan = TaskRecord(
+            Task(id=container.task_id), TaskState.TASK_STATE_ASSIGNED, assigned=False, network_generation=generation
+        )
+        _reconcile(orphan, container)
+        self.records[container.task_id] = orphan
 
     # -------------------------------------------------------------------------------- networks, engine
 
@@ -141,8 +146,9 @@ class Machine:
         self._context.engine_up = True
         outdated = self._changed_while_listing  # what the list says about these may be older than their last step
         listed, duplicates = _by_task(event.containers)
+        self._strays = {stray.task_id: stray for stray in event.strays}
         for task_id, record in self.records.items():
-            container = listed.pop(task_id, None)
+            container = listed.pop(task_id, None) or self._strays.pop(task_id, None)
             if task_id not in outdated:
                 _reconcile(record, container)
         self._unclaimed = {task_id: c for task_id, c in listed.items() if task_id not in outdated}
@@ -316,6 +322,8 @@ class Machine:
         record = self.records.get(task_id)
         if record and record.container and record.container.id == container_id:
             return record
+        if not news:
+            self._strays.pop(task_id, None)
         unclaimed = self._unclaimed.get(task_id)
         if unclaimed and unclaimed.id == container_id:
             del self._unclaimed[task_id]  # it changed since it was listed; the next list tells how
@@ -327,8 +335,12 @@ class Machine:
 
     def _plan(self, task_ids: Iterable[str]) -> list[Effect]:
         effects: list[Effect] = []
-        for task_id in dict.fromkeys((*task_ids, *sorted(self._awaiting_data))):
+        due = list(dict.fromkeys((*task_ids, *sorted(self._awaiting_data))))
+        for task_id in due:
             record = self.records[task_id]
+            for stray in strays_in_the_way(record, self._strays.values()):
+                self._adopt(self._strays.pop(stray.task_id), self._context.network_generation)
+                due.append(stray.task_id)
             plan(record, self._context)
             self._awaiting_data.discard(task_id)
             if record.awaits_its_data:

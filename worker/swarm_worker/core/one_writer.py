@@ -8,6 +8,10 @@ Theory of operation
     A predecessor is a container that this node is stopping, and whose place the task may be taking.  The wait
     therefore ends with that container's grace period at the latest, and needs no manager.
 
+    Only the manager knows that a service which stays has handed its data to another, so it names those predecessors.
+    No manager knows a *stray*: a container from before the machine left and joined again.  The node stops one as soon
+    as a task is due to write its data.
+
     Two tasks that the manager both wants share their data on purpose: replicas, services that mount one volume, or an
     update with `allow_overlap`.  Nor does one of them wait while the other is replaced.
 """
@@ -19,7 +23,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec.written_data import common_data, describe_data
 from swarm_api.types_pb2 import TaskState
 
-from swarm_worker.core.events import Step
+from swarm_worker.core.events import Container, Step
 from swarm_worker.core.record import TaskRecord
 
 
@@ -31,12 +35,19 @@ def wait_for_predecessor(record: TaskRecord, others: Iterable[TaskRecord]) -> st
     return ""
 
 
+def strays_in_the_way(record: TaskRecord, strays: Iterable[Container]) -> list[Container]:
+    """Return the strays that have to be stopped before the task starts."""
+    return [stray for stray in strays if record.awaits_its_data and common_data(_data(record), stray.writes)]
+
+
 def _may_run(record: TaskRecord) -> bool:
     """Count a start that the engine has not answered: it may have succeeded."""
     return record.running or record.current_step is Step.START or (record.started and record.awaits_listing)
 
 
 def _precedes(old: TaskRecord, task: Task) -> bool:
+    if old.task.id in task.predecessors:
+        return True
     if old.container is None or (old.wanted and not old.ended):
         return False
     is_removed = not old.assigned or old.task.desired_state == TaskState.TASK_STATE_REMOVE

@@ -73,7 +73,8 @@ class EngineWatch:
         self.processes = ProcessWatch(listener)
         self.volumes = AnonymousVolumeWatch(listener)
         self._ping_timeout_s = ping_timeout_s
-        self._label = f"{naming.NODE_ID_LABEL}={node_id}"
+        self._node_id = node_id
+        self._stray_ids: set[str] = set()  # the only containers of other nodes whose events count
         self._closing = threading.Event()
         self._listing = threading.Lock()  # one list at a time: ListingBegan and EngineUp come in pairs
         self._stream: Any = None
@@ -166,12 +167,17 @@ class EngineWatch:
         with self._listing:
             self._notify(ListingBegan())
             with self._api.call(SHORT_TIMEOUT_S) as client:
-                found = client.containers(all=True, filters={"label": self._label})
-            containers = []
+                found = client.containers(all=True, filters={"label": naming.NODE_ID_LABEL})
+            containers, strays = [], []
             for summary in found:
                 with contextlib.suppress(NotFoundError):  # removed since
-                    containers.append(self._inspect(summary["Id"]))
-            self._notify(EngineUp(tuple(self._with_cause_of_exit(containers))))
+                    if summary["Labels"][naming.NODE_ID_LABEL] == self._node_id:
+                        containers.append(self._inspect(summary["Id"]))
+                    elif any(mount.get("RW") for mount in summary.get("Mounts") or ()):
+                        self._stray_ids.add(summary["Id"])
+                        strays.append(self._inspect(summary["Id"]))
+            running_strays = tuple(stray for stray in strays if stray.phase is Phase.RUNNING)
+            self._notify(EngineUp(tuple(self._with_cause_of_exit(containers)), running_strays))
             for container in containers:
                 self.processes.add(container)
 
@@ -192,10 +198,12 @@ class EngineWatch:
         return [container if container.id in finished else _ended_from_outside(container) for container in containers]
 
     def _filters(self, *actions: str) -> dict[str, Any]:
-        return {"type": "container", "event": list(actions), "label": self._label}
+        return {"type": "container", "event": list(actions), "label": naming.NODE_ID_LABEL}
 
     def _on_event(self, event: dict[str, Any]) -> None:
         container_id, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
+        if attributes.get(naming.NODE_ID_LABEL, self._node_id) != self._node_id and container_id not in self._stray_ids:
+            return
         task_id, action = attributes.get(naming.TASK_ID_LABEL, ""), str(event["Action"])
         log.debug("container event", action=action, container_id=short_id(container_id), task_id=task_id)
         if _ends(event):

@@ -5,7 +5,7 @@ from enum import Enum
 from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.spec.constraints import Constraint, ConstraintError, parse_constraints
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.states import is_rebooting
+from swarm_api.states import has_left, is_rebooting
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
@@ -18,7 +18,7 @@ from swarm_manager.core.orchestrate.found_data import lacks_data
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.schedule.network_faults import should_move
-from swarm_manager.core.schedule.volumes import must_release_volume
+from swarm_manager.core.schedule.volumes import has_lost_volume, must_release_volume
 from swarm_manager.core.state.objects import is_assigned
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.status import is_held
@@ -58,6 +58,8 @@ class NodeRules:
         if node is None:
             return Stay.LOST
         if node.status.state == NodeState.NODE_STATE_DOWN:
+            if has_left(node) or has_lost_volume(view, task, node):  # the machine returns as another node, if at all
+                return Stay.LOST
             waits = (is_rebooting(node) or is_held(node)) and not has_lost_partner(view, task)
             return Stay.MAY_STAY if self._keeps_disconnected or waits else Stay.LOST
         if has_lost_partner(view, task):

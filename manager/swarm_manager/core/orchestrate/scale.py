@@ -1,11 +1,16 @@
 """Gives a service its slots: as many as it has replicas, or one on every node that may run its task."""
 
+import itertools
+
+from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING
 
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import recreate
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
+from swarm_manager.core.schedule.inherited_mounts import kept_for
+from swarm_manager.core.schedule.volumes import records_of, slots_with_data
 from swarm_manager.core.state.objects import is_live
 
 # Replicated services
@@ -48,12 +53,22 @@ def _add(reconciler: ServiceReconciler, count: int) -> None:
         )
 
     taken = {slot.key[0] for slot in reconciler.slots.values() if is_occupied(slot)}
-    number = 0
+    numbers = itertools.chain(_slots_to_refill(reconciler) if has_data else (), itertools.count(1))
     while count:
-        number += 1
-        if number not in taken:
+        if (number := next(numbers)) not in taken:
             reconciler.create(reconciler.slot((number, "")))
+            taken.add(number)
             count -= 1
+
+
+def _slots_to_refill(reconciler: ServiceReconciler) -> list[int]:
+    """Return the slots with data of a service that got its volumes while its slots were not the lowest ones."""
+    txn, service = reconciler.txn, reconciler.service
+    volumes = [volume for mount in service.spec.task.container.mounts for volume in records_of(txn, mount)]
+    volumes += kept_for(txn, service)
+    if not any(volume.has_slot_gaps for volume in volumes):
+        return []
+    return sorted({slot for volume in volumes for slot in slots_with_data(txn, name_of(service), volume)})
 
 
 def _by_removal_order(reconciler: ServiceReconciler, slots: list[Slot]) -> list[Slot]:

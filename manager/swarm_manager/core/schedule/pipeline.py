@@ -24,6 +24,7 @@ from swarm_manager.core.schedule.folders import held_folders
 from swarm_manager.core.schedule.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.schedule.network_faults import avoid_faults
 from swarm_manager.core.schedule.nodes import Demand, NodeInfo, demand_of
+from swarm_manager.core.schedule.other_slots import avoid_other_slots
 from swarm_manager.core.schedule.preferences import Tree, preference_keys
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
 from swarm_manager.core.schedule.volumes import expected_data, has_local_volumes, node_with_folders, record_volumes
@@ -100,6 +101,7 @@ class _Placer:
                 self._report([task], explain([info] if info is not None else [], filters))
         if free:
             filters += avoid_faults(self._txn, first, self._all(), filters)
+            filters += avoid_other_slots(self._txn, first, self._all(), filters)
             cluster = self._txn.cluster
             default = cluster.spec.default_strategy if cluster is not None else 0
             image = listed_name(local_name(first.spec.container))

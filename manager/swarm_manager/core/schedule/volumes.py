@@ -20,6 +20,7 @@ from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
+from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.spec.templates import TemplateError, as_pattern, expand, expand_container, values_of
 from swarm_api.spec.validation_container import VOLUME_NAME
 from swarm_api.spec.written_data import is_local, written_data
@@ -99,7 +100,7 @@ def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
     """Return the copies of which the task must get one, with their volumes' names; none if it may begin a new one."""
     found, user = _named_copies(view, task, mount), user_of(task)
     own = [(name, copy) for name, copy in found if user in copy.users]
-    own = own or [(name, copy) for name, copy in found if _is_left_to(view, copy, task)]
+    own = own or [(name, copy) for name, copy in found if _is_left_to(view, name, copy, task)]
     if not task.slot:  # the slot of a global service is its machine
         own = [(name, copy) for name, copy in own if _is_of_machine(view, copy, task.node_id)]
     if not own:
@@ -112,6 +113,7 @@ def _shared_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy
     found = _named_copies(view, task, mount)
     makers = (first for _, copy in found for first in copy.users[:1])
     makes_its_own = any(maker.startswith(f"{task.service_annotations.name}/") for maker in makers)
+    makes_its_own = makes_its_own or (not mount.read_only and _grows_as_heir(view, task, found))
     return [] if makes_its_own or all(_is_abandoned(view, name, copy) for name, copy in found) else found
 
 
@@ -154,10 +156,40 @@ def _is_abandoned(view: View, name: str, copy: Copy) -> bool:
     return not any(data.name == name for task in coming for data in task.data)
 
 
-def _is_left_to(view: View, data: Volume.NodeData, task: Task) -> bool:
-    """Say whether a service that is removed made these data, for the slot that the task has now."""
-    maker = data.users[0].partition("/")[0] if data.users else ""
-    return f"{maker}/{task.slot}" in data.users and view.named(SERVICE, maker) is None
+def _former_maker(view: View, name: str, copy: Copy) -> str:
+    """Name the service that made the copy, if it is removed or no longer mounts the volume."""
+    maker = copy.users[0].partition("/")[0] if copy.users else ""
+    service = view.named(SERVICE, maker)
+    return maker if service is None or not mounted_by([service.spec])(name) else ""
+
+
+def _is_left_to(view: View, name: str, copy: Copy, task: Task) -> bool:
+    """Say whether a former service had these data in the slot that the task has now."""
+    return f"{_former_maker(view, name, copy)}/{task.slot or '*'}" in copy.users
+
+
+def slots_with_data(view: View, service: str, volume: Volume) -> set[int]:
+    """Return the slots of a service that have a copy of the volume, or that one is left to."""
+    slots = set()
+    for copy in volume.data:
+        owners = (service, _former_maker(view, name_of(volume), copy))
+        users = (user.partition("/") for user in copy.users)
+        slots |= {int(slot) for owner, _, slot in users if owner in owners and slot.isdigit()}
+    return slots
+
+
+def _grows_as_heir(view: View, task: Task, found: list[tuple[str, Copy]]) -> bool:
+    """Say whether the task is a further slot of a service that has taken the makers' place, as after a rename.
+
+    A service that began with several slots on one copy was made to share it.
+    """
+    if not all(_former_maker(view, name, copy) for name, copy in found):
+        return False
+    if not task.slot:
+        return any(_is_left_to(view, name, copy, task) for name, copy in found)
+    service, prefix = view.services.get(task.service_id), f"{task.service_annotations.name}/"
+    most_slots = max((sum(user.startswith(prefix) for user in copy.users) for _, copy in found), default=0)
+    return most_slots == 1 and service is not None and bool(service.history)
 
 
 def _places_of_companions(view: View, names: set[str]) -> Iterator[tuple[str, frozenset[str]]]:
@@ -208,6 +240,12 @@ def must_release_volume(view: View, task: Task, node: Node) -> bool:
         return False
     volumes = (view.named(VOLUME, name) for name in local_volumes(task, node))
     return any(volume is not None and node.id in closed_nodes(volume) for volume in volumes)
+
+
+def has_lost_volume(view: View, task: Task, node: Node) -> bool:
+    """Say whether a volume of the task is no longer recorded on its node, but elsewhere."""
+    volumes = (view.named(VOLUME, name) for name in local_volumes(task, node))
+    return any(volume is not None and volume.data and copy_on(volume, node.id) is None for volume in volumes)
 
 
 def nodes_of_volume(view: View, name: str) -> frozenset[str]:
@@ -299,5 +337,10 @@ def _with_user(txn: PlanningTransaction, known: Volume, mount: Mount, task: Task
         data = volume.data.add(node_id=task.node_id, created_at=txn.now, id=task.id if is_checked else "")
     if is_checked and not holds_data(data):
         data.state = Copy.STATE_PLANNED
+    if (service := txn.services.get(task.service_id)) and 0 < service.spec.replicated.replicas < task.slot:
+        volume.has_slot_gaps = True
+    maker = _former_maker(txn, mount.source, data)
     data.users.append(user_of(task))
+    if maker and task.slot and not any(_is_left_to(txn, mount.source, copy, task) for copy in volume.data):
+        data.users.append(f"{maker}/{task.slot}")  # so that the slot finds the copy after the next rename, too
     return volume
