@@ -1,0 +1,188 @@
+"""A machine: the worker's real core on a model of its engine and disk."""
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
+from functools import partial
+from hashlib import sha256
+
+from swarm_api.ids import new_id
+from swarm_api.naming import stable_task_name
+from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.spec.templates import expand_container, values_of
+from swarm_api.types_pb2 import TASK_STATE_REMOVE, FoundData
+from swarm_manager.core.state.objects import copy_of
+from swarm_worker.core import effects, events
+from swarm_worker.core.events import Container, Phase, Step
+from swarm_worker.core.machine import Machine
+from swarm_worker.core.reports import PendingReports
+
+IMAGE_WITH_VOLUME = "database:"  # declares a VOLUME at the path at which all services mount theirs
+
+#: Something that may happen next.
+Move = Callable[[], object]
+
+
+@dataclass(eq=False)
+class Files:
+    """A volume on a disk. Each container that starts on it adds a row."""
+
+    rows: set[str] = field(default_factory=set)
+    mark: str = ""  # the id that the worker keeps next to the files
+
+
+@dataclass(eq=False)
+class Process:
+    """A container, and the task that it was made for."""
+
+    task: Task
+    container: Container
+    is_stopping: bool = False
+
+    @property
+    def runs(self) -> bool:
+        return self.container.phase is Phase.RUNNING
+
+
+class Host:
+    """Does nothing by itself: it offers moves, and the world chooses their order."""
+
+    def __init__(self, name: str, on_start: Callable[["Host", Process], None]) -> None:
+        self.name = name
+        self.node_id = ""  # empty while it is in no cluster
+        self.disk: dict[str, Files] = {}
+        self.processes: dict[str, Process] = {}
+        self.inbox: deque[dict[str, Task]] = deque()  # assignments on their way
+        self.is_cut = False
+        self._on_start = on_start
+        self._generation = 0
+        self.start_daemon({})
+
+    def start_daemon(self, saved: dict[str, Task]) -> None:
+        self.core, self.reports = Machine(), PendingReports()
+        self._calls: list[effects.Effect] = []
+        self._answers: list[events.Event] = []
+        self.assign(saved, confirmed=False)
+        own = tuple(p.container for p in self.processes.values() if p.task.node_id == self.node_id)
+        strays = tuple(p.container for p in self.running() if p.task.node_id != self.node_id)
+        self._post(events.EngineUp(own, strays))
+
+    def restart_daemon(self) -> None:
+        saved = {key: copy_of(record.task) for key, record in self.core.records.items() if record.assigned}
+        for task in saved.values():
+            task.status.CopyFrom(self.core.records[task.id].status())
+        self.start_daemon(saved)
+
+    def lose_power(self) -> None:
+        for process in self.running():
+            process.container = replace(process.container, phase=Phase.EXITED, exit_code=255, interrupted=True)
+        self.restart_daemon()
+
+    def remove_tasks(self) -> None:
+        """Stop and remove all tasks, as a node does that leaves."""
+        removed = {key: copy_of(record.task) for key, record in self.core.records.items()}
+        for task in removed.values():
+            task.desired_state = TASK_STATE_REMOVE
+        self.assign(removed)
+        while move := next(self.moves(), None) or next(self.exits(), None):
+            move()
+
+    def assign(self, tasks: dict[str, Task], *, confirmed: bool = True) -> None:
+        self._generation += 1
+        self._post(events.TasksAssigned(tasks, self._generation, confirmed, repeat=confirmed))
+        self._post(events.NetworksApplied(self._generation, frozenset()))
+
+    def running(self) -> list[Process]:
+        return [process for process in self.processes.values() if process.runs]
+
+    def identify(self, name: str, prefix: str = "") -> FoundData:
+        if (files := self.disk.get(name)) is None:
+            return FoundData(name=name)
+        files.mark = files.mark or prefix + new_id()
+        return FoundData(name=name, id=files.mark, is_empty=not files.rows)
+
+    def erase(self, name: str) -> str:
+        """Delete a volume with its stopped containers. Return the id of a running one that prevents it."""
+        users = [process for process in self.processes.values() if name in process.container.writes]
+        if holder := next((process for process in users if process.runs), None):
+            return holder.container.id
+        self.remove_by_hand([process.container.id for process in users])
+        self.disk.pop(name, None)
+        return ""
+
+    def remove_by_hand(self, container_ids: list[str]) -> None:
+        for container_id in container_ids:
+            self._answers.append(events.ContainerGone(self.processes.pop(container_id).task.id, container_id))
+
+    def fall_ill(self) -> None:
+        for process in self.running():
+            process.container = replace(process.container, health=events.Health.UNHEALTHY)
+            self._answers.append(events.HealthChanged(process.task.id, process.container.id, events.Health.UNHEALTHY))
+
+    def moves(self) -> Iterator[Move]:
+        """The engine works on its calls in any order, and the worker learns the results later."""
+        yield from (partial(self._carry_out, number) for number in range(len(self._calls)))
+        if self._answers:
+            yield lambda: self._post(self._answers.pop(0))
+
+    def exits(self) -> Iterator[Move]:
+        return (partial(self._exit, process) for process in self.running() if process.is_stopping)
+
+    def _exit(self, process: Process) -> None:
+        process.container = replace(process.container, phase=Phase.EXITED, was_stopped=True)
+        self._answers.append(events.ContainerExited(process.task.id, process.container.id, 0, was_stopped=True))
+
+    def _post(self, event: events.Event) -> None:
+        for effect in self.core.handle(event):
+            match effect:
+                case effects.Report(task_id, status):
+                    self.reports.add(task_id, status)
+                case effects.Forget(task_id):
+                    self.reports.forget(task_id)
+                case effects.StartTimer():
+                    pass  # every process ends within its grace period
+                case _:
+                    self._calls.append(effect)
+
+    def _carry_out(self, number: int) -> None:
+        self._answers.append(self._answer(self._calls.pop(number)))
+
+    def _answer(self, call: effects.Effect) -> events.Event:
+        match call:
+            case effects.Prepare(task):
+                return events.StepDone(task.id, Step.PREPARE, self._create(task))
+            case effects.Start(task_id, container_id):
+                if (process := self.processes.get(container_id)) is None:
+                    return events.StepRefused(task_id, Step.START, "no such container")
+                self._on_start(self, process)
+                process.container = replace(process.container, phase=Phase.RUNNING, pid=1)
+                for name in process.container.writes - volumes_of(process.task):
+                    written = events.AnonymousVolume(name, "/data", has_data=True)
+                    process.container = replace(process.container, anonymous_volumes=(written,))
+                return events.StepDone(task_id, Step.START, process.container)
+            case effects.Signal(task_id, container_id):
+                if container_id in self.processes:
+                    self.processes[container_id].is_stopping = True
+                return events.StepDone(task_id, Step.SIGNAL)
+            case effects.Remove(task_id, container_id):
+                self.processes.pop(container_id, None)
+                return events.StepDone(task_id, Step.REMOVE)
+            case effects.Identify(task_id, expected):
+                found = (self.identify(data.name, data.id if data.is_new else "") for data in expected)
+                return events.DataFound(task_id, tuple(found))
+        raise NotImplementedError(f"the model engine does not know {call}")
+
+    def _create(self, task: Task) -> Container:
+        volumes = volumes_of(task)
+        if not volumes and task.spec.container.image.startswith(IMAGE_WITH_VOLUME):
+            volumes = frozenset([sha256(new_id().encode()).hexdigest()])
+        for name in volumes:
+            self.disk.setdefault(name, Files())  # without a word, as Docker does
+        container = Container(new_id(), task.id, Phase.CREATED, task_name=stable_task_name(task), writes=volumes)
+        self.processes[container.id] = Process(task, container)
+        return container
+
+
+def volumes_of(task: Task) -> frozenset[str]:
+    spec = expand_container(task.spec.container, values_of(task, task.node_id, NodeDescription()))
+    return frozenset(mount.source for mount in spec.mounts)

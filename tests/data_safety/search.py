@@ -1,0 +1,119 @@
+"""Tries random sequences of commands and faults, and shrinks one that fails.
+
+scripts/soak data --seeds 5000
+scripts/soak data --first 17 --steps 'deploy db a 1 order=stop-first; cut n1; heal n1'
+"""
+
+import argparse
+import sys
+from collections.abc import Iterator
+from random import Random
+
+from tests.data_safety.run import Step, parse, play
+from tests.data_safety.world import HOSTS
+
+#: What may come next. The steps of one entry keep their order, but others may come between them.
+_EPISODES = (
+    "deploy {role} {volume} {mode} {option}",
+    "deploy app {volume} {mode} {option}; swap-volumes",
+    "update {role}",
+    "rename {role}",
+    "rollback",
+    "scale {role} {count}",
+    "stop; start",
+    "down; up",
+    "drain {host}; activate {host}",
+    "cut {host}; heal {host}",
+    "cut {host}; rescue {host}",
+    "cut {host}; follow-advice",
+    "drain {host}; follow-advice",
+    "stop; prune {host}",
+    "reboot {host}",
+    "restart-daemon {host}",
+    "unhealthy {host}",
+    "leave {host}; join {host}",
+    "leave-running {host}; join {host}",
+    "node-rm {host}",
+    "prune {host}",
+    "volume-rm a",
+    "follow-advice",
+    "failover {count}",
+    "sleep",
+)
+_WORDS = {
+    "role": ("db", "db", "app"),
+    "volume": ("a", "a", "a", "a", "b", "per-slot", "per-name", "image", "none"),
+    "mode": ("1", "1", "1", "2", "2", "3", "global"),
+    "option": ("order=stop-first", "order=start-first", "strategy=binpack", "rebalance=yes", "on_disconnect=keep"),
+    "count": "01234",
+    "host": (HOSTS[0], *HOSTS),  # the first gets the first task
+}
+
+
+def generate(seed: int, length: int = 12) -> list[Step]:
+    """Each seed uses only some kinds of episodes, so that rare combinations are frequent in some sequences."""
+    random = Random(seed)
+    kinds = random.sample(_EPISODES, random.randint(4, 12))
+    timed: list[tuple[float, str]] = []
+    for start, episode in enumerate(["deploy db {volume} {mode} {option}", *random.choices(kinds, k=length)]):
+        commands = episode.format(**{key: random.choice(words) for key, words in _WORDS.items()}).split("; ")
+        timed += [(start + number * random.uniform(0, 4), command) for number, command in enumerate(commands)]
+    haste = random.choice((0.1, 0.5, 0.9))
+    return [Step(command, random.randrange(40) if random.random() < haste else None) for _, command in sorted(timed)]
+
+
+def failure_of(steps: list[Step], seed: int) -> Exception | None:
+    try:
+        play(steps, seed)
+    except Exception as error:  # noqa: BLE001 - a crash is a finding, too
+        return error
+    return None
+
+
+def shrink(steps: list[Step], seed: int, failure: Exception) -> tuple[list[Step], Exception]:
+    """Simplify the sequence for as long as it breaks the same rule."""
+    for simpler in _simplifications(steps):
+        found = failure_of(simpler, seed)
+        if found is not None and getattr(found, "rule", type(found)) == getattr(failure, "rule", type(failure)):
+            return shrink(simpler, seed, found)
+    return steps, failure
+
+
+def _simplifications(steps: list[Step]) -> Iterator[list[Step]]:
+    if (calm := [Step(step.command) for step in steps]) != steps:
+        yield calm
+    for size in (8, 3, 1):
+        yield from (steps[:at] + steps[at + size :] for at in reversed(range(0, len(steps), size)))
+    yield from ([*steps[:at], calm[at], *steps[at + 1 :]] for at in range(len(steps)) if steps[at] != calm[at])
+
+
+def check(steps: list[Step], seed: int) -> str:
+    """Return what breaks, with the command that repeats it; empty if all is well."""
+    if (failure := failure_of(steps, seed)) is None:
+        return ""
+    steps, failure = shrink(steps, seed, failure)
+    command = f"scripts/soak data --first {seed} --steps '{'; '.join(map(str, steps))}'"
+    return "\n    ".join([str(failure) or repr(failure), command, *getattr(failure, "__notes__", ())])
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--first", type=int, default=0, help="the first seed")
+    parser.add_argument("--seeds", type=int, default=5000, help="how many to try")
+    parser.add_argument("--length", type=int, default=12, help="episodes in a sequence")
+    parser.add_argument("--steps", type=parse, help="play only this sequence")
+    args = parser.parse_args()
+    if args.steps:
+        play(args.steps, args.first)
+        return 0
+    failures = 0
+    for seed in range(args.first, args.first + args.seeds):
+        if text := check(generate(seed, args.length), seed):
+            failures += 1
+            print(text, flush=True)
+    print(f"{failures} of {args.seeds} sequences failed")
+    return int(failures > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

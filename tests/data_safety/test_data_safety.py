@@ -1,0 +1,53 @@
+"""One writer, never empty in silence, and always a way out: after any sequence of commands and faults."""
+
+import pytest
+
+from tests.data_safety.run import parse, play
+from tests.data_safety.search import check, generate
+
+SEEDS = 80  # `scripts/soak data` tries thousands
+
+RARE = {
+    "two services swap their volumes": "deploy db a 2; deploy app b 3 order=start-first; swap-volumes",
+    "and swap back": "deploy db per-slot 1; deploy app a 1 order=start-first; swap-volumes +35; swap-volumes",
+    "a container outlives its node": "deploy db a 1; leave-running n1; join n1",
+    "a cut node is removed and joins again": "deploy db a 1; cut n1; node-rm n1; leave-running n1; join n1",
+    "a kept task follows its machine": "deploy db a 1 on_disconnect=keep; cut n1; leave n1; join n1",
+    "packed replicas keep apart": "deploy db a 2 strategy=binpack",
+    "replicas keep their data through renames": "deploy db a 2; rename db; scale db 4; rename db; rename db",
+    "slots with a gap are started again": "deploy db none 3; cut n1 +1; scale db 1; deploy db a 1; stop; start",
+    "a rebalance leaves data alone": "drain n2; drain n3; deploy db per-slot 1 rebalance=yes; activate n2; drain n1; "
+    "scale db 4; activate n1; activate n3",
+    "a backup replaces a dead node": "deploy db a 1; cut n1; stop; rescue n1; start",
+}
+
+
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_random_sequences(seed: int) -> None:
+    if failure := check(generate(seed), seed):
+        pytest.fail(failure, pytrace=False)
+
+
+@pytest.mark.parametrize("name", RARE)
+def test_sequences_that_few_seeds_find(name: str) -> None:
+    for seed in range(2):
+        play(parse(RARE[name]), seed)
+
+
+def test_a_renamed_service_gives_further_slots_their_own_volumes() -> None:
+    hosts = play(parse("deploy db a 1; rename db; scale db 3"), 0).world.hosts
+    assert [len(host.running()) for host in hosts.values()] == [1, 1, 1]
+
+
+def test_a_global_service_does_not_wait_for_a_node_that_left_before_it_got_its_task() -> None:
+    play(parse("deploy db a global on_disconnect=keep; leave n1"), 103)
+
+
+def test_replicas_share_a_volume_when_there_is_no_other_node() -> None:
+    hosts = play(parse("drain n2; drain n3; deploy db a 3"), 0).world.hosts
+    assert len(hosts["n1"].running()) == 3
+
+
+def test_a_service_that_drops_a_shared_volume_does_not_disturb_the_other() -> None:
+    hosts = play(parse("deploy db a 1; deploy app a 1; deploy app none 1"), 0).world.hosts
+    assert len(hosts["n1"].disk["a"].rows) == 2
