@@ -56,6 +56,7 @@ class Container:
     writes: frozenset[str] = frozenset()  # the names of its writable volumes, and the paths of its writable binds
     interrupted: bool = False  # it ended with its engine or machine, or may have
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # once it was started
+    since: str = field(default="", compare=False)  # when it started, or ended if it has: RFC 3339, UTC, whole seconds
 
 
 class Step(Enum):

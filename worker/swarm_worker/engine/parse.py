@@ -41,6 +41,7 @@ def container(inspected: Json) -> Container:
         stop_grace_s=float(grace if grace is not None else STOP_GRACE_PERIOD_S),
         task_name=(config.get("Labels") or {}).get(naming.TASK_NAME_LABEL, ""),
         writes=frozenset(filter(None, (mount.get("Name") or mount.get("Source") for mount in writable))),
+        since=(state.get("StartedAt" if _PHASES.get(state["Status"]) is Phase.RUNNING else "FinishedAt") or "")[:19],
     )
 
 

@@ -11,7 +11,8 @@ engine reports each signal that it sends.  It remembers its last events until it
 containers that ended while the stream was not open.  When the events are gone, the container counts as stopped.
 
 A container is *interrupted* if it ends while the engine or the machine shuts down, or is found ended without an event
-that says that it did so by itself.  Its exit code then says nothing about the program.
+of that.  Its exit code then says nothing about the program.  But health checks soon push events out of the engine's
+memory, so a failure also counts if another container has run since before it.
 """
 
 import contextlib
@@ -186,16 +187,17 @@ class EngineWatch:
         if not any(one.phase is Phase.EXITED for one in containers):
             return containers
         signaled: set[str] = set()
-        finished: set[str] = set()
+        died: dict[str, bool] = {}  # container id -> whether a signal came first
         with self._api.call(SHORT_TIMEOUT_S) as client:
             past = client.events(since=1, until=int(time.time()) + 1, decode=True, filters=self._filters("kill", "die"))
             for event in past:
                 container_id = event["Actor"]["ID"]
                 if _ends(event):
                     signaled.add(container_id)
-                elif event["Action"] == "die" and container_id not in signaled:
-                    finished.add(container_id)
-        return [container if container.id in finished else _ended_from_outside(container) for container in containers]
+                elif event["Action"] == "die":
+                    died[container_id] = container_id in signaled
+        up_since = min((one.since for one in containers if one.phase is Phase.RUNNING), default="")
+        return [_with_cause(container, died, up_since) for container in containers]
 
     def _filters(self, *actions: str) -> dict[str, Any]:
         return {"type": "container", "event": list(actions), "label": naming.NODE_ID_LABEL}
@@ -287,7 +289,11 @@ def _ended_by_shutdown(exit_code: int) -> bool:
     return exit_code in (0, 128 + signal.SIGTERM) and is_shutting_down(if_unanswered=False)
 
 
-def _ended_from_outside(container: Container) -> Container:
+def _with_cause(container: Container, died: dict[str, bool], up_since: str) -> Container:
     if container.phase is not Phase.EXITED or container.oom_killed:
+        return container
+    if container.id in died:
+        return replace(container, was_stopped=died[container.id])
+    if container.exit_code and up_since and up_since < container.since:
         return container
     return replace(container, was_stopped=True, interrupted=True)
