@@ -24,6 +24,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.field_diff import changed_fields
 from swarm_api.spec.service_tasks import port_addresses
 from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.states import is_wanted
 
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import review_update
@@ -158,8 +159,14 @@ def _restart_tasks(
     if request.HasField("stop_grace_period"):
         raise BadRequestError("stop_grace_period is for all tasks of a service; leave out task_ids.")
     require(snapshot, ["update"], SERVICE.noun, service.spec.annotations.name)
-    for task_id in dict.fromkeys(request.task_ids):
-        changes.follow(restarted_task(service, find(snapshot, TASK, task_id)))
+    stopping = {}
+    for task_id in request.task_ids:
+        task = find(snapshot, TASK, task_id)
+        stopping[task.id] = restarted_task(service, task)
+        if task.stands_in and (old := snapshot.tasks.get(task.replaces)) is not None and is_wanted(old):
+            stopping[old.id] = restarted_task(service, old)  # or it would run on when its node returns
+    for task in stopping.values():
+        changes.follow(task)
 
 
 def _new_acyclic_service(view: View, spec: ServiceSpec) -> Service:

@@ -157,6 +157,7 @@ def _batches(gathered: dict[str, _FromNode]) -> list[dict[str, _FromNode]]:
 def _merged(view: View, batch: dict[str, _FromNode], now: Timestamp) -> list[Change]:
     changes: list[Change] = []
     for node_id, node in batch.items():
+        first = len(changes)
         # One change of the node at most: a second would conflict with the first, and fail the whole batch.
         if node.leaves:
             changes += status.node_left(view, node_id, now)
@@ -165,7 +166,9 @@ def _merged(view: View, batch: dict[str, _FromNode], now: Timestamp) -> list[Cha
         elif node.description is not None:
             changes += status.node_seen(view, node_id, node.description, node.address, now)
         if node.reports:
-            changes += status.merge_reports(view, node_id, node.reports, now)
+            changed = {change.id for change in changes[first:]}  # also tasks, after a reboot
+            reports = (report for report in node.reports if report.task_id not in changed)
+            changes += status.merge_reports(view, node_id, reports, now)
     return changes
 
 

@@ -1,12 +1,13 @@
 """Outages and reboots: what runs on, in which order the rest starts, and what counts as a failure."""
 
 from collections.abc import Callable
+from unittest.mock import Mock
 
 import pytest
 from swarm_api.client.compat.convergence import judge
-from swarm_api.control_pb2 import ServiceProgress
+from swarm_api.control_pb2 import ServiceProgress, UpdateServiceRequest
 from swarm_api.dispatcher_pb2 import TaskReport
-from swarm_api.objects_pb2 import Task, TaskStatus, UpdateStatus
+from swarm_api.objects_pb2 import NodeDescription, Task, TaskStatus, UpdateStatus
 from swarm_api.specs_pb2 import ServiceDependency, ServiceSpec
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
@@ -17,10 +18,12 @@ from swarm_api.types_pb2 import (
     RestartPolicy,
     UpdateConfig,
 )
+from swarm_manager.control.service_updates import restarted
+from swarm_manager.control.services import _restart_tasks
 from swarm_manager.core import planner
 from swarm_manager.core.orchestrate.outages import as_listed_by_0_2
 from swarm_manager.core.orchestrate.progress import progress
-from swarm_manager.core.state.status import merge_reports
+from swarm_manager.core.state.status import merge_reports, node_seen
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
@@ -234,6 +237,14 @@ def test_an_update_does_not_go_on_after_its_migration_was_rolled_back() -> None:
         cluster.run(60)
     assert [task.spec.container.image for task in cluster.running("app")] == ["app:1"]
     assert "migrate, which failed and was rolled back" in progress(cluster.snapshot, "s-app").reason
+    way_out = progress(cluster.snapshot, "s-app").reason
+    cluster.put(restarted(cluster.service("migrate"), "ann", cluster.now))
+    for image in ("app:1", "app:2"):
+        cluster.run(60)
+        assert [task.spec.container.image for task in cluster.running("app")] == [image]
+        for task in cluster.running("migrate"):
+            cluster.end_task(task, TASK_STATE_COMPLETE)
+    assert "swarm-cli service restart migrate" in way_out
 
 
 @pytest.mark.parametrize("mode", MODES)
@@ -258,3 +269,83 @@ def test_a_reboot_does_not_fail_an_update() -> None:
     interrupt(cluster, "db")
     cluster.run(60)
     assert cluster.service("db").update_status.state == UpdateStatus.STATE_COMPLETED
+
+
+@pytest.mark.parametrize("mode", ["global", "global_job"])
+@pytest.mark.parametrize("survives", [False, True])
+def test_a_global_task_without_restarts_is_back_after_an_outage(mode: str, survives: bool) -> None:
+    spec = pinned("agent", mode=mode)
+    spec.task.restart.condition = RestartPolicy.CONDITION_NONE
+    cluster = cluster_with(spec)
+    [before] = cluster.tasks("agent")
+    for change in (cluster.lose, cluster.connect):
+        change("n2")
+        cluster.run(10)
+    (answer_roll_call if survives else interrupt)(cluster, "agent")
+    cluster.run(60)
+    [after] = cluster.running("agent")
+    assert (after.id == before.id) == survives
+    cluster.end_task(after)
+    cluster.run(60)
+    assert not cluster.running("agent")
+
+
+@pytest.mark.parametrize("stands_in", [False, True])
+def test_a_restart_of_one_task_during_an_outage_takes_effect(monkeypatch: pytest.MonkeyPatch, stands_in: bool) -> None:
+    monkeypatch.setattr("swarm_manager.control.services.require", Mock())
+    monkeypatch.setattr("swarm_manager.control.services.find", lambda view, _, task_id: view.tasks[task_id])
+    cluster = cluster_with(pinned("db"))
+    [before] = cluster.tasks("db")
+    cluster.lose("n2")
+    cluster.run(10)
+    chosen = [task.id for task in cluster.wanted("db") if task.stands_in == stands_in]
+    request = UpdateServiceRequest(command=UpdateServiceRequest.COMMAND_RESTART, task_ids=chosen)
+    _restart_tasks(cluster.snapshot, Mock(follow=cluster.put), cluster.service("db"), request)
+    cluster.run(10)
+    cluster.connect("n2")
+    cluster.run(60)
+    [after] = cluster.running("db")
+    assert after.id != before.id
+
+
+def test_a_dependency_that_is_starting_has_started_at_first_and_after_a_reboot() -> None:
+    cluster = cluster_with()
+    cluster.workers["n2"].stuck.add("app:1")
+    cluster.create(pinned("db"))
+    cluster.create(dependent("db", ServiceDependency.CONDITION_STARTED))
+    for _ in range(2):
+        cluster.workers["n2"].hangs = True
+        cluster.run(10)
+        assert not cluster.running("app")
+        cluster.workers["n2"].hangs = False
+        cluster.run(10)
+        assert (len(cluster.running("db")), len(cluster.running("app"))) == (0, 1)
+        for task in cluster.wanted("db") + cluster.wanted("app"):
+            report(cluster, task, TaskStatus(state=TASK_STATE_FAILED, interrupted=True))
+
+
+def boot(cluster: SimulatedCluster, node_id: str, boot_id: str) -> None:
+    description = NodeDescription()
+    description.CopyFrom(cluster.snapshot.nodes[node_id].description)
+    description.boot_id = boot_id
+    cluster.commit(node_seen(cluster.snapshot, node_id, description, "", cluster.now))
+
+
+@pytest.mark.parametrize(("boot_id", "running"), [("first", 1), ("second", 0)])
+def test_a_task_assigned_just_before_a_power_loss_waits_again(boot_id: str, running: int) -> None:
+    cluster = cluster_with(pinned("db"))
+    cluster.add_node("n3", zone="a")
+    boot(cluster, "n1", "first")
+    answer_roll_call(cluster, "db")
+    cluster.workers["n1"].hangs = cluster.workers["n3"].hangs = True
+    app = dependent("db", ServiceDependency.CONDITION_HEALTHY)
+    getattr(app, "global").SetInParent()
+    cluster.create(app)
+    cluster.run(10)
+    boot(cluster, "n1", boot_id)
+    cluster.workers["n1"].hangs = False
+    cluster.run(10)
+    assert len(cluster.running("app")) == running
+    interrupt(cluster, "db")
+    cluster.run(10)
+    assert cluster.nodes_of("app") == ["n1"]

@@ -1,5 +1,6 @@
 """The description of this machine: from the engine when it answers, else from the kernel."""
 
+import contextlib
 import os
 import platform
 import shutil
@@ -85,6 +86,8 @@ def _images(api: DockerApi, timeout_s: int) -> Iterator[ReportedImage]:
 
 def _from_kernel() -> NodeDescription:
     description = NodeDescription(hostname=socket.gethostname(), raftswarm_version=VERSION, version_is_running=True)
+    with contextlib.suppress(OSError):
+        description.boot_id = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     description.platform.os = platform.system().lower()
     description.platform.architecture = parse.architecture(platform.machine())
     description.resources.nano_cpus = (os.cpu_count() or 1) * NANO

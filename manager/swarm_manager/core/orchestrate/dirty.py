@@ -103,6 +103,7 @@ def _is_waited_for(task: Task, view: View) -> bool:
     return bool(
         is_job(service.spec)  # a job counts its tasks
         or service.update_status.state not in _NO_UPDATE
+        or (service.spec.depends_on and view.unassigned)  # it ends the wait of its fellows
         or service.id in view.dependents
         or service.spec.annotations.name in view.dependents
         or sidecars_of(view, service)

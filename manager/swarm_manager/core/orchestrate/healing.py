@@ -16,8 +16,10 @@ from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.outages import may_run_on, settle_stand_in
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, Test
 from swarm_manager.core.orchestrate.restart import earliest_start_ns, restart_decision
+from swarm_manager.core.orchestrate.roll_call import ask
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.times import ns
 
 _ENDED_BY_ITSELF = frozenset({TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED})
 
@@ -43,6 +45,9 @@ def heal_in_place(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, i
             continue
         if is_outdated(task) or not may_run_on(reconciler, slot, rules, task):
             reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
+        elif reconciler.restart.condition == RestartPolicy.CONDITION_NONE or reconciler.restart.max_attempts:
+            # The answer tells `restart_decision` whether the task outlived the outage.
+            slot.tasks[task.id] = ask(reconciler.txn, task, ns(reconciler.txn.nodes[task.node_id].status.since))
     _replace_ended(reconciler, slot, is_outdated)
     finish_replacement(reconciler, slot)
 

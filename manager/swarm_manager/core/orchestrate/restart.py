@@ -2,6 +2,7 @@
 
 The policy comes from the service as it is now, the attempts from the history of the slot: nothing is kept in memory.
 A task that was interrupted, as by a reboot, is no attempt, and is replaced without a delay.
+A node that was down gets its task of a global service back whatever the policy, as a new node would.
 """
 
 import itertools
@@ -46,6 +47,8 @@ def restart_decision(
     slot: Slot, ended: Task, policy: RestartPolicy, is_outdated: Callable[[Task], bool]
 ) -> RestartDecision:
     """Apply the policy to a task of the slot that ended."""
+    if not ended.slot and ended.status.state == TASK_STATE_FAILED and ended.status.roll_call_ns < ended.roll_call_ns:
+        return RestartDecision(replace=True, not_before_ns=0)  # it did not outlive an outage
     if ended.status.interrupted:
         return RestartDecision(replace=_condition_met(ended, policy), not_before_ns=0)
     attempts = _attempts(slot, policy, is_outdated)

@@ -14,6 +14,7 @@ import heapq
 from collections.abc import Iterable
 
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
+from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -38,7 +39,7 @@ class RollCall:
                 return True
             in_doubt[task.node_id] = task
         for node_id in heapq.nsmallest(_NODES_ASKED, in_doubt):
-            self._ask(in_doubt[node_id])
+            ask(self._txn, in_doubt[node_id], self._doubted_ns(in_doubt[node_id]))
         return False
 
     def _doubted_ns(self, task: Task) -> int:
@@ -46,14 +47,20 @@ class RollCall:
 
     def _is_in_doubt(self, task: Task) -> bool:
         status = task.status
+        if status.state < TASK_STATE_STARTING:  # it answers once it has started
+            return ns(task.meta.created_at) < self._lost_ns
         heard_ns = max(ns(status.timestamp), status.roll_call_ns)
         return status.HasField("roll_call_ns") and heard_ns < self._doubted_ns(task)
 
-    def _ask(self, task: Task) -> None:
-        if task.roll_call_ns < self._doubted_ns(task):
-            asked = self._txn.copy_task(task)
-            asked.roll_call_ns = self._doubted_ns(task)
-            self._txn.put(OBJECT_KIND_TASK, asked)
+
+def ask(txn: PlanningTransaction, task: Task, after_ns: int) -> Task:
+    """Have the task's node confirm that it runs after this time, and return the task as it is then."""
+    if task.roll_call_ns >= after_ns:
+        return task
+    asked = txn.copy_task(task)
+    asked.roll_call_ns = after_ns
+    txn.put(OBJECT_KIND_TASK, asked)
+    return asked
 
 
 def _follows_loss(view: View, task: Task) -> bool:

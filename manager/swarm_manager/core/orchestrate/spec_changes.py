@@ -3,7 +3,7 @@
 The proposer of the change decides this and writes it into the same entry; the state machine only stores it.
 """
 
-from swarm_api.objects_pb2 import Service
+from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec
@@ -13,6 +13,9 @@ from swarm_manager.core.state.objects import copy_of
 
 #: The author of a spec that an automatic rollback restored.
 AUTOMATIC_ROLLBACK = "automatic rollback"
+ROLLING_BACK = frozenset(
+    {UpdateStatus.STATE_ROLLBACK_STARTED, UpdateStatus.STATE_ROLLBACK_PAUSED, UpdateStatus.STATE_ROLLBACK_COMPLETED}
+)
 
 
 def is_replacing(before: ServiceSpec, after: ServiceSpec) -> bool:

@@ -24,7 +24,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.roll_call import RollCall
-from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK
+from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK, ROLLING_BACK
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -84,10 +84,12 @@ def _undone_one_shot(view: View, service: Service) -> str:
         one_shot = view.referred_to(SERVICE, dependency.service)
         if one_shot is None or dependency.optional or one_shot.spec_changed_by != AUTOMATIC_ROLLBACK:
             continue
-        if ns(one_shot.update_status.started_at) >= ns(service.update_status.started_at):
+        undoing = one_shot.update_status
+        if undoing.state in ROLLING_BACK and ns(undoing.started_at) >= ns(service.update_status.started_at):
             return (
                 f"Waits for service {dependency.service}, which failed and was rolled back: "
-                "deploy a new version of it, or roll this service back."
+                "deploy a new version of it, roll this service back, or go on with its old version: "
+                f"'swarm-cli service restart {one_shot.spec.annotations.name}'."
             )
     return ""
 

@@ -38,7 +38,12 @@ from swarm_manager.core.orchestrate.healing import replace
 from swarm_manager.core.orchestrate.outages import is_left_out
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns
 from swarm_manager.core.orchestrate.restart import earliest_start_ns
-from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK, is_replacing, spec_before_update
+from swarm_manager.core.orchestrate.spec_changes import (
+    AUTOMATIC_ROLLBACK,
+    ROLLING_BACK,
+    is_replacing,
+    spec_before_update,
+)
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import or_superseded
 from swarm_manager.core.schedule.pipeline import fits_without, waits_for_node
@@ -49,9 +54,6 @@ from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
 #: The states in which an update replaces or monitors tasks.
 IN_PROGRESS = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_CANARY, UpdateStatus.STATE_ROLLBACK_STARTED})
 _REPLACING = IN_PROGRESS - {UpdateStatus.STATE_CANARY}
-_ROLLING_BACK = frozenset(
-    {UpdateStatus.STATE_ROLLBACK_STARTED, UpdateStatus.STATE_ROLLBACK_PAUSED, UpdateStatus.STATE_ROLLBACK_COMPLETED}
-)
 _PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
 _FAILURES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
 
@@ -100,12 +102,12 @@ class Update:
     @property
     def _config(self) -> UpdateConfig:
         spec = self._reconciler.service.spec
-        return spec.rollback if self._status.state in _ROLLING_BACK else spec.update
+        return spec.rollback if self._status.state in ROLLING_BACK else spec.update
 
     def _parallelism(self) -> int:
         """The number of tasks to replace at once; 0: all. One if not configured, as in Docker Swarm."""
         spec = self._reconciler.service.spec
-        is_configured = spec.HasField("rollback" if self._status.state in _ROLLING_BACK else "update")
+        is_configured = spec.HasField("rollback" if self._status.state in ROLLING_BACK else "update")
         return int(self._config.parallelism) if is_configured else 1
 
     def _is_in_progress(self) -> bool:
@@ -334,7 +336,7 @@ class Update:
 
 def was_rolled_back(service: Service, since_version: int) -> bool:
     """Whether a rollback has changed the service's spec after this version of the state."""
-    return service.update_status.state in _ROLLING_BACK and service.spec_version.index > since_version
+    return service.update_status.state in ROLLING_BACK and service.spec_version.index > since_version
 
 
 def restarted_with(view: View, service: Service) -> list[Service]:

@@ -11,13 +11,15 @@ from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import Stored, kind_of, wrap
 from swarm_api.objects_pb2 import Node, NodeDescription, Task, TaskStatus
 from swarm_api.releases import Release, cluster_version
-from swarm_api.states import LEFT_IN_0_1, may_advance
+from swarm_api.states import LEFT_IN_0_1, is_wanted, may_advance
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
     TASK_STATE_FAILED,
     TASK_STATE_RUNNING,
+    TASK_STATE_STARTING,
     NodeState,
+    RestartPolicy,
 )
 
 from swarm_manager.core.state.machine import record_state
@@ -57,6 +59,8 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     # What the manager keeps, whatever the worker says of it.
     status.timestamp.CopyFrom(old.timestamp if is_same_state else now)
     status.pull = max(old.pull, reported.pull)
+    if old.roll_call_ns > reported.roll_call_ns and not is_live(new):
+        status.roll_call_ns = old.roll_call_ns
     status.ClearField("states")
     status.states.extend(old.states)
     record_state(status, now)
@@ -87,7 +91,24 @@ def node_seen(view: View, node_id: str, description: NodeDescription, address: s
         new.status.address = address
     _set_state(new, NodeState.NODE_STATE_READY, "", now)
     changes = _accept_first(view, new, node.description.hostname or description.hostname)
+    if node.description.boot_id and description.boot_id not in ("", node.description.boot_id):
+        changes += _interrupt_unstarted(view, node_id, now)
     return [*changes, *_update(node, new)]
+
+
+def _interrupt_unstarted(view: View, node_id: str, now: Timestamp) -> list[Change]:
+    """End the tasks that passed `depends_on` before their node booted, so that their replacements are checked anew."""
+    status = TaskStatus(
+        state=TASK_STATE_FAILED, message="interrupted", err="its machine rebooted before it ran", interrupted=True
+    )
+    reports = []
+    for task in view.tasks_on_node(node_id).values():
+        service = view.services.get(task.service_id)
+        if service is None or not is_wanted(task) or task.status.state >= TASK_STATE_STARTING:
+            continue
+        if service.spec.depends_on and service.spec.task.restart.condition != RestartPolicy.CONDITION_NONE:
+            reports.append(TaskReport(task_id=task.id, status=status))
+    return merge_reports(view, node_id, reports, now)
 
 
 def _refuse_taken_key(view: View, node: Node) -> None:
