@@ -182,7 +182,7 @@ class _Crew:
         self._joining = asyncio.Semaphore(JOINS_AT_ONCE)
 
     async def join(self) -> None:
-        """Let all of them join; each has its session soon after."""
+        """Let all of them join; a join ends with the first session."""
         identity_of_joiner, key = identity.joiner_leaf(
             JoinToken.parse(self._wanted.token).secret, identity.JOINER_WORKER, identity.utc_now()
         )
@@ -191,15 +191,19 @@ class _Crew:
         try:
             async with asyncio.TaskGroup() as group:
                 for number in range(self._wanted.first, self._wanted.first + self._wanted.count):
-                    group.create_task(self._join(CaStub(channel), f"fake-{number:05d}"))
+                    group.create_task(self._join_in_turn(CaStub(channel), f"fake-{number:05d}"))
         finally:
             await channel.close(None)
 
-    async def _join(self, authority: "CaAsyncStub", name: str) -> None:
-        async with self._joining:
-            key_pem, csr_pem = identity.new_key_and_csr()
-            request = IssueNodeCertificateRequest(csr_pem=csr_pem, hostname=name, request_id=new_id())
-            issued = await _issued(authority, request)
+    async def _join_in_turn(self, authority: "CaAsyncStub", name: str) -> None:
+        async with self._joining:  # managers refuse joins while many nodes have never reported
+            session = await self._join(authority, name)
+            await session.connected.wait()
+
+    async def _join(self, authority: "CaAsyncStub", name: str) -> Session:
+        key_pem, csr_pem = identity.new_key_and_csr()
+        request = IssueNodeCertificateRequest(csr_pem=csr_pem, hostname=name, request_id=new_id())
+        issued = await _issued(authority, request)
         own = NodeCredentials(issued.ca_pem, issued.certificate_pem, key_pem)
         worker = FakeWorker(name, self._wanted.start_s, self._wanted.unrest_s)
         session = Session(
@@ -211,6 +215,7 @@ class _Crew:
             on_node=lambda _: None,
         )
         self._workers[asyncio.create_task(session.run())] = worker, session
+        return session
 
     def silence(self, count: int) -> None:
         """Let workers with the most tasks fall silent."""
