@@ -4,7 +4,7 @@ Theory of operation
     When a leader dies, all nodes call the other managers at once.  If those refused until one of them leads, the nodes
     would ask again and again, and take the processor from the election.  So a call waits for its result.
 
-    The winner admits one node at a time, in the order of arrival, and after each leaves the event loop as much time for
+    The winner admits a few nodes at a time, in the order of arrival, and then leaves the event loop as much time for
     everything else.  So users, Raft and the nodes that are back already are served in between, however many wait.  A
     caller that gives up leaves the queue, and has cost next to nothing.
 
@@ -20,7 +20,8 @@ from swarm_manager.store.interface import Store
 
 MAX_ELECTION_WAIT_S = 1.5  # a node gives a manager two seconds to answer
 _ELECTION_POLL_S = 0.02
-_MAX_PAUSE_S = 0.02  # no node takes longer: the rest of the time went to other work already
+_TURNS_AT_ONCE = 4  # a turn takes several rounds of the loop: with fewer, a busy leader accepts calls faster than nodes
+_MAX_PAUSE_S = 0.02  # no turn takes longer: the rest of the time went to other work already
 
 
 class SessionAdmission:
@@ -29,7 +30,8 @@ class SessionAdmission:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._polling = asyncio.Lock()
-        self._turn = asyncio.Lock()
+        self._confirming = asyncio.Lock()
+        self._turn = asyncio.Semaphore(_TURNS_AT_ONCE)
         self._arrived = 0
         self._confirmed = 0  # how many had arrived before the last confirmation
 
@@ -55,14 +57,13 @@ class SessionAdmission:
         loop = asyncio.get_running_loop()
         self._arrived += 1
         number = self._arrived
-        await self._turn.acquire()
-        try:
+        async with self._confirming:
             if number > self._confirmed:
                 arrived = self._arrived
                 await self._store.read()
                 self._confirmed = arrived
-        finally:
-            loop.call_soon(self._end_turn, loop.time())
+        await self._turn.acquire()
+        loop.call_soon(self._end_turn, loop.time())
 
     def _end_turn(self, began: float) -> None:
         loop = asyncio.get_running_loop()
