@@ -56,6 +56,7 @@ from swarm_manager.store.managers import api_address, effective_role, peers
 # gRPC accepts one call for every few rounds of the event loop.  If news for all nodes went out in one round, and their
 # answers came in the next, users' calls would wait for seconds.  A node that waits instead gets more news in a message.
 _MESSAGES_AT_ONCE = 4
+_LARGE_MESSAGE_BYTES = 32 * 1024
 
 
 class AskLeaderError(RefusedError):
@@ -130,6 +131,7 @@ class DispatcherRpcs:
             raise UnavailableError(f"Node {node.id} changed while its certificate was recorded; try again.")
 
     async def _messages(self, session: NodeSession, digests: Mapping[str, bytes]) -> AsyncIterator[bytes]:
+        term = self._sessions.term
         while True:
             session.wake.clear()
             session.urgent.clear()
@@ -140,6 +142,11 @@ class DispatcherRpcs:
             message = self._next(session, self._store.snapshot, digests)
             if message is not None:
                 yield message
+                if len(message) > _LARGE_MESSAGE_BYTES:  # each layer down to gRPC holds a message until the next one
+                    session.sequence += 1
+                    empty = SessionMessage(session_id=session.id, term=term, sequence=session.sequence)
+                    message = empty.SerializeToString()
+                    yield message
                 await session.wait_interval(*self._sessions.min_intervals_s)
             await session.wake.wait()
             async with self._sending:

@@ -123,7 +123,7 @@ class PlannerLoop:
 
     async def _plan(self, dirty: Dirty, term: int) -> None:
         aside = frozenset(self._aside)
-        left_out = aside | self._postpone_services() if isinstance(dirty, All) else aside
+        left_out = aside | self._postpone_services(dirty)
         try:
             await self._attempt(dirty, lambda one: one not in left_out, term)
         except _PlanError:
@@ -134,10 +134,15 @@ class PlannerLoop:
             self._timers.update(Plan(planned=frozenset([object_id])))  # no plan covers one that was deleted
             await self._isolate({object_id}, [object_id], term)
 
-    def _postpone_services(self) -> set[str]:
-        """Return the services that are too much for a plan of everything, and leave them dirty."""
+    def _postpone_services(self, dirty: Dirty) -> set[str]:
+        """Return the services that are too much for a plan of everything or of whole nodes, and leave them dirty."""
         view = self._store.snapshot
-        _, later = split_dirty(view, set(view.tasks_by_service), TASKS_AT_ONCE)
+        if isinstance(dirty, All):
+            services = set(view.tasks_by_service)
+        else:
+            services = {task.service_id for key in dirty for task in view.tasks_on_node(key).values()}
+            services -= set(dirty)  # their turn has come: nodes that keep changing must not postpone them again
+        _, later = split_dirty(view, services, TASKS_AT_ONCE)
         self._mark(later)
         return later
 

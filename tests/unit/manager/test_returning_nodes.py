@@ -8,9 +8,10 @@ import pytest
 from swarm_api.dispatcher_pb2 import SessionMessage, SessionRequest
 from swarm_api.epochs import first_term
 from swarm_api.naming import OWN_PART
-from swarm_api.types_pb2 import NODE_STATE_READY
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_STATE_READY
 from swarm_manager.core import planner
 from swarm_manager.core.dispatch import assignments_for
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.dispatcher import admission
 from swarm_manager.dispatcher.reports import Reports
@@ -102,6 +103,16 @@ async def test_an_unchanged_node_costs_no_assignment_no_status_and_no_write(scen
     assert (list(first.set), asks_for_all_statuses(first), scene.store.proposed) == ([], False, [])
 
 
+async def test_an_empty_message_follows_a_large_one(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("swarm_manager.dispatcher.service._LARGE_MESSAGE_BYTES", 100)
+    set_caller(Caller(WORKER, "n1"))
+    stream, held = scene.rpcs.Session(SessionRequest()), AssignmentSet()
+    large, empty = await anext(stream), await anext(stream)
+    assert len(empty) < 100
+    assert {held.apply(SessionMessage.FromString(raw)) for raw in (large, empty)} == {Verdict.APPLIED}
+    assert held.digests == assignments_for(scene.store.snapshot, "n1").digests()
+
+
 async def test_a_new_address_is_committed(scene: Scene) -> None:
     await scene.connect("n1", "10.9.9.9")
     assert scene.store.snapshot.nodes["n1"].status.address == "10.9.9.9"
@@ -190,7 +201,7 @@ async def test_a_call_waits_for_the_election(scene: Scene, monkeypatch: pytest.M
         assert refused.value.trailing == (("leader-address", "10.0.0.3:2377"),)
 
 
-async def test_the_first_plan_is_split_and_leaves_nothing_out(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_plans_of_everything_and_of_nodes_are_split(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     scene.cluster.create(service_spec("other", replicas=4))
     scene.settle()
     services, planned = set(scene.store.snapshot.services), []
@@ -203,6 +214,12 @@ async def test_the_first_plan_is_split_and_leaves_nothing_out(scene: Scene, monk
     monkeypatch.setattr(planner_loop, "TASKS_AT_ONCE", 4)
     monkeypatch.setattr(planner_loop, "plan", plan)
     planning = asyncio.create_task(planner_loop.PlannerLoop(scene.store).run(scene.store.term))
+    await until(lambda: set().union(*planned) == services)
+    assert len(planned[0]) == 1
+    planned.clear()
+    drained = copy_of(scene.store.snapshot.nodes["n1"])
+    drained.spec.availability = NODE_AVAILABILITY_DRAIN
+    scene.store.put(drained)
     await until(lambda: set().union(*planned) == services)
     planning.cancel()
     assert len(planned[0]) == 1
