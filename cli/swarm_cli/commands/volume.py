@@ -2,6 +2,7 @@
 
 import sys
 from contextlib import nullcontext, suppress
+from functools import cache
 from itertools import chain
 from pathlib import Path
 from typing import IO
@@ -34,7 +35,7 @@ from swarm_cli.local.consent import ask
 from swarm_cli.local.new_file import new_file
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo, warn
-from swarm_cli.render.volumes import size_table, volume_table
+from swarm_cli.render.volumes import absences, size_table, volume_table
 from swarm_cli.session import current
 
 _Pairs = tuple[tuple[str, str], ...]
@@ -83,15 +84,19 @@ def list_(filters: dict[str, list[str]], size: bool) -> None:
         unused = {one.id for one in client.volumes.unused(object_filter(filters))}
         volumes = [one for one in volumes if (one.id in unused) == dangling]
 
+    listed_nodes = cache(client.nodes.list)
+
     def nodes() -> dict[str, str]:
-        return {node.id: node_name(node) for node in client.nodes.list()}
+        return {node.id: node_name(node) for node in listed_nodes()}
 
     if size:
         measured = client.volumes.sizes([one.id for one in volumes]) if volumes else ()
         sizes = sorted(measured, key=lambda one: (one.volume, one.node_id))
         current().show(sizes, lambda: size_table(sizes, nodes()))
     else:
-        current().show(ListVolumesResponse(volumes=volumes), lambda: volume_table(volumes, nodes()))
+        current().show(
+            ListVolumesResponse(volumes=volumes), lambda: volume_table(volumes, nodes(), absences(listed_nodes()))
+        )
 
 
 @volume.command("inspect")

@@ -3,8 +3,9 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from swarm_api.kinds import name_of
-from swarm_api.objects_pb2 import Volume, VolumeMove
-from swarm_api.states import is_moving
+from swarm_api.objects_pb2 import Node, Volume, VolumeMove
+from swarm_api.states import has_left, is_moving
+from swarm_api.types_pb2 import NODE_STATE_DOWN
 from swarm_api.volumes_pb2 import VolumeSize
 
 from swarm_cli.render.text import Column, Table
@@ -12,19 +13,25 @@ from swarm_cli.render.units import ago, size
 
 _COLUMNS = (Column("NAME"), Column("NODES"), Column("USED BY"), Column("DRIVER", rank=2), Column("CREATED", rank=1))
 _SIZE_COLUMNS = (Column("NAME"), Column("NODE"), Column("SIZE"))
-_STATES = {Volume.NodeData.STATE_MISSING: " (missing)", Volume.NodeData.STATE_OCCUPIED: " (given-up copy)"}
+_STATES = {Volume.NodeData.STATE_MISSING: "missing", Volume.NodeData.STATE_OCCUPIED: "given-up copy"}
 _PHASES = {VolumeMove.PHASE_CHECKING: "checking both nodes", VolumeMove.PHASE_STOPPING: "stopping its tasks"}
 
 
-def volume_table(volumes: Iterable[Volume], nodes: Mapping[str, str]) -> Table:
-    """One row for each volume; `nodes` are names by id."""
+def absences(nodes: Iterable[Node]) -> dict[str, str]:
+    """Return a note for each node that is down or has left, by its id."""
+    down = (node for node in nodes if node.status.state == NODE_STATE_DOWN)
+    return {node.id: "node left" if has_left(node) else "node down" for node in down}
+
+
+def volume_table(volumes: Iterable[Volume], nodes: Mapping[str, str], absent: Mapping[str, str] | None = None) -> Table:
+    """One row for each volume; `nodes` are names by id, and `absent` their `absences`."""
     table = Table(_COLUMNS)
     for one in volumes:
         users = ", ".join(sorted(volume_users(one)))
         if one.HasField("anonymous"):
             users += f" at {one.anonymous.target}{'' if one.anonymous.heir else ', formerly'}"
         driver = f"{one.spec.driver or 'local'} {one.spec.driver_opts.get('type', '')}".strip()
-        table.add(name_of(one), _places(one, nodes), users, driver, ago(one.meta.created_at), of=one)
+        table.add(name_of(one), _places(one, nodes, absent or {}), users, driver, ago(one.meta.created_at), of=one)
     return table
 
 
@@ -48,14 +55,17 @@ def move_text(move: VolumeMove) -> str:
     return f"{_PHASES.get(move.phase, copied)}; {move.message}".removesuffix("; ")
 
 
-def _place(copy: Volume.NodeData, nodes: Mapping[str, str]) -> str:
+def _place(copy: Volume.NodeData, nodes: Mapping[str, str], absent: Mapping[str, str]) -> str:
     if nodes and copy.node_id not in nodes:  # a user who may not list nodes knows none
         return f"{copy.node_name or copy.node_id} (node removed)"
-    return nodes.get(copy.node_id, copy.node_id) + _STATES.get(copy.state, "")
+    notes = ", ".join(filter(None, (_STATES.get(copy.state), absent.get(copy.node_id))))
+    return nodes.get(copy.node_id, copy.node_id) + (notes and f" ({notes})")
 
 
-def _places(volume: Volume, nodes: Mapping[str, str]) -> str:
-    text = ", ".join(sorted(_place(data, nodes) for data in volume.data))
+def _places(volume: Volume, nodes: Mapping[str, str], absent: Mapping[str, str]) -> str:
+    given_up = (nodes.keys() & volume.given_up_node_ids) - {data.node_id for data in volume.data}
+    unused = (Volume.NodeData(node_id=node_id, state=Volume.NodeData.STATE_OCCUPIED) for node_id in given_up)
+    text = ", ".join(sorted(_place(data, nodes, absent) for data in (*volume.data, *unused)))
     if is_moving(volume):
         text += f" (to {nodes.get(volume.move.target_node_id, 'a removed node')}: {move_text(volume.move)})"
     if volume.HasField("removal"):

@@ -9,8 +9,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
-from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, UpdateServiceRequest
+from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, MoveVolumesRequest, UpdateServiceRequest
 from swarm_api.objects_pb2 import SeenImages
+from swarm_api.types_pb2 import FoundData
 
 from swarm_manager.control.resource import ResourceServicer
 from swarm_manager.core.mounts.findings import Survey
@@ -18,7 +19,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.interface import Store
 
-R = TypeVar("R", DeployStackRequest, CreateServiceRequest, UpdateServiceRequest)
+R = TypeVar("R", DeployStackRequest, CreateServiceRequest, UpdateServiceRequest, MoveVolumesRequest)
 
 
 @dataclass(slots=True)
@@ -31,6 +32,7 @@ class Prepared(Generic[R]):
     seen_images: dict[str, SeenImages] = field(default_factory=dict)  # by the service's name
     missing_images: list[str] = field(default_factory=list)  # names of services, for the reply
     mount_survey: Survey | None = None  # what the nodes have of the folders and volumes of a deploy
+    found_data: dict[tuple[str, str], FoundData] = field(default_factory=dict)  # for a move; by node id and name
 
 
 #: Edits the request or adds findings; raises ManagerError to refuse.  Neither the specs nor the caller's permission
@@ -39,7 +41,7 @@ Step = Callable[[View, Prepared[Any]], Awaitable[None]]
 
 
 class PreparingServicer(ResourceServicer):
-    """A servicer whose requests carry the specs of services."""
+    """A servicer with requests that need such facts."""
 
     def __init__(self, store: Store, steps: Sequence[Step] = ()) -> None:
         super().__init__(store)

@@ -3,14 +3,15 @@
 from collections.abc import Iterable, Sequence
 
 from swarm_api.kinds import NODE, is_removed, name_of
-from swarm_api.objects_pb2 import Task, Volume
+from swarm_api.objects_pb2 import Node, Task, Volume
 from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.states import is_folder, is_moving, is_wanted
+from swarm_api.states import has_left, is_folder, is_moving, is_wanted
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import find, sees
 from swarm_manager.core.cluster.upgrade import is_finalized
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
+from swarm_manager.core.orchestrate.volume_moves import next_tasks
 from swarm_manager.core.orchestrate.volume_removal import holders
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_of
 from swarm_manager.core.schedule.ways_out import node_argument, restore_command
@@ -53,7 +54,7 @@ def chosen_copy(view: View, volume: Volume, node: str, flag: str) -> Copy:
 
 def choice_among(view: View, volume: Volume, copies: Sequence[Copy], flag: str) -> RefusedError:
     """Make the refusal that asks which of these copies is meant."""
-    nodes = first_few(sorted(node_argument(view, copy) for copy in copies))
+    nodes = first_few(sorted(node_argument(view, volume, copy) for copy in copies))
     remedy = Remedy(action="Name one of these nodes.", cli=f"name one of these with {flag}")
     return RefusedError(f"Volume {name_of(volume)} has data on {nodes}", remedy)
 
@@ -68,14 +69,21 @@ def node_with_data(view: View, volume: Volume, node: str, flag: str) -> str:
     return copy.node_id
 
 
+def tasks_of_copy(view: View, volume: Volume, copy: Copy) -> list[Task]:
+    """Return the next task of each slot that uses the copy, also if its node was removed."""
+    return [task for _, task in next_tasks(view, [volume], view.nodes.get(copy.node_id, Node(id=copy.node_id)))]
+
+
 def unreachable(view: View, volume: Volume, copy: Copy) -> RefusedError:
     """Make the refusal of a request that needs a copy which is out of reach."""
     name, place = name_of(volume), place_of(view, copy)
-    cli = f"restore a backup with '{restore_command(view, volume, copy)}'"
+    cli = f"restore a backup with '{restore_command(view, volume, copy, tasks_of_copy(view, volume, copy))}'"
     if not is_finalized(view):
         cli = f"stop its services, run 'swarm-cli volume rm --force {name}', and {cli}"
     if copy.node_id not in view.nodes:
         cause = f"Node {place}, which had the data of {name}, was removed"
+    elif has_left(view.nodes[copy.node_id]):
+        cause, cli = f"Node {place}, which has the data of {name}, has left", f"join it again, or {cli}"
     elif view.node_is_gone(copy.node_id):
         cause, cli = f"Node {place}, which has the data of {name}, is down", f"bring it back, or {cli}"
     else:

@@ -7,7 +7,6 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.states import is_folder, is_wanted
 from swarm_api.types_pb2 import Remedy
 
@@ -15,9 +14,8 @@ from swarm_manager.control.permitted import require
 from swarm_manager.control.volume_checks import node_of_copy, refuse_moving, refuse_removed, refuse_users
 from swarm_manager.control.volume_restores import leave_behind
 from swarm_manager.core.orchestrate.lost_copies import out_of_reach, without_copy
-from swarm_manager.core.orchestrate.stop_order import is_ending
-from swarm_manager.core.orchestrate.volume_removal import holders, nodes_to_clear
-from swarm_manager.core.schedule.copies import copies_of, place_of
+from swarm_manager.core.orchestrate.volume_removal import holders, is_made_again, nodes_to_clear
+from swarm_manager.core.schedule.copies import copies_of, copy_on, note_given_up, place_of
 from swarm_manager.core.schedule.ways_out import give_up_command
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -50,9 +48,14 @@ def delete_volume(
         changes.delete(volume)
     else:
         changes.update(_marked(volume, Volume.Removal(id=new_id(), node_ids=node_ids, force=force)))
-    is_made_again = mounted_by(service.spec for service in view.services.values() if not is_ending(service))
     had_it = {*node_ids, *(copy.node_id for copy in volume.data)}
-    return leave_behind(view, changes, volume, had_it, stays_known=is_made_again(name_of(volume)))
+    warnings = leave_behind(view, changes, volume, had_it, stays_known=is_made_again(view, volume))
+    name = name_of(volume)
+    return warnings + [
+        f"A given-up copy of {name} stays on {view.name_of_node(node_id)}; 'docker volume rm {name}' there deletes it."
+        for node_id in volume.given_up_node_ids
+        if node_id in view.nodes and node_id not in node_ids
+    ]
 
 
 def delete_copy(view: View, changes: ChangeSetBuilder, volume: Volume, node: str, *, force: bool) -> list[str]:
@@ -69,6 +72,7 @@ def delete_copy(view: View, changes: ChangeSetBuilder, volume: Volume, node: str
         raise _kept(volume, f"{node} is down", f"swarm-cli volume rm --force --node {node} {quote(name)}")
     if is_folder(volume) or view.node_is_gone(node_id):
         changed = without_copy(volume, node_id)
+        note_given_up(view, changed, copy_on(volume, node_id))
         changed.ClearField("removal")
         changed.ClearField("removal_error")
         changes.update(changed)

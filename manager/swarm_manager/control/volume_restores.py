@@ -19,12 +19,14 @@ from swarm_manager.control.volume_checks import (
     refuse_folder,
     refuse_taken_place,
     target_node,
+    tasks_of_copy,
     unreachable,
 )
 from swarm_manager.control.writes import check_spec
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach, restored, tasks_given_up
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
-from swarm_manager.core.schedule.copies import copies_of, copy_on, place_of
+from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, note_given_up, place_of
+from swarm_manager.core.schedule.ways_out import nodes_with_other_data, restore_command
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
 from swarm_manager.rpc.authorization import grants
@@ -63,7 +65,20 @@ def restore_place(view: View, volume: Volume, node: str, source: str) -> Restore
             raise unreachable(view, volume, chosen_copy(view, volume, node_id, "--node"))
         return RestorePlace(node_id, node_id)
     refuse_taken_place(view, volume, target_node(view, node_id))
-    return RestorePlace(node_id, _replaced_copy(view, volume, source_id))
+    source_id = _replaced_copy(view, volume, source_id)
+    if (replaced := copy_on(volume, source_id)) is not None:
+        _refuse_split(view, volume, replaced, node_id)
+    return RestorePlace(node_id, source_id)
+
+
+def _refuse_split(view: View, volume: Volume, copy: Copy, node_id: str) -> None:
+    tasks, name = tasks_of_copy(view, volume, copy), name_of(volume)
+    if (node_ids := nodes_with_other_data(view, volume, tasks)) and node_id not in node_ids:
+        cli = f"restore it there with '{restore_command(view, volume, copy, tasks)}'"
+        raise RefusedError(
+            f"The tasks that mount {name} have their other data on {min(map(view.name_of_node, node_ids))}",
+            Remedy(action="Restore it there.", cli=cli, rpc="RestoreVolume", target=name),
+        )
 
 
 def _replaced_copy(view: View, volume: Volume, source_id: str) -> str:
@@ -83,6 +98,7 @@ def record_restore(view: View, changes: ChangeSetBuilder, request: PlaceVolumeRe
     _refuse_returned(view, volume, request)
     node_id, source_id = restore_place(view, volume, request.node, request.source)
     changed = restored(volume, node_id, source_id, changes.now)
+    note_given_up(view, changed, copy_on(volume, source_id))
     if volume.id in view.volumes:
         changes.update(changed)
     else:

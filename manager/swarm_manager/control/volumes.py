@@ -1,6 +1,6 @@
 """Volumes: which nodes have the data of which name.  The scheduler records them (`core/schedule/volumes.py`)."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 
 from swarm_api.control_pb2 import (
     CancelVolumeMoveRequest,
@@ -26,11 +26,11 @@ from swarm_api.spec.stack_parts import mounted_by, stands_for_folder
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import ServiceSpec, VolumeSpec
 from swarm_api.states import has_options, is_folder, is_moving
-from swarm_api.types_pb2 import Mount, Remedy
+from swarm_api.types_pb2 import FoundData, Mount, Remedy
 
 from swarm_manager.control.permitted import described, find, require, sees
+from swarm_manager.control.preparation import PreparingServicer
 from swarm_manager.control.references import refuse_taken_name
-from swarm_manager.control.resource import ResourceServicer
 from swarm_manager.control.volume_checks import (
     chosen_copy,
     node_with_data,
@@ -40,12 +40,14 @@ from swarm_manager.control.volume_checks import (
     refuse_taken_place,
     refuse_used_volume,
     target_node,
+    tasks_of_copy,
 )
 from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import check_spec, write
 from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move
-from swarm_manager.core.schedule.copies import Copy, adopt, copies_of, copy_on, is_usable
+from swarm_manager.core.schedule.copies import Copy, adopt, checks_data, copies_of, copy_on, is_usable
 from swarm_manager.core.schedule.inherited_mounts import is_inherited
+from swarm_manager.core.schedule.ways_out import ways_on
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, RefusedError
@@ -53,7 +55,7 @@ from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 
-class VolumeRpcs(ResourceServicer):
+class VolumeRpcs(PreparingServicer):
     """CreateVolume, ListVolumes, GetVolume, PlaceVolume, MoveVolumes, CancelVolumeMove, RemoveVolume."""
 
     async def CreateVolume(self, request: CreateVolumeRequest) -> CreateVolumeResponse:
@@ -87,8 +89,9 @@ class VolumeRpcs(ResourceServicer):
         """Start a move, which the leader carries out."""
         if not request.volumes:
             raise BadRequestError("which volumes? the request names at least one")
+        found = (await self._prepare(request)).found_data
         return await write(
-            self._store, request, MoveVolumesResponse, lambda view, changes: _move(view, changes, request)
+            self._store, request, MoveVolumesResponse, lambda view, changes: _move(view, changes, request, found)
         )
 
     async def CancelVolumeMove(self, request: CancelVolumeMoveRequest) -> CancelVolumeMoveResponse:
@@ -169,7 +172,9 @@ def take_volume_options(view: View, spec: ServiceSpec) -> None:
         mount.volume_driver_opts.update(volume.spec.driver_opts)
 
 
-def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) -> MoveVolumesResponse:
+def _move(
+    view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest, found: Mapping[tuple[str, str], FoundData]
+) -> MoveVolumesResponse:
     named = {volume.id: copy_of(volume) for volume in (find(view, VOLUME, text) for text in request.volumes)}
     target = target_node(view, request.target)
     move, moving = VolumeMove(id=new_id(), phase=VolumeMove.PHASE_CHECKING, target_node_id=target), []
@@ -184,7 +189,7 @@ def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) ->
             volume.data.add(node_id=target, created_at=changes.now)
             changes.update(volume)
         elif (copy := _copy_to_adopt(view, volume, request.source, target)) is not None:
-            _take_word(view, volume, copy, target)
+            _adopt_files(view, volume, copy, target, found.get((target, name_of(volume))))
             changes.update(volume)
         elif (source := node_with_data(view, volume, request.source, "--from")) != target:
             refuse_taken_place(view, volume, target)
@@ -202,6 +207,17 @@ def _move(view: View, changes: ChangeSetBuilder, request: MoveVolumesRequest) ->
     return MoveVolumesResponse(move_id=move.id)
 
 
+def lost_volumes(view: View, request: MoveVolumesRequest, target: str) -> set[str]:
+    """Return the names of the volumes that a move cannot copy, so that its target must have their files already."""
+    names = set()
+    for volume in (find(view, VOLUME, text) for text in request.volumes):
+        require(view, ["update"], VOLUME.noun, name_of(volume))
+        refuse_folder(volume)
+        if copies_of(view, volume) and _copy_to_adopt(view, volume, request.source, target) is not None:
+            names.add(name_of(volume))
+    return names
+
+
 def _copy_to_adopt(view: View, volume: Volume, source: str, target: str) -> Copy | None:
     """Return the copy that a move means if there is nothing to read it from.  The target's own needs no `source`."""
     copy = copy_on(volume, target)
@@ -210,10 +226,19 @@ def _copy_to_adopt(view: View, volume: Volume, source: str, target: str) -> Copy
     return None if is_usable(view, copy) else copy
 
 
-def _take_word(view: View, volume: Volume, copy: Copy, target: str) -> None:
-    """Believe the user that the target has a copy that the cluster has lost.  Its tasks wait if that is wrong."""
+def _adopt_files(view: View, volume: Volume, copy: Copy, target: str, found: FoundData | None) -> None:
+    """Let the target's files replace a lost copy.  That drops the id by which the copy would be found again."""
+    name, node = name_of(volume), view.name_of_node(target)
     if copy.node_id != target:
         refuse_taken_place(view, volume, target)
+    if found is None and checks_data(view):  # a node of 0.2 cannot be asked
+        raise RefusedError(f"Node {node} did not say whether it has files of the volume {name}; try again.")
+    if found is not None and (not found.id or found.is_empty):
+        cli = ways_on(view, volume, copy, tasks_of_copy(view, volume, copy))
+        raise RefusedError(
+            f"Volume {name} is lost, so it cannot be copied, and {node} has no files under that name",
+            Remedy(action="Restore a backup, or give up the lost copy.", cli=cli, rpc="RestoreVolume", target=name),
+        )
     adopt(copy, target)
 
 

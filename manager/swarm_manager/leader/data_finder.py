@@ -4,16 +4,15 @@ import asyncio
 from collections.abc import Collection
 from contextlib import suppress
 
-from google.protobuf.message import DecodeError
 from swarm_api.kinds import VOLUME
-from swarm_api.node_volumes_pb2 import IdentifyDataRequest, IdentifyDataResponse
 from swarm_api.objects_pb2 import Volume
 
 from swarm_manager.core.orchestrate.data_search import answered, questions
 from swarm_manager.core.schedule.copies import BLOCKED, copy_on
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
-from swarm_manager.errors import ManagerError, UnavailableError
+from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.errors import ManagerError
+from swarm_manager.relay.mount_survey import data_on_node
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Store
 
@@ -26,15 +25,7 @@ _MAX_CALLS = 8
 
 async def identify(view: View, nodes: NodeCalls, node_id: str, names: Collection[str]) -> list[Volume]:
     """Ask a node what it has under these names, and return the records that have to change."""
-    request = IdentifyDataRequest(names=sorted(names), cluster_id=view.cluster.id if view.cluster else "")
-    try:
-        async with asyncio.timeout(_ANSWER_TIMEOUT_S):
-            answer = IdentifyDataResponse.FromString(await answer_of(nodes, node_id, "IdentifyData", request))
-    except (ManagerError, TimeoutError, DecodeError) as error:
-        raise UnavailableError(
-            f"Node {view.name_of_node(node_id)} does not say which data it has. {error}".strip()
-        ) from error
-    return answered(view, node_id, (found for found in answer.found if found.name in names))
+    return answered(view, node_id, await data_on_node(view, nodes, node_id, names, _ANSWER_TIMEOUT_S))
 
 
 class DataFinder:

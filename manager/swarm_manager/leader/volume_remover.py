@@ -10,13 +10,13 @@ from functools import partial
 
 from google.protobuf.message import DecodeError
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.ids import short_id
+from swarm_api.ids import new_id, short_id
 from swarm_api.kinds import name_of
 from swarm_api.node_volumes_pb2 import EraseVolumeRequest, EraseVolumeResponse
 from swarm_api.objects_pb2 import Volume
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.orchestrate.volume_removal import clear_node, give_up, holders
+from swarm_manager.core.orchestrate.volume_removal import clear_node, give_up, holders, skip_node, successor
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import ManagerError, UnavailableError
@@ -55,7 +55,7 @@ class VolumeRemover:
         node_id = min(removal.node_ids, key=view.node_is_gone)
         node = view.name_of_node(node_id)
         if node_id not in view.nodes or (removal.force and view.node_is_gone(node_id)):
-            await self._change(partial(clear_node, node_id=node_id))
+            await self._change(partial(skip_node, view, node_id=node_id))
         elif view.node_is_gone(node_id):
             only = f"--node {node} " if removal.keeps_volume else ""
             remedy = Remedy(
@@ -107,6 +107,8 @@ class VolumeRemover:
         changes = ChangeSetBuilder()
         if volume.HasField("removal") and not volume.removal.node_ids:
             changes.delete(volume)
+            if (following := successor(self._store.snapshot, volume, new_id())) is not None:
+                changes.create(following)
         else:
             changes.update(volume)
         await self._store.propose(changes.change_set, self._term)

@@ -1,23 +1,32 @@
-"""Before a deploy is decided, asks the nodes what they have of the folders and volumes that it mounts."""
+"""Before a deploy or a move is decided, asks the nodes what they have of the folders and volumes that it names."""
 
 import asyncio
+from collections.abc import Collection
 from contextlib import suppress
 from typing import Any
 
 from google.protobuf.message import DecodeError
-from swarm_api.control_pb2 import DeployStackRequest
+from swarm_api.control_pb2 import DeployStackRequest, MoveVolumesRequest
 from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, VOLUME
-from swarm_api.node_volumes_pb2 import InspectMountSourcesRequest, MountSources
+from swarm_api.node_volumes_pb2 import (
+    IdentifyDataRequest,
+    IdentifyDataResponse,
+    InspectMountSourcesRequest,
+    MountSources,
+)
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_container import VOLUME_NAME
 from swarm_api.spec.written_data import is_local
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
+from swarm_api.types_pb2 import FoundData
 
 from swarm_manager.control.permitted import require
 from swarm_manager.control.preparation import Prepared
 from swarm_manager.control.service_checks import refuse_privileges
+from swarm_manager.control.volume_checks import target_node
+from swarm_manager.control.volumes import lost_volumes
 from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.folder_places import folders_to_place
@@ -25,7 +34,7 @@ from swarm_manager.core.mounts.volume_settings import with_new_settings
 from swarm_manager.core.schedule.volumes import nodes_of_volume
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, why_lost
-from swarm_manager.errors import ManagerError, RefusedError
+from swarm_manager.errors import ManagerError, RefusedError, UnavailableError
 from swarm_manager.rpc.authorization import grants
 
 ANSWER_TIMEOUT_S = 5.0
@@ -33,7 +42,7 @@ MAX_FOLDERS = 1000  # of one deploy: every node looks for each
 
 
 class MountSurveyor:
-    """A step of `control/preparation.py`, which sets `mount_survey`.
+    """A step of `control/preparation.py`, which sets `mount_survey` for a deploy and `found_data` for a move.
 
     A client may give up an attempt before a slow node's time is over.  Its next attempt joins the same survey.
     """
@@ -43,9 +52,14 @@ class MountSurveyor:
         self._surveys: dict[tuple[str, bytes], asyncio.Task[Survey]] = {}
 
     async def __call__(self, view: View, prepared: Prepared[Any]) -> None:
-        """Ask the nodes, if the request is a deploy and all of them know the question."""
+        """Ask the nodes, if all of them know the question."""
         request = prepared.request
-        if not isinstance(request, DeployStackRequest) or cluster_version(view.cluster) < Release(0, 3):
+        if cluster_version(view.cluster) < Release(0, 3):
+            return
+        if isinstance(request, MoveVolumesRequest):
+            with suppress(ManagerError):  # the decision refuses, on a state that is surely current
+                prepared.found_data = await self._ask_target(view, request)
+        if not isinstance(request, DeployStackRequest):
             return
         question, node_ids = _question(view, request)
         key = (request.request_id or new_id(), question.SerializeToString())
@@ -54,6 +68,12 @@ class MountSurveyor:
             self._surveys[key] = asyncio.create_task(self._survey(question, reachable))
             asyncio.get_running_loop().call_later(2 * ANSWER_TIMEOUT_S, self._surveys.pop, key)
         prepared.mount_survey = await asyncio.shield(self._surveys[key])
+
+    async def _ask_target(self, view: View, request: MoveVolumesRequest) -> dict[tuple[str, str], FoundData]:
+        target = target_node(view, request.target)
+        names = lost_volumes(view, request, target)
+        answers = await data_on_node(view, self._nodes, target, names, ANSWER_TIMEOUT_S) if names else []
+        return {(target, found.name): found for found in answers}
 
     async def _survey(self, question: InspectMountSourcesRequest, node_ids: list[str]) -> Survey:
         answers: dict[str, MountSources] = {}
@@ -66,6 +86,21 @@ class MountSurveyor:
 
         await asyncio.gather(*map(ask, node_ids))
         return answers
+
+
+async def data_on_node(
+    view: View, nodes: NodeCalls, node_id: str, names: Collection[str], timeout_s: float
+) -> list[FoundData]:
+    """Ask a node what it has under these names; raise UnavailableError if it does not say."""
+    request = IdentifyDataRequest(names=sorted(names), cluster_id=view.cluster.id if view.cluster else "")
+    try:
+        async with asyncio.timeout(timeout_s):
+            answer = IdentifyDataResponse.FromString(await answer_of(nodes, node_id, "IdentifyData", request))
+    except (ManagerError, TimeoutError, DecodeError) as error:
+        raise UnavailableError(
+            f"Node {view.name_of_node(node_id)} does not say which data it has. {error}".strip()
+        ) from error
+    return [found for found in answer.found if found.name in names]
 
 
 def _question(view: View, request: DeployStackRequest) -> tuple[InspectMountSourcesRequest, set[str]]:

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+from swarm_api.control_pb2 import MoveVolumesRequest
 from swarm_api.images.choice import Choice, Wish, built_images, choose, pin_all, wishes
 from swarm_api.images.image_names import is_digest
 from swarm_api.objects_pb2 import SeenImages
@@ -43,6 +44,8 @@ class PinImages:
 
     async def __call__(self, view: View, prepared: Prepared[Any]) -> None:
         """Pin the specs of the request, or mark it as pending."""
+        if isinstance(prepared.request, MoveVolumesRequest):
+            return
         if cluster_version(view.cluster) < Release(0, 3):  # clients pin, as they must for a leader of 0.2
             return
         key = (caller().id, prepared.request.request_id)

@@ -1,10 +1,12 @@
 """A folder that services bind by its absolute path is made on one node, and holds them there."""
 
 import re
+import shlex
 from pathlib import Path
 from typing import Any
 
 import pytest
+from swarm_api.kinds import VOLUME
 from swarm_api.node_volumes_pb2 import MountSources
 from swarm_api.releases import Release
 
@@ -173,3 +175,22 @@ def test_the_command_that_a_waiting_task_names_gives_up_its_folder(
     assert swarm(*command.split()).code == 0
     done = shop.up("--detach", *re.findall(ALLOW, reason), db=DATA)
     assert done.code == 0 and re.search("is made on n[12];", done.out), done.err
+
+
+@pytest.mark.parametrize("path", ["/srv/app", "/srv/my app"])
+def test_a_vanished_folder_is_given_up_as_printed_while_a_node_is_down(
+    shop: ComposeFolder, cluster: ServedCluster, swarm: Run, path: str
+) -> None:
+    exists(cluster, path, "n2")
+    shop.up(db=[f"{path}:/data"])
+    lose(cluster, "n3")
+    swarm("service", "stop", "shop_db")
+    cluster.nodes.mount_sources.clear()
+    record = cluster.get(VOLUME, path)
+    record.data[0].state = record.NodeData.STATE_MISSING
+    cluster.put(record)
+    swarm("service", "start", "-d", "shop_db")
+    ((command, deploy),) = re.findall(r"'swarm-cli (volume rm .*)' and (.*)", swarm("service", "ps", "shop_db").out)
+    assert swarm(*shlex.split(command)).code == 0
+    done = shop.up(*re.findall(r"--[a-z-]+", deploy), db=[f"{path}:/data"])
+    assert (done.code, "is made on" in done.out) == (0, True), done.err

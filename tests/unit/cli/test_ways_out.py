@@ -46,8 +46,8 @@ class Operator:
         self.run(f"service create -d --name pg --mount source=db,target=/d {flags} sha256:{'1' * 64}")
         self.mark(Volume.NodeData.STATE_PRESENT)
 
-    def mark(self, state: "Volume.NodeData.State.ValueType") -> None:
-        volume = self._cluster.get(VOLUME, "db")
+    def mark(self, state: "Volume.NodeData.State.ValueType", name: str = "db") -> None:
+        volume = self._cluster.get(VOLUME, name)
         for copy in volume.data:
             copy.state = state
         self._cluster.put(volume)
@@ -246,3 +246,80 @@ def test_a_given_up_copy_in_the_way_is_used_or_deleted(operator: Operator, nodes
     operator.follow(operator.reason(), verb)
     assert operator.places()
     assert files(nodes) == ({"n2": ["old"]} if verb == "volume move" else {})
+
+
+@pytest.mark.parametrize("has_empty_one", [False, True])
+def test_a_lost_copy_is_recorded_only_where_there_are_files(
+    operator: Operator, cluster: ServedCluster, nodes: NodesWithVolumes, has_empty_one: bool
+) -> None:
+    operator.deploy()
+    cluster.lose_node("n2")
+    operator.run("node rm n2")
+    if has_empty_one:
+        nodes["n1"].create("db")
+    before = cluster.get(VOLUME, "db")
+    refusal = operator.run("volume move db n1", 1)
+    assert ("n1 has no files" in refusal, cluster.get(VOLUME, "db")) == (True, before)
+    if has_empty_one:
+        (nodes["n1"].data("db") / "by hand").touch()
+        operator.run("volume move db n1")
+    else:
+        operator.follow(refusal, "volume restore", "n1")
+    assert operator.places() == ["n1"]
+
+
+def test_a_node_that_is_down_is_told_from_one_that_left(operator: Operator, cluster: ServedCluster, swarm: Run) -> None:
+    operator.deploy()
+    cluster.lose_node("n2")
+    assert "n2 (node down)" in swarm("volume", "ls").out
+    node = cluster.node("n2")
+    node.status.left = True
+    cluster.put(node)
+    cluster.run(60)
+    assert "n2 (node left)" in swarm("volume", "ls").out
+    assert "Join n2 again" in operator.reason()
+    assert "join it again" in operator.run("volume move db n3", 1)
+
+
+def test_a_restore_keeps_the_volumes_of_a_task_together(operator: Operator, cluster: ServedCluster) -> None:
+    operator.deploy("--mount source=wal,target=/w")
+    operator.mark(Volume.NodeData.STATE_PRESENT, "wal")
+    cluster.lose_node("n2")
+    operator.run("volume restore --node n1 db FILE")
+    assert "--node n1 wal" in operator.reason()
+    operator.follow(operator.run("volume restore --node n3 wal FILE", 1), "volume restore")
+    assert operator.places() == ["n1"]
+
+
+@pytest.mark.usefixtures("mover")
+@pytest.mark.parametrize("node", ["n2", "n3"])
+def test_volumes_on_different_nodes_are_brought_together(operator: Operator, node: str) -> None:
+    operator.run("volume restore --node n3 wal FILE")
+    operator.deploy(f"--mount source=wal,target=/w --constraint node.hostname=={node}")
+    operator.follow(operator.reason(), "volume move", "none")
+    assert operator.places() == [node]
+
+
+@pytest.mark.parametrize("command", ["restore --node n3 db FILE", "rm --force db", "rm --force --node n2 db"])
+def test_a_given_up_copy_is_listed_until_it_is_deleted(
+    operator: Operator, cluster: ServedCluster, nodes: NodesWithVolumes, swarm: Run, command: str
+) -> None:
+    operator.deploy()
+    cluster.lose_node("n2")
+    warning = operator.run(f"volume {command}")
+    operator.revive("n2")
+    assert ("n2 (given-up copy)" in swarm("volume", "ls").out, files(nodes)["n2"]) == (True, ["old"])
+    operator.follow(warning, "volume rm")
+    assert "n2" not in swarm("volume", "ls").out and "n2" not in files(nodes)
+
+
+def test_a_given_up_copy_outlives_its_volume(
+    operator: Operator, cluster: ServedCluster, nodes: NodesWithVolumes
+) -> None:
+    operator.deploy()
+    cluster.lose_node("n2")
+    operator.run("volume restore --node n3 db FILE")
+    operator.revive("n2")
+    operator.run("service rm pg")
+    assert "'docker volume rm db'" in operator.run("volume rm db")
+    assert (files(nodes), len(cluster.snapshot.volumes)) == ({"n2": ["old"]}, 0)

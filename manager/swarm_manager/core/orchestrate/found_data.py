@@ -19,7 +19,7 @@ from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.states import is_folder, is_moving, is_wanted
 from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_COMPLETE, TASK_STATE_STARTING, FoundData
 
-from swarm_manager.core.schedule.copies import Copy, copy_on, expectation, holds_data
+from swarm_manager.core.schedule.copies import Copy, copy_on, expectation, forget_given_up, holds_data
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -92,6 +92,8 @@ def note_found(view: View, volume: Volume, node_id: str, found: FoundData) -> No
             copy.state = Copy.STATE_OCCUPIED
     elif copy is not None and copy.state == Copy.STATE_OCCUPIED:
         copy.state = Copy.STATE_PLANNED
+    if copy is not None and copy.state == Copy.STATE_PRESENT:
+        forget_given_up(volume, node_id)
 
 
 def _set_present(view: View, copy: Copy, identity: str) -> None:

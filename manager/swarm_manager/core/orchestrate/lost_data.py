@@ -1,12 +1,14 @@
 """Says why a task cannot have its data, and what a user can do about it."""
 
-from swarm_api.kinds import VOLUME
-from swarm_api.objects_pb2 import Task
+from swarm_api.kinds import VOLUME, name_of
+from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.written_data import is_local
+from swarm_api.states import has_left, is_folder
 
-from swarm_manager.core.schedule.copies import Copy, copies_of, is_usable, place_of
+from swarm_manager.core.schedule.copies import Copy, is_usable, place_of
 from swarm_manager.core.schedule.folders import folder_copies
 from swarm_manager.core.schedule.volumes import can_mount, needed_copies
+from swarm_manager.core.schedule.ways_out import as_sentence, start_empty, ways_on
 from swarm_manager.core.state.snapshot import View
 
 
@@ -24,29 +26,27 @@ def lost_data(view: View, task: Task) -> str:
             needed = folder_copies(view, task, mount)
             usable = [copy for _, copy in needed if is_usable(view, copy)]
         if needed and not usable:
-            return _explain(view, *min(needed, key=lambda found: found[1].node_id not in view.nodes))
+            name, copy = min(needed, key=lambda found: found[1].node_id not in view.nodes)
+            if (volume := view.named(VOLUME, name)) is not None:
+                return _explain(view, task, volume, copy)
     return ""
 
 
-def _explain(view: View, name: str, copy: Copy) -> str:
-    node = place_of(view, copy)
-    if copy.state == Copy.STATE_OCCUPIED:
+def _explain(view: View, task: Task, volume: Volume, copy: Copy) -> str:
+    name, node = name_of(volume), place_of(view, copy)
+    if copy.state == Copy.STATE_OCCUPIED and not view.node_is_gone(copy.node_id):
         return (
             f"Node {node} has a copy of the volume {name} that the cluster gave up or does not know. Use it with "
             f"'swarm-cli volume move {name} {node}', or delete it with 'swarm-cli volume rm --node {node} {name}'."
         )
-    is_gone, is_path = view.node_is_gone(copy.node_id), name.startswith("/")
-    has_others = len(copies_of(view, view.named(VOLUME, name))) > 1
-    which = f"--node {copy.node_id if is_gone else node} " if has_others else ""
-    give_up = f"start empty with 'swarm-cli volume rm --force {which}{name}'" + (" and a deploy" if is_path else "")
-    source = f"--from {copy.node_id} " if has_others and is_gone else ""
-    restore = f"'swarm-cli volume restore --force {source}--node {'NODE' if is_gone else node} {name} FILE'"
-    if is_gone:
-        problem = f"was on node {node}, which {'is down' if copy.node_id in view.nodes else 'was removed'}"
-        remedy = "Join that machine again" + ("" if is_path else f", restore a backup with {restore}")
+    remedy = ways_on(view, volume, copy, [task])
+    if copy.node_id not in view.nodes:
+        problem = f"was on node {node}, which was removed"
+    elif view.node_is_gone(copy.node_id):
+        problem = f"was on node {node}, which {'has left' if has_left(view.nodes[copy.node_id]) else 'is down'}"
     elif copy.state == Copy.STATE_MISSING:
         problem = f"has vanished from node {node}, or was replaced"
-        remedy = "Put its files back" if is_path else f"Restore a backup with {restore}"
     else:
-        problem, remedy = f"is named after what node {node} was called", "Mount it by that name"
-    return f"The {'folder' if is_path else 'volume'} {name} {problem}. {remedy}, or {give_up}."
+        problem = f"is named after what node {node} was called"
+        remedy = f"mount it by that name, or {start_empty(view, volume, copy)}"
+    return f"The {'folder' if is_folder(volume) else 'volume'} {name} {problem}. {as_sentence(remedy)}"

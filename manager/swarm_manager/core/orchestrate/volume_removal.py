@@ -13,11 +13,14 @@ Theory of operation
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Node, Task, Volume
 from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.states import has_options, is_folder
 
 from swarm_manager.core.access.changes import volume_patterns
+from swarm_manager.core.orchestrate.stop_order import is_ending
+from swarm_manager.core.schedule.copies import copy_on, forget_given_up, note_given_up
 from swarm_manager.core.schedule.volumes import local_volumes
-from swarm_manager.core.state.objects import is_assigned
+from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
 
 
@@ -52,8 +55,30 @@ def clear_node(volume: Volume, node_id: str) -> None:
         volume.ClearField("removal")
 
 
+def skip_node(view: View, volume: Volume, node_id: str) -> None:
+    """Go on without a node that is gone, whose copy stays on its disk."""
+    copy = copy_on(copy_of(volume), node_id)
+    clear_node(volume, node_id)
+    note_given_up(view, volume, copy)
+
+
+def is_made_again(view: View, volume: Volume) -> bool:
+    """Say whether a service that is meant to run gets a new volume of this name once it is deleted."""
+    return mounted_by(service.spec for service in view.services.values() if not is_ending(service))(name_of(volume))
+
+
+def successor(view: View, deleted: Volume, new_id: str) -> Volume | None:
+    """Return the record of the next volume of this name, if it has to go on listing given-up copies."""
+    if not deleted.given_up_node_ids or not is_made_again(view, deleted):
+        return None
+    volume = Volume(id=new_id, given_up_node_ids=deleted.given_up_node_ids)
+    volume.spec.annotations.CopyFrom(deleted.spec.annotations)
+    return volume
+
+
 def drop_copy(volume: Volume, node_id: str) -> None:
     """Forget what a node has of the volume."""
+    forget_given_up(volume, node_id)
     for leftover in [leftover for leftover in volume.leftovers if leftover.node_id == node_id]:
         volume.leftovers.remove(leftover)
     for data in [data for data in volume.data if data.node_id == node_id]:

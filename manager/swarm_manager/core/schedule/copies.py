@@ -2,6 +2,7 @@
 
 from swarm_api.objects_pb2 import Volume
 from swarm_api.releases import Release, cluster_version
+from swarm_api.states import is_folder
 from swarm_api.types_pb2 import ExpectedData
 
 from swarm_manager.core.state.snapshot import View
@@ -56,3 +57,18 @@ def place_of(view: View, copy: Copy) -> str:
 def adopt(copy: Copy, node_id: str) -> None:
     """Let what this node has under the volume's name be the copy: after a move, a restore, or on a user's word."""
     copy.node_id, copy.state, copy.id, copy.node_name = node_id, Copy.STATE_PRESENT, "", ""
+
+
+def note_given_up(view: View, volume: Volume, copy: Copy | None) -> None:
+    """Remember a copy that the volume no longer counts, if its files stay on a node that is down."""
+    if copy is None or is_folder(volume) or copy.state in (Copy.STATE_PLANNED, Copy.STATE_MISSING):
+        return
+    if view.node_is_gone(copy.node_id):
+        node_ids = {*volume.given_up_node_ids, copy.node_id}
+        volume.given_up_node_ids[:] = sorted(node_id for node_id in node_ids if node_id in view.nodes)
+
+
+def forget_given_up(volume: Volume, node_id: str) -> None:
+    """Note that a node has no given-up copy any more: it is deleted, replaced or in use again."""
+    if node_id in volume.given_up_node_ids:
+        volume.given_up_node_ids.remove(node_id)

@@ -1,28 +1,51 @@
 """Words the commands that help a task whose data are on a node that cannot run it."""
 
+from collections.abc import Iterable
 from itertools import chain
 from shlex import quote
 
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.constraints import parse_constraints
-from swarm_api.states import has_options, is_folder, is_moving
+from swarm_api.states import has_left, has_options, is_folder, is_moving
 
-from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on
+from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_of
 from swarm_manager.core.schedule.folders import nodes_with_folders
 from swarm_manager.core.schedule.volumes import local_volumes, nodes_with_data
 from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
 from swarm_manager.core.state.snapshot import View
 
-
-def node_argument(view: View, copy: Copy) -> str:
-    """Name the copy's node for a command: a removed one by its id, since another may have its name by now."""
-    return view.name_of_node(copy.node_id)
+#: The volumes and folders that hold a task, each with the nodes that have it.
+_Places = list[tuple[str, frozenset[str]]]
 
 
-def restore_command(view: View, volume: Volume, copy: Copy) -> str:
-    """Return the command that replaces this copy with a backup."""
-    return f"swarm-cli volume restore {_selector(view, volume, copy, '--from')}--node NODE {name_of(volume)} FILE"
+def node_argument(view: View, volume: Volume, copy: Copy) -> str:
+    """Name the copy's node for a command: by its id if it was removed, or has the name of a removed one."""
+    name = view.name_of_node(copy.node_id)
+    is_ambiguous = any(other.node_id != copy.node_id and place_of(view, other) == name for other in volume.data)
+    return copy.node_id if is_ambiguous else name
+
+
+def nodes_with_other_data(view: View, volume: Volume, tasks: Iterable[Task]) -> set[str]:
+    """Return the nodes that are up and hold these tasks by another volume or a folder."""
+    found: set[str] = set()
+    for task in (task for task in tasks if task.slot):
+        others = (node_ids for name, node_ids in _places(view, task) if name != name_of(volume))
+        up = [{node_id for node_id in node_ids if not view.node_is_gone(node_id)} for node_ids in others]
+        anywhere = set().union(*up)
+        found |= anywhere.intersection(*filter(None, up)) or anywhere
+    return found
+
+
+def restore_command(view: View, volume: Volume, copy: Copy, tasks: Iterable[Task] = ()) -> str:
+    """Return the command that replaces this copy with a backup, next to the other data of these tasks."""
+    node_ids = nodes_with_other_data(view, volume, tasks)
+    if not view.node_is_gone(copy.node_id) and (copy.node_id in node_ids or not node_ids):
+        flags = f"--force --node {view.name_of_node(copy.node_id)}"  # something else may be in its place
+    else:
+        node = min(map(view.name_of_node, node_ids), default="NODE")
+        flags = f"{_selector(view, volume, copy, '--from')}--node {node}"
+    return f"swarm-cli volume restore {flags} {name_of(volume)} FILE"
 
 
 def give_up_command(view: View, volume: Volume, copy: Copy) -> str:
@@ -30,9 +53,36 @@ def give_up_command(view: View, volume: Volume, copy: Copy) -> str:
     return f"swarm-cli volume rm --force {_selector(view, volume, copy, '--node')}{quote(name_of(volume))}"
 
 
+def ways_on(view: View, volume: Volume, copy: Copy, tasks: Iterable[Task] = ()) -> str:
+    """List what a user can do about a copy that is out of reach, as a clause in lower case."""
+    ways = []
+    if view.node_is_gone(copy.node_id):
+        ways.append(_get_node_back(view, copy))
+    elif is_folder(volume):
+        ways.append("put its files back")
+    if not is_folder(volume) and not has_options(volume):
+        ways.append(f"restore a backup with '{restore_command(view, volume, copy, tasks)}'")
+    empty = start_empty(view, volume, copy)
+    return ", ".join([*ways, f"or {empty}"]) if ways else empty
+
+
+def start_empty(view: View, volume: Volume, copy: Copy) -> str:
+    """Say how to go on without this copy.  A folder needs the flag, since any node that is down may have the path."""
+    deploy = " and a deploy with --allow-mount-changes" if is_folder(volume) else ""
+    return f"start empty with '{give_up_command(view, volume, copy)}'{deploy}"
+
+
+def as_sentence(clause: str) -> str:
+    """Make a sentence of a clause, and leave the case of the names in it."""
+    return f"{clause[0].upper()}{clause[1:]}."
+
+
 def way_out(view: View, task: Task) -> str:
     """Say what to do for a task that finds no node; empty unless the nodes with its data are the obstacle."""
-    for name, node_ids in chain(nodes_with_folders(view, task), nodes_with_data(view, task)):
+    places = _places(view, task)
+    if move := _uniting_move(view, task, places):
+        return f"Its data are on different nodes; run '{move}'."
+    for name, node_ids in places:
         volume = view.named(VOLUME, name)
         if volume is None:
             continue
@@ -43,38 +93,71 @@ def way_out(view: View, task: Task) -> str:
     return ""
 
 
+def _places(view: View, task: Task) -> _Places:
+    return list(chain(nodes_with_folders(view, task), nodes_with_data(view, task)))
+
+
+def _uniting_move(view: View, task: Task, places: _Places) -> str:
+    """Return a move towards a node on which all data of the task can meet; empty unless they are apart."""
+    sets = [node_ids for _, node_ids in places]
+    if not sets or frozenset.intersection(*sets) or any(all(map(view.node_is_gone, node_ids)) for node_ids in sets):
+        return ""
+    for target in sorted(frozenset.union(*sets)):
+        if view.facts[target].refusal or not _meets_constraints(view, task, target):
+            continue
+        moves = [_move_to(view, task, name, node_ids, target) for name, node_ids in places if target not in node_ids]
+        if all(moves):
+            return moves[0]
+    return ""
+
+
+def _move_to(view: View, task: Task, name: str, sources: frozenset[str], target: str) -> str:
+    volume = view.named(VOLUME, name)
+    copy = copy_on(volume, min(sorted(sources), key=view.node_is_gone))
+    if volume is None or copy is None or is_moving(volume):
+        return ""
+    is_taken = copy_on(volume, target) is not None or target in volume.given_up_node_ids
+    return "" if is_taken else _move_command(view, task, volume, copy, view.name_of_node(target))
+
+
+def _meets_constraints(view: View, task: Task, node_id: str) -> bool:
+    constraints = parse_constraints(task.spec.placement.constraints, skip_unreadable=True)
+    return all(constraint.soft or constraint.matches(view.nodes[node_id]) for constraint in constraints)
+
+
 def _advice(view: View, task: Task, volume: Volume, copy: Copy) -> str:
     if view.node_is_gone(copy.node_id):
-        return _for_down_node(view, volume, copy)
+        return as_sentence(_for_down_node(view, task, volume, copy))
     if is_moving(volume):
         return ""
     move = _move_command(view, task, volume, copy)
-    constraints = parse_constraints(task.spec.placement.constraints, skip_unreadable=True)
-    if not all(constraint.soft or constraint.matches(view.nodes[copy.node_id]) for constraint in constraints):
+    if not _meets_constraints(view, task, copy.node_id):
         return move and f"Change the constraint, or run '{move}' for a node that meets it."
     if view.facts[copy.node_id].refusal in (DRAINED, PAUSED, IN_MAINTENANCE):
-        activate = f"swarm-cli node activate {node_argument(view, copy)}"
+        activate = f"swarm-cli node activate {view.name_of_node(copy.node_id)}"
         return f"Run '{activate}' or '{move}'." if move else f"Run '{activate}'."
     return ""
 
 
-def _for_down_node(view: View, volume: Volume, copy: Copy) -> str:
-    node, give_up = view.name_of_node(copy.node_id), give_up_command(view, volume, copy)
+def _for_down_node(view: View, task: Task, volume: Volume, copy: Copy) -> str:
     if is_moving(volume):
-        return f"Bring {node} back, or end the move with 'swarm-cli volume cancel {name_of(volume)}'."
-    if is_folder(volume):
-        return f"Bring {node} back, or start empty: run '{give_up}' and deploy with --allow-mount-changes."
-    restore = "" if has_options(volume) else f" restore a backup with '{restore_command(view, volume, copy)}',"
-    return f"Bring {node} back,{restore} or start empty with '{give_up}'."
+        return f"{_get_node_back(view, copy)}, or end the move with 'swarm-cli volume cancel {name_of(volume)}'"
+    return ways_on(view, volume, copy, [task])
 
 
-def _move_command(view: View, task: Task, volume: Volume, copy: Copy) -> str:
+def _get_node_back(view: View, copy: Copy) -> str:
+    if (node := view.nodes.get(copy.node_id)) is None:
+        return "join that machine again"
+    return f"join {place_of(view, copy)} again" if has_left(node) else f"bring {place_of(view, copy)} back"
+
+
+def _move_command(view: View, task: Task, volume: Volume, copy: Copy, target: str = "NODE") -> str:
     if is_folder(volume) or has_options(volume) or not task.slot:
         return ""
     mounted = local_volumes(task, view.nodes[copy.node_id])
     names = sorted({name_of(volume), *(name for name in mounted if copy_on(view.named(VOLUME, name), copy.node_id))})
-    return f"swarm-cli volume move {_selector(view, volume, copy, '--from')}{' '.join(names)} NODE"
+    return f"swarm-cli volume move {_selector(view, volume, copy, '--from')}{' '.join(names)} {target}"
 
 
 def _selector(view: View, volume: Volume, copy: Copy, flag: str) -> str:
-    return f"{flag} {node_argument(view, copy)} " if len(copies_of(view, volume)) > 1 else ""
+    return f"{flag} {node_argument(view, volume, copy)} " if len(copies_of(view, volume)) > 1 else ""
