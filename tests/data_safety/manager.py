@@ -7,7 +7,12 @@ from typing import Any
 
 from google.protobuf.message import Message
 from swarm_api.kinds import name_of
-from swarm_api.node_volumes_pb2 import EraseVolumeRequest, EraseVolumeResponse
+from swarm_api.node_volumes_pb2 import (
+    EraseVolumeRequest,
+    EraseVolumeResponse,
+    IdentifyDataRequest,
+    IdentifyDataResponse,
+)
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
 from swarm_api.store_pb2 import ChangeSet
@@ -20,6 +25,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import ManagerError, UnavailableError
 from swarm_manager.leader.volume_remover import VolumeRemover
+from swarm_manager.relay.mount_survey import MountSurveyor
 from swarm_manager.relay.volumes import VolumeDataRpcs
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 from swarm_manager.rpc.open_streams import OpenStreams
@@ -52,7 +58,7 @@ class Manager:
     def __init__(self, world: World, loop: asyncio.AbstractEventLoop) -> None:
         self._world, self._run = world, loop.run_until_complete
         self._store = _Store(world)
-        self._control = ControlRpcs(self._store)
+        self._control = ControlRpcs(self._store, [MountSurveyor(self)])
         self._backup: set[str] = set()
         self._looked_at = -1
         world.leader_work = self._moves
@@ -86,6 +92,11 @@ class Manager:
         if method == "EraseVolume":
             held_by = host.erase(EraseVolumeRequest.FromString(first).volume)
             yield EraseVolumeResponse(held_by=held_by).SerializeToString()
+        elif method == "InspectMountSources":  # the model has no folders, and its volumes have no settings
+            yield b""
+        elif method == "IdentifyData":
+            found = map(host.identify, IdentifyDataRequest.FromString(first).names)
+            yield IdentifyDataResponse(found=found).SerializeToString()
         else:
             assert method == "RestoreVolume", method
             host.disk.setdefault(RestoreVolumeRequest.FromString(first).volume, Files()).rows = set(self._backup)
