@@ -1981,6 +1981,7 @@ class Volume(_message.Message):
     REMOVAL_FIELD_NUMBER: _builtins.int
     REMOVAL_ERROR_FIELD_NUMBER: _builtins.int
     ANONYMOUS_FIELD_NUMBER: _builtins.int
+    GIVEN_UP_NODE_IDS_FIELD_NUMBER: _builtins.int
     HAS_SLOT_GAPS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     removal_error: _builtins.str
@@ -2009,6 +2010,10 @@ class Volume(_message.Message):
 
     @_builtins.property
     def anonymous(self) -> Global___Volume.Anonymous: ...
+    @_builtins.property
+    def given_up_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Nodes that were down when their copy was replaced or given up. No task gets it, and only a user deletes it."""
+
     def __init__(
         self,
         *,
@@ -2022,11 +2027,12 @@ class Volume(_message.Message):
         removal: Global___Volume.Removal | None = ...,
         removal_error: _builtins.str = ...,
         anonymous: Global___Volume.Anonymous | None = ...,
+        given_up_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         has_slot_gaps: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "meta", b"meta", "move", b"move", "removal", b"removal", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "data", b"data", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "data", b"data", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

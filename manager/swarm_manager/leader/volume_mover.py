@@ -279,7 +279,7 @@ class VolumeMover:
     async def _answers(self, node_id: str, method: str, request: Message, answer: type[M]) -> AsyncGenerator[M]:
         """A node's answers.  A missing one is an UnavailableError if it is worth asking again; else see `_FINAL`."""
         self._require_up(node_id)
-        node = f"Node {self._store.snapshot.name_of_node(node_id)}"
+        node = self._store.snapshot.name_of_node(node_id)
         try:
             async with aclosing(self._nodes.call(node_id, method, serialized(request))) as answers:
                 while True:
@@ -287,9 +287,10 @@ class VolumeMover:
                         raw = await anext(answers)
                     yield answer.FromString(raw)
         except StatusError as error:
-            raise _FINAL.get(error.code, UnavailableError)(f"{node}: {error}") from error
+            said = str(error).replace("--node NODE ", f"--node {node} ")  # a worker does not know its node's name
+            raise _FINAL.get(error.code, UnavailableError)(f"Node {node}: {said}") from error
         except (TimeoutError, DecodeError, StopAsyncIteration) as error:
-            raise UnavailableError(f"{node} gives no valid answer.") from error
+            raise UnavailableError(f"Node {node} gives no valid answer.") from error
 
     def _is_down(self, node_id: str) -> bool:
         return node_id in self._store.snapshot.nodes and self._store.snapshot.node_is_gone(node_id)

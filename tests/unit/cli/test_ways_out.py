@@ -215,7 +215,7 @@ def test_a_failed_move_leaves_the_node_active(
     nodes["n1"].create("db")
     refusal = operator.run("node drain --move-volumes n2", 1)
     assert (operator.places(), cluster.node("n2").spec.availability) == (["n2"], NODE_AVAILABILITY_ACTIVE)
-    operator.follow(refusal, "volume rm", "n1")
+    operator.follow(refusal, "volume rm --node n1")
     assert files(nodes) == {"n2": ["old"]}
 
 
