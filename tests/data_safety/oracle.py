@@ -56,6 +56,7 @@ class Oracle:
         self.roles: dict[str, set[str]] = defaultdict(set)  # by volume
         self._names: dict[str, set[str]] = defaultdict(set)  # of services, by volume
         self._given_up: set[str] = set()  # tasks whose rows the user has written off
+        self._apart: dict[Writer, set[Writer]] = {}  # for a slot that lost its copy: those that had other copies
         self._anonymous: dict[tuple[str, int | str], str] = {}  # the volume, by a service's name and slot
 
     def note_reported(self, hosts: Iterable[Host]) -> None:
@@ -76,6 +77,14 @@ class Oracle:
         """The user has decided to do without what this machine has of the volume, or is about to write to it."""
         self.latest = {who: row for who, row in self.latest.items() if (who.volume, row.host) != (volume, host.name)}
         self._given_up |= self._sent[volume][host.name]
+
+    def note_deleted(self, volume: str, host: Host, *, is_whole: bool) -> None:
+        rows = self.rows_of(volume)
+        here = {writer for writer, row in rows.items() if row.host == host.name}
+        self._apart |= dict.fromkeys(here, rows.keys() - here)
+        if is_whole:
+            self._apart = {writer: others for writer, others in self._apart.items() if writer.volume != volume}
+        self.give_up(volume, host)
 
     def note_moved(self, volume: str, source: Host, target: Host) -> None:
         """The user has moved the files, or restored a backup of them. A global service's slot does not follow."""
@@ -125,5 +134,8 @@ class Oracle:
             is_further = len(siblings) < self.most_replicas[writer.role, writer.volume]
             require(is_further or not siblings, "never empty", f"{start}, empty, in place of a slot with data")
         elif len(self._names[writer.volume]) == 1 and any(row.task_id in files.rows for row in siblings):
+            strangers = (rows[other] for other in self._apart.get(writer, ()) if other in rows)
+            is_foreign = any(row.task_id in files.rows for row in strangers)
+            require(not is_foreign, "own data", f"{start}, another slot's copy, in place of the one that it lost")
             free = sorted(self.undisturbed - self._sent[writer.volume].keys())
             require(not free, "own data", f"{start}, which another slot wrote, while {free} had room for its own")

@@ -90,6 +90,7 @@ class Remedies:
             return command
         world, volume = self._world, command.removesuffix(" FILE").removesuffix(" NODE").split()[-1]
         taken = {row.host for row in self._oracle.rows_of(volume).values()}
+        taken |= {self._host_in(copy.node_id).name for copy in world.snapshot.named(VOLUME, volume).data}
         for host in filter(world.is_connected, world.hosts.values()):
             if not world.snapshot.facts[host.node_id].refusal and volume not in host.disk and host.name not in taken:
                 return command.replace("NODE", host.node_id)
@@ -112,7 +113,7 @@ class Remedies:
             case ["swarm-cli", "volume", "rm", volume]:
                 self._manager.request(DeleteVolumesRequest(volumes=[volume], force=force, **options))
                 for host in [self._host_in(node)] if node else self._world.hosts.values():
-                    self._oracle.give_up(volume, host)
+                    self._oracle.note_deleted(volume, host, is_whole=not node)
                 self._world.settle()
                 if (kept := self._world.snapshot.named(VOLUME, volume)) and kept.removal_error:
                     raise RefusedError(kept.removal_error)

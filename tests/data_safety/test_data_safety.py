@@ -1,8 +1,11 @@
 """One writer, never empty in silence, and always a way out: after any sequence of commands and faults."""
 
+import asyncio
+from contextlib import closing
+
 import pytest
 
-from tests.data_safety.run import parse, play
+from tests.data_safety.run import Run, parse, play
 from tests.data_safety.search import check, generate
 
 SEEDS = 80  # `scripts/soak data` tries thousands
@@ -18,6 +21,8 @@ RARE = {
     "slots with a gap are started again": "deploy db none 3; cut n1 +1; scale db 1; deploy db a 1; stop; start",
     "a rebalance leaves data alone": "drain n2; drain n3; deploy db per-slot 1 rebalance=yes; activate n2; drain n1; "
     "scale db 4; activate n1; activate n3",
+    "a replica gives up its copy while no node is free": "deploy db a 3; cut n1; follow-advice",
+    "two that shared one do": "deploy db a 4; cut n1; follow-advice",
     "a backup replaces a dead node": "deploy db a 1; cut n1; stop; rescue n1; start",
 }
 
@@ -41,6 +46,17 @@ def test_a_renamed_service_gives_further_slots_their_own_volumes() -> None:
 
 def test_a_global_service_does_not_wait_for_a_node_that_left_before_it_got_its_task() -> None:
     play(parse("deploy db a global on_disconnect=keep; leave n1"), 103)
+
+
+def test_a_replica_without_its_copy_takes_a_node_that_the_user_frees() -> None:
+    with closing(asyncio.new_event_loop()) as loop:
+        run = Run(loop)
+        for step in parse("deploy db a 3; cut n1; follow-advice; scale db 2"):
+            run.take(step)
+        (waiting,) = run.remedies.waiting()
+        assert "scale down and remove the copy" in waiting.status.err
+        run.remedies.insist("swarm-cli volume rm --node n3 a")
+        assert [process.task.slot for process in run.world.hosts["n3"].running()] == [1]
 
 
 def test_replicas_share_a_volume_when_there_is_no_other_node() -> None:

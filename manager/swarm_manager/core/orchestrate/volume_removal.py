@@ -18,7 +18,7 @@ from swarm_api.states import has_options, is_folder
 
 from swarm_manager.core.access.changes import volume_patterns
 from swarm_manager.core.orchestrate.stop_order import is_ending
-from swarm_manager.core.schedule.copies import copy_on, forget_given_up, note_given_up
+from swarm_manager.core.schedule.copies import copy_on, forget_given_up, holds_data, note_given_up
 from swarm_manager.core.schedule.volumes import local_volumes
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
@@ -82,6 +82,10 @@ def drop_copy(volume: Volume, node_id: str) -> None:
     for leftover in [leftover for leftover in volume.leftovers if leftover.node_id == node_id]:
         volume.leftovers.remove(leftover)
     for data in [data for data in volume.data if data.node_id == node_id]:
+        if holds_data(data) and data.users:
+            for earlier in [earlier for earlier in volume.displaced if set(earlier.users) <= set(data.users)]:
+                volume.displaced.remove(earlier)
+            volume.displaced.add(users=data.users)
         volume.data.remove(data)
 
 

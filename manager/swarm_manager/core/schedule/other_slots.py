@@ -1,7 +1,7 @@
 """Keeps a slot off the data of its service's other slots.
 
 A node has one volume of each name, so replicas on one node share it for good.  A file asks for that only by leaving no
-other node, as in a cluster of one.  A strategy or a preference does not.
+other node, as in a cluster of one.  A strategy or a preference does not, nor does the loss of a copy.
 """
 
 from collections.abc import Iterable, Sequence
@@ -11,22 +11,33 @@ from swarm_api.spec.written_data import is_local
 
 from swarm_manager.core.schedule.filters import Filter, admits
 from swarm_manager.core.schedule.nodes import NodeInfo
-from swarm_manager.core.schedule.volumes import records_of, user_of
+from swarm_manager.core.schedule.volumes import needed_copies, records_of, user_of
 from swarm_manager.core.state.snapshot import View
 
 
 def avoid_other_slots(view: View, task: Task, nodes: Iterable[NodeInfo], filters: Sequence[Filter]) -> list[Filter]:
-    """Return a filter against nodes with another slot's copy; none if no other node passes the task's `filters`."""
+    """Return a filter against nodes with another slot's copy.
+
+    If no other node passes the task's `filters`, a new slot may share one. A slot that has lost its own waits.
+    """
     user, sibling = user_of(task), f"{task.service_annotations.name}/"
-    taken = {
-        copy.node_id
-        for mount in task.spec.container.mounts
-        if is_local(mount) and not mount.read_only and ".Task.Slot" not in mount.source
-        for volume in records_of(view, mount)
-        for copy in volume.data
-        if user not in copy.users and any(other.startswith(sibling) for other in copy.users)
-    }
-    if taken and any(info.id not in taken and not info.facts.refusal and admits(info, filters) for info in nodes):
-        words = "the data of another replica"
-        return [Filter(lambda info: info.id not in taken, f"has {words}", f"have {words}", is_static=True)]
-    return []
+    taken: set[str] = set()
+    forbidden: set[str] = set()
+    for mount in task.spec.container.mounts:
+        if not is_local(mount) or mount.read_only or ".Task.Slot" in mount.source:
+            continue
+        for volume in records_of(view, mount):
+            former_sharers = {other for lost in volume.displaced if user in lost.users for other in lost.users}
+            starts_anew = bool(former_sharers) and not needed_copies(view, task, mount)
+            for copy in volume.data:
+                siblings = {other for other in copy.users if other.startswith(sibling)}
+                if siblings and user not in siblings:
+                    taken.add(copy.node_id)
+                    if starts_anew and siblings.isdisjoint(former_sharers):
+                        forbidden.add(copy.node_id)
+    if not taken:
+        return []
+    has_choice = any(info.id not in taken and not info.facts.refusal and admits(info, filters) for info in nodes)
+    avoided = taken if has_choice else forbidden
+    words = "the data of another replica (add a node, or scale down and remove the copy that becomes unused)"
+    return [Filter(lambda info: info.id not in avoided, f"has {words}", f"have {words}", is_static=True)]
