@@ -44,8 +44,16 @@ def test_a_renamed_service_gives_further_slots_their_own_volumes() -> None:
     assert [len(host.running()) for host in hosts.values()] == [1, 1, 1]
 
 
-def test_a_global_service_does_not_wait_for_a_node_that_left_before_it_got_its_task() -> None:
-    play(parse("deploy db a global on_disconnect=keep; leave n1"), 103)
+@pytest.mark.parametrize(
+    ("seed", "steps"),
+    [
+        (103, "deploy db a global on_disconnect=keep; leave n1"),
+        (522, "deploy db a 2 rebalance=yes; node-rm n1; node-rm n2; node-rm n3; follow-advice"),
+        (555, "deploy db per-name 2 strategy=binpack; leave n1; rename db +38; drain n2; drain n3"),
+    ],
+)
+def test_races_that_need_their_seed(seed: int, steps: str) -> None:
+    play(parse(steps), seed)
 
 
 def test_a_replica_without_its_copy_takes_a_node_that_the_user_frees() -> None:

@@ -20,6 +20,7 @@ from swarm_api.states import is_folder, is_moving, is_wanted
 from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_COMPLETE, TASK_STATE_STARTING, FoundData
 
 from swarm_manager.core.schedule.copies import Copy, copy_on, expectation, forget_given_up, holds_data
+from swarm_manager.core.schedule.volumes import user_of
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -46,7 +47,8 @@ def judge_reports(txn: PlanningTransaction, service_id: str) -> None:
                     _set_present(txn, copy, "")
                 txn.put(OBJECT_KIND_VOLUME, volume)
             is_right = found.id == copy.id != "" if found else _has_started(task)
-            if is_right and copy.state == Copy.STATE_PRESENT:
+            is_of_other_slot = found and expected.is_new and not is_folder(volume) and user_of(task) not in copy.users
+            if is_right and not is_of_other_slot and copy.state == Copy.STATE_PRESENT:
                 expected.CopyFrom(expectation(expected.name, copy))
         txn.put(OBJECT_KIND_TASK, judged)
 
@@ -82,7 +84,8 @@ def note_found(view: View, volume: Volume, node_id: str, found: FoundData) -> No
             copy.state = Copy.STATE_MISSING
     elif (former := _brought_along(view, volume, view.nodes[node_id], found)) is not None:
         copy = copy or volume.data.add(node_id=node_id, created_at=former.created_at)
-        copy.users[:] = dict.fromkeys([*former.users, *copy.users])
+        owners = {user.partition("/")[0] for user in former.users}  # their other slots were sent here for a new copy
+        copy.users[:] = [*former.users, *(user for user in copy.users if user.partition("/")[0] not in owners)]
         volume.data.remove(former)
         _set_present(view, copy, found.id)
     elif copy is not None and found.id:

@@ -330,10 +330,11 @@ def _with_user(txn: PlanningTransaction, known: Volume, mount: Mount, task: Task
         volume.meta.created_at.CopyFrom(txn.now)
     is_checked = checks_data(txn) and not mount.volume_driver_opts and task.status.state == TASK_STATE_ASSIGNED
     data = copy_on(volume, task.node_id)
-    if data is None:
-        replaced = (copy for copy in volume.data if len(volume.data) == 1 or user_of(task) in copy.users)
-        for copy in [copy for copy in replaced if _is_abandoned(txn, mount.source, copy)] if task.slot else ():
+    replaced = [copy for copy in volume.data if len(volume.data) == 1 or user_of(task) in copy.users]
+    for copy in replaced:
+        if task.slot and copy.node_id != task.node_id and _is_abandoned(txn, mount.source, copy):
             volume.data.remove(copy)
+    if data is None:
         data = volume.data.add(node_id=task.node_id, created_at=txn.now, id=task.id if is_checked else "")
     if is_checked and not holds_data(data):
         data.state = Copy.STATE_PLANNED
