@@ -161,6 +161,7 @@ class Project:
             goes_back = any(
                 volume in host.disk for volume in file[role].volumes() for host in self._world.hosts.values()
             )
+            goes_back |= bool(filled & file[role].volumes())  # if those have vanished, its tasks wait
             is_same = self.file[role].volumes() == file[role].volumes()
             is_renamed = self.file[role].key != file[role].key
             require(
