@@ -20,6 +20,7 @@ import grpc
 from swarm_api.defaults import HEARTBEAT_PERIOD_S
 from swarm_api.dispatcher_pb2 import HeartbeatRequest, HeartbeatResponse
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
+from swarm_api.runtime.cancellation import reraise_if_cancelled
 
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.errors import SessionError
@@ -104,6 +105,8 @@ class Heartbeats:
                 answer = await call.read()
         except grpc.aio.AioRpcError as error:
             raise session_error(error, self._address) from error
+        finally:
+            reraise_if_cancelled()  # gRPC swallows it until a call's first answer, and nobody would retrieve an error
         if not isinstance(answer, HeartbeatResponse):
             raise SessionError(f"the manager at {self._address} accepts no more heartbeats")
         return answer
