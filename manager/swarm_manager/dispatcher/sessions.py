@@ -36,7 +36,14 @@ from swarm_api.specs_pb2 import NodeSpec
 
 from swarm_manager.core.cluster.liveness import Liveness
 from swarm_manager.core.dispatch import NodeAssignments
-from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotFoundError, NotLeaderError, RefusedError
+from swarm_manager.errors import (
+    LEADERSHIP_LOST,
+    BadRequestError,
+    ManagerError,
+    NotFoundError,
+    NotLeaderError,
+    RefusedError,
+)
 
 _INTERVAL_PER_NODE_S = 0.002  # several times the cost of a message and of the reports that it causes
 _MAX_INTERVAL_S = 2.0
@@ -138,8 +145,8 @@ class Sessions:
         liveness.knocked(node_id)
         try:
             yield
-        except RefusedError:
-            is_refused = True  # a clone that keeps asking must not keep a dead node alive
+        except (RefusedError, BadRequestError):
+            is_refused = True  # a daemon that keeps asking in vain, such as a clone, must not keep its node ready
             raise
         finally:
             liveness.answered(node_id)

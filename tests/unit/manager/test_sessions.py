@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from swarm_api.defaults import MAX_LAG_S
 from swarm_manager.dispatcher.sessions import Sessions
-from swarm_manager.errors import NotFoundError, NotLeaderError, RefusedError
+from swarm_manager.errors import BadRequestError, NotFoundError, NotLeaderError, RefusedError
 
 
 class Clock:
@@ -103,6 +103,14 @@ def test_the_wait_for_a_session_is_no_silence_unless_a_clone_waits(sessions: Ses
     clock.now += 2
     with pytest.raises(RefusedError), sessions.admitting("n1"):
         sessions.open("n1", 1)
+    assert sessions.silence_s("n1") == 2
+
+
+def test_a_node_whose_requests_are_invalid_stays_silent(sessions: Sessions, clock: Clock) -> None:
+    sessions.open("n1", 1)
+    clock.now += 2
+    with pytest.raises(BadRequestError), sessions.admitting("n1"):
+        raise BadRequestError("No node can be described so.")
     assert sessions.silence_s("n1") == 2
 
 
