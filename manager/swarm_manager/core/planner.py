@@ -141,9 +141,12 @@ def plan(
     return Plan(txn.changes(), min(wakes.values(), key=ns, default=None), wakes, planned)
 
 
-def split_dirty(view: View, dirty: set[str], max_tasks: int) -> tuple[set[str], set[str]]:
-    """The part of the dirty set for the next plan, and the rest: adds services until they have `max_tasks` tasks."""
-    services = sorted(key for key in dirty if key in view.tasks_by_service)
+def split_dirty(view: View, dirty: set[str], max_tasks: int, first: str = "") -> tuple[set[str], set[str]]:
+    """The part of the dirty set for the next plan, and the rest: adds services until they have `max_tasks` tasks.
+
+    It takes them in the order of their ids, from `first` on and then from the lowest.
+    """
+    services = sorted((key for key in dirty if key in view.tasks_by_service), key=lambda key: (key < first, key))
     now, tasks = dirty.difference(services), 0
     for number, service_id in enumerate(services):
         if tasks >= max_tasks:

@@ -52,6 +52,7 @@ class PlannerLoop:
         self._store = store
         self._durations = durations or Latencies()
         self._dirty: set[str] | All = ALL
+        self._next_service = ""  # services take turns, or those that keep getting dirty would starve the others
         self._timers = Timers()
         self._aside: dict[str, str] = {}  # why each cannot be planned, by id
         self._woken = asyncio.Event()
@@ -115,9 +116,9 @@ class PlannerLoop:
         self._dirty = set()
         if isinstance(dirty, All):
             return ALL
-        now, later = split_dirty(
-            self._store.snapshot, set(dirty) | self._timers.due(self._store.clock.read().now), TASKS_AT_ONCE
-        )
+        due = self._timers.due(self._store.clock.read().now)
+        now, later = split_dirty(self._store.snapshot, set(dirty) | due, TASKS_AT_ONCE, self._next_service)
+        self._next_service = min((key for key in later if key > self._next_service), default="")
         self._mark(later)
         return now
 

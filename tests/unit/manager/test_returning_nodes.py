@@ -223,3 +223,24 @@ async def test_plans_of_everything_and_of_nodes_are_split(scene: Scene, monkeypa
     await until(lambda: set().union(*planned) == services)
     planning.cancel()
     assert len(planned[0]) == 1
+
+
+async def test_a_node_that_keeps_changing_leaves_no_service_unplanned(monkeypatch: pytest.MonkeyPatch) -> None:
+    scene = Scene()
+    for name in "abcde":
+        scene.cluster.create(service_spec(name, replicas=4))
+    scene.settle()
+    loop, planned = planner_loop.PlannerLoop(scene.store), []
+
+    def plan(*arguments: Any) -> planner.Plan:
+        decided = planner.plan(*arguments)
+        planned.append(decided.planned)
+        loop._mark({"n1"})
+        return decided
+
+    monkeypatch.setattr(planner_loop, "TASKS_AT_ONCE", 4)
+    monkeypatch.setattr(planner_loop, "plan", plan)
+    planning = asyncio.create_task(loop.run(scene.store.term))
+    await until(lambda: len(planned) >= 20)
+    planning.cancel()
+    assert set().union(*planned) >= set(scene.store.snapshot.services)
