@@ -30,7 +30,7 @@ _LATENCY_S = 0.0005
 
 
 class SimulatedNode:
-    """Its tasks do at once what they are told. One that `is_old` cannot resume a session, and leaves it sooner."""
+    """Its tasks start and stop at once. One that `is_old` cannot resume a session, and leaves it sooner."""
 
     def __init__(self, machine: Machine, node: Node, rng: random.Random, *, is_old: bool) -> None:
         self._machine, self._id, self._rng, self._is_old = machine, node.id, rng, is_old
