@@ -146,7 +146,7 @@ class Sessions:
         try:
             yield
         except (RefusedError, BadRequestError):
-            is_refused = True  # a daemon that keeps asking in vain, such as a clone, must not keep its node ready
+            is_refused = True  # a daemon that is always refused, such as a clone, must not keep its node ready
             raise
         finally:
             liveness.answered(node_id)

@@ -268,7 +268,9 @@ def test_a_lost_copy_is_recorded_only_where_there_are_files(
     assert operator.places() == ["n1"]
 
 
-def test_a_node_that_is_down_is_told_from_one_that_left(operator: Operator, cluster: ServedCluster, swarm: Run) -> None:
+def test_a_node_that_is_down_is_shown_unlike_one_that_left(
+    operator: Operator, cluster: ServedCluster, swarm: Run
+) -> None:
     operator.deploy()
     cluster.lose_node("n2")
     assert "n2 (node down)" in swarm("volume", "ls").out

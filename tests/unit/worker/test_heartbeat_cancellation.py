@@ -12,7 +12,7 @@ from swarm_worker.manager_link.heartbeats import Heartbeats
 from tests.unit.worker.waiting import until
 
 
-async def test_it_leaves_no_error_that_nobody_retrieves() -> None:
+async def test_it_leaves_no_error_that_no_one_retrieves() -> None:
     readers = []
 
     async def read() -> None:

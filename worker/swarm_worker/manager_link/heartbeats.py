@@ -106,7 +106,7 @@ class Heartbeats:
         except grpc.aio.AioRpcError as error:
             raise session_error(error, self._address) from error
         finally:
-            reraise_if_cancelled()  # gRPC swallows it until a call's first answer, and nobody would retrieve an error
+            reraise_if_cancelled()  # gRPC swallows it until a call's first answer, and no one would retrieve an error
         if not isinstance(answer, HeartbeatResponse):
             raise SessionError(f"the manager at {self._address} accepts no more heartbeats")
         return answer

@@ -28,12 +28,12 @@ def avoid_other_slots(view: View, task: Task, nodes: Iterable[NodeInfo], filters
             continue
         for volume in records_of(view, mount):
             former_sharers = {other for lost in volume.displaced if user in lost.users for other in lost.users}
-            starts_anew = bool(former_sharers) and not needed_copies(view, task, mount)
+            starts_again = bool(former_sharers) and not needed_copies(view, task, mount)
             for copy in volume.data:
                 siblings = {other for other in copy.users if other.startswith(sibling)}
                 if siblings and user not in siblings:
                     taken.add(copy.node_id)
-                    if starts_anew and siblings.isdisjoint(former_sharers):
+                    if starts_again and siblings.isdisjoint(former_sharers):
                         forbidden.add(copy.node_id)
     if not taken:
         return []

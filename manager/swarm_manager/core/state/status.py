@@ -97,7 +97,7 @@ def node_seen(view: View, node_id: str, description: NodeDescription, address: s
 
 
 def _interrupt_unstarted(view: View, node_id: str, now: Timestamp) -> list[Change]:
-    """End the tasks that passed `depends_on` before their node booted, so that their replacements are checked anew."""
+    """End the tasks that passed `depends_on` before their node booted, so that their replacements are checked again."""
     status = TaskStatus(
         state=TASK_STATE_FAILED, message="interrupted", err="its machine rebooted before it ran", interrupted=True
     )
