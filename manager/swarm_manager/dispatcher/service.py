@@ -131,7 +131,7 @@ class DispatcherRpcs:
             raise UnavailableError(f"Node {node.id} changed while its certificate was recorded; try again.")
 
     async def _messages(self, session: NodeSession, digests: Mapping[str, bytes]) -> AsyncIterator[bytes]:
-        term = self._sessions.term
+        term = self._sessions.term or 0
         while True:
             session.wake.clear()
             session.urgent.clear()
