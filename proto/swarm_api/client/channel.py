@@ -355,7 +355,7 @@ class _Attempts:
         """How long the next attempt may take."""
         now = time.monotonic()
         left = max(self.deadline - now, 0.001)
-        if now > self._started + self._budget_s:  # a slow leader would never finish within attempts of the same length
+        if now > self._started + CALL_BUDGET_S:  # a slow leader would never finish within attempts of the same length
             attempt_s = max(attempt_s, now - self._started)
         return left if len(self._endpoints) == 1 else min(left, attempt_s)
 

@@ -91,3 +91,8 @@ def test_the_overtime_ends_when_a_manager_says_that_there_is_no_quorum(start: St
     manager.cluster.fails_next = [*[LATE] * MORE_THAN_THE_BUDGET, NO_QUORUM]
     with pytest.raises(NoManagerError, match="A quorum is 2"):
         create_secret(connection)
+
+
+def test_attempts_grow_until_one_is_long_enough(start: Start, endpoints: Endpoints) -> None:
+    connection = ManagerConnection(endpoints(start().address, start().address), budget_s=60)
+    assert connection.call(lambda stub: stub.ListNodes, ListRequest(), attempt_s=0.000_001).nodes
