@@ -19,6 +19,7 @@ from swarm_manager.core.mounts.folder_places import folder_record, folders_out_o
 from swarm_manager.core.mounts.hidden_data import data_left_behind, hidden_data
 from swarm_manager.core.mounts.kept_folders import with_kept_folders
 from swarm_manager.core.mounts.nesting import with_nested_mounts
+from swarm_manager.core.mounts.renames import inherited_volumes
 from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.schedule.left_mounts import latest_mounts, without_services
@@ -76,9 +77,16 @@ class MountReview:
         names -= {*request.keep_services, *(spec.annotations.name for spec in request.services)}
         return {name: self._latest[name] for name in names if name in self._latest}
 
+    def _arriving(self, services: Sequence[Service]) -> dict[str, ContainerSpec]:
+        """Return the services that are new to the stack; after its removal, those that it never had."""
+        is_up = self._before.named(STACK, self.request.name) is not None
+        new = (service for service in services if service.id not in self._before.services)
+        return {name_of(one): one.spec.task.container for one in new if is_up or name_of(one) not in self._latest}
+
     def _record(self, after: View, services: Sequence[Service], changes: ChangeSetBuilder) -> None:
         names = set(map(name_of, services))
         records = {name_of(volume): volume for volume in after.volumes.values() if not names.isdisjoint(volume.left_by)}
+        records |= inherited_volumes(after, self._leaving(), self._arriving(services), self._findings)
         if self._survey is not None:
             for path, places in place_folders(self._before, after, services, self._survey, self._findings).items():
                 records[path] = folder_record(after, path, places, changes.now)
