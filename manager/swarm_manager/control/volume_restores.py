@@ -26,6 +26,7 @@ from swarm_manager.control.writes import check_spec
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach, restored, tasks_given_up
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, note_given_up, place_of
+from swarm_manager.core.schedule.inherited_mounts import slot_of
 from swarm_manager.core.schedule.ways_out import nodes_with_other_data, restore_command
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
@@ -65,10 +66,25 @@ def restore_place(view: View, volume: Volume, node: str, source: str) -> Restore
             raise unreachable(view, volume, chosen_copy(view, volume, node_id, "--node"))
         return RestorePlace(node_id, node_id)
     refuse_taken_place(view, volume, target_node(view, node_id))
+    _refuse_second_anonymous(view, volume, node_id)
     source_id = _replaced_copy(view, volume, source_id)
     if (replaced := copy_on(volume, source_id)) is not None:
         _refuse_split(view, volume, replaced, node_id)
     return RestorePlace(node_id, source_id)
+
+
+def _refuse_second_anonymous(view: View, volume: Volume, node_id: str) -> None:
+    """A global service's volume belongs to the task of its node, where it would hide the one that this task has."""
+    for other_id in sorted(view.volumes_by_heir.get(volume.anonymous.heir, ())):
+        other = view.volumes[other_id]
+        is_rival = other.id != volume.id and other.anonymous.target == volume.anonymous.target
+        if is_rival and not volume.anonymous.slot and slot_of(view, other) == (0, node_id):
+            node = view.name_of_node(node_id)
+            cli = f"get the files in a new volume with 'swarm-cli volume restore --node {node} NEW_NAME FILE'"
+            raise RefusedError(
+                f"The global service of this volume has other data at {volume.anonymous.target} on {node}",
+                Remedy(action="Restore it under a new name.", cli=cli, rpc="RestoreVolume"),
+            )
 
 
 def _refuse_split(view: View, volume: Volume, copy: Copy, node_id: str) -> None:

@@ -11,6 +11,7 @@ from swarm_api.states import has_left, has_options, is_folder, is_moving
 
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_of
 from swarm_manager.core.schedule.folders import nodes_with_folders
+from swarm_manager.core.schedule.inherited_mounts import slot_of
 from swarm_manager.core.schedule.volumes import local_volumes, nodes_with_data
 from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
 from swarm_manager.core.state.snapshot import View
@@ -40,6 +41,8 @@ def nodes_with_other_data(view: View, volume: Volume, tasks: Iterable[Task]) -> 
 def restore_command(view: View, volume: Volume, copy: Copy, tasks: Iterable[Task] = ()) -> str:
     """Return the command that replaces this copy with a backup, next to the other data of these tasks."""
     node_ids = nodes_with_other_data(view, volume, tasks)
+    if volume.anonymous.heir and (machine := slot_of(view, volume)[1]) and not view.node_is_gone(machine):
+        node_ids = {machine}  # a global service's task cannot follow it elsewhere
     if not view.node_is_gone(copy.node_id) and (copy.node_id in node_ids or not node_ids):
         flags = f"--force --node {view.name_of_node(copy.node_id)}"  # something else may be in its place
     else:
