@@ -116,7 +116,7 @@ class Oracle:
         if new.node_id != old.node_id:
             return False
         if writer_of(new).role != writer_of(old).role:
-            return volume in self.shared
+            return volume.replace(new.node_id, "0") in self.shared  # the file knows a global task's slot as 0
         return new.service_id == old.service_id and new.slot != old.slot
 
     def _check_files(self, writer: Writer, files: Files, start: str) -> None:

@@ -136,7 +136,7 @@ class Project:
         try:
             self._manager.request(request)
         except RefusedError as refusal:
-            if "--allow-mount-changes" not in str(refusal):
+            if "--allow-mount-changes" not in str(refusal) or "rename one service at a time" in str(refusal):
                 raise
             request.allow_mount_changes = True
             try:

@@ -117,6 +117,8 @@ class Remedies:
                 self._world.settle()
                 if (kept := self._world.snapshot.named(VOLUME, volume)) and kept.removal_error:
                     raise RefusedError(kept.removal_error)
+            case ["swarm-cli", "volume", "restore", "NEW_NAME", "FILE"]:
+                self._manager.restore(RestoreVolumeRequest(volume=f"saved{len(self.done)}", node=node), {"restored"})
             case ["swarm-cli", "volume", "restore", volume, "FILE"]:
                 self._restore(RestoreVolumeRequest(volume=volume, node=node, source=source, replace=force), about)
             case ["swarm-cli", "volume", "move", volume, target]:

@@ -2,8 +2,8 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Sequence
-from contextlib import closing, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from random import Random
 from types import SimpleNamespace
 from typing import NamedTuple
@@ -24,6 +24,7 @@ from tests.data_safety.oracle import require, writer_of
 from tests.data_safety.project import Project
 from tests.data_safety.remedies import Remedies, with_availability
 from tests.data_safety.world import HOSTS, World
+from tests.unit.core.simulated import START_NS
 
 _MAX_REMEDIES = 30
 
@@ -38,16 +39,32 @@ class Step(NamedTuple):
         return self.command if self.moves is None else f"{self.command} +{self.moves}"
 
 
+class _TimelessLoop(asyncio.SelectorEventLoop):
+    """Its clock stands still, so nothing times out or expires on a slow machine."""
+
+    def time(self) -> float:
+        return 0.0
+
+
 def parse(text: str) -> list[Step]:
     parts = (step.strip().partition(" +") for step in text.split(";"))
     return [Step(command, int(moves) if moves else None) for command, _, moves in parts]
 
 
+@contextmanager
+def seeded_run(seed: int) -> Iterator["Run"]:
+    """Yield a new cluster that has no real clock, and whose ids follow from the seed."""
+    with (
+        closing(_TimelessLoop()) as loop,
+        patch("swarm_api.ids.secrets", SimpleNamespace(randbits=Random(seed).getrandbits)),
+        patch("swarm_manager.store.change_sets.time", SimpleNamespace(time_ns=lambda: START_NS)),
+    ):
+        yield Run(loop)
+
+
 def play(steps: Sequence[Step], seed: int) -> "Run":
     """Raise AssertionError if an invariant breaks. The seed decides the ids and the order of messages."""
-    ids = SimpleNamespace(randbits=Random(seed).getrandbits)
-    with closing(asyncio.new_event_loop()) as loop, patch("swarm_api.ids.secrets", ids):
-        run = Run(loop)
+    with seeded_run(seed) as run:
         try:
             for step in steps:
                 run.world.random.seed(f"{seed} {step.command}")  # so that it keeps its order when other steps go

@@ -1,15 +1,18 @@
 """One writer, never empty in silence, and always a way out: after any sequence of commands and faults."""
 
-import asyncio
-from contextlib import closing
+import multiprocessing
+from collections.abc import Iterator
+from multiprocessing.pool import Pool
 
 import pytest
+from swarm_api.kinds import name_of
 
-from tests.data_safety.run import Run, parse, play
+from tests.data_safety.run import parse, play, seeded_run
 from tests.data_safety.search import check, generate
 
 SEEDS = 80  # `scripts/soak data` tries thousands
 
+GUEST = "deploy db a 2; drain n1; deploy app a 1; activate n1"  # app.1 shares the copy of db.2
 RARE = {
     "two services swap their volumes": "deploy db a 2; deploy app b 3 order=start-first; swap-volumes",
     "and swap back": "deploy db per-slot 1; deploy app a 1 order=start-first; swap-volumes +35; swap-volumes",
@@ -18,6 +21,9 @@ RARE = {
     "a kept task follows its machine": "deploy db a 1 on_disconnect=keep; cut n1; leave n1; join n1",
     "packed replicas keep apart": "deploy db a 2 strategy=binpack",
     "replicas keep their data through renames": "deploy db a 2; rename db; scale db 4; rename db; rename db",
+    "so do those of a guest": f"{GUEST}; rename app; rename db; rename app; rollback",
+    "also while the stack is down": f"{GUEST}; down; rename app",
+    "or while it mounts another volume": f"{GUEST}; deploy app b 1; rename app; deploy app a 1",
     "slots with a gap are started again": "deploy db none 3; cut n1 +1; scale db 1; deploy db a 1; stop; start",
     "a rebalance leaves data alone": "drain n2; drain n3; deploy db per-slot 1 rebalance=yes; activate n2; drain n1; "
     "scale db 4; activate n1; activate n3",
@@ -27,9 +33,19 @@ RARE = {
 }
 
 
+@pytest.fixture(scope="module")
+def process() -> Iterator[Pool]:
+    """One with a fixed order of sets, which decides what part of its plan a dying leader commits."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONHASHSEED", "0")
+        pool = multiprocessing.get_context("spawn").Pool(1)
+    with pool:
+        yield pool
+
+
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_random_sequences(seed: int) -> None:
-    if failure := check(generate(seed), seed):
+def test_random_sequences(process: Pool, seed: int) -> None:
+    if failure := process.apply(check, (generate(seed), seed)):
         pytest.fail(failure, pytrace=False)
 
 
@@ -50,6 +66,11 @@ def test_a_renamed_service_gives_further_slots_their_own_volumes() -> None:
         (103, "deploy db a global on_disconnect=keep; leave n1"),
         (522, "deploy db a 2 rebalance=yes; node-rm n1; node-rm n2; node-rm n3; follow-advice"),
         (555, "deploy db per-name 2 strategy=binpack; leave n1; rename db +38; drain n2; drain n3"),
+        (601, "deploy db a global order=start-first; deploy app a 2 order=stop-first; drain n1; rename app"),
+        (688, "deploy db image global on_disconnect=keep; cut n3; rescue n3; down"),
+        (773, "deploy db image 3 on_disconnect=keep +27; leave n1"),
+        (932, "deploy db per-slot global; deploy app per-slot global"),
+        (1381, "deploy db image global strategy=binpack; stop; node-rm n3; node-rm n2; prune n1; node-rm n1"),
     ],
 )
 def test_races_that_need_their_seed(seed: int, steps: str) -> None:
@@ -57,14 +78,22 @@ def test_races_that_need_their_seed(seed: int, steps: str) -> None:
 
 
 def test_a_replica_without_its_copy_takes_a_node_that_the_user_frees() -> None:
-    with closing(asyncio.new_event_loop()) as loop:
-        run = Run(loop)
+    with seeded_run(0) as run:
         for step in parse("deploy db a 3; cut n1; follow-advice; scale db 2"):
             run.take(step)
         (waiting,) = run.remedies.waiting()
         assert "scale down and remove the copy" in waiting.status.err
         run.remedies.insist("swarm-cli volume rm --node n3 a")
         assert [process.task.slot for process in run.world.hosts["n3"].running()] == [1]
+
+
+def test_a_rename_is_refused_while_it_could_be_that_of_another_service() -> None:
+    def names_after(steps: str) -> set[str]:
+        return set(map(name_of, play(parse(steps), 0).world.snapshot.services.values()))
+
+    unclear = f"{GUEST}; rename db; down; rename app"
+    assert names_after(unclear) == {"s_db1", "s_app"}
+    assert names_after(f"{unclear}; up; rename app") == {"s_db1", "s_app1"}
 
 
 def test_replicas_share_a_volume_when_there_is_no_other_node() -> None:
