@@ -69,6 +69,7 @@ def test_a_renamed_service_gives_further_slots_their_own_volumes() -> None:
         (601, "deploy db a global order=start-first; deploy app a 2 order=stop-first; drain n1; rename app"),
         (688, "deploy db image global on_disconnect=keep; cut n3; rescue n3; down"),
         (773, "deploy db image 3 on_disconnect=keep +27; leave n1"),
+        (869, "deploy app image 1 order=start-first; rename app +15; node-rm n2"),
         (932, "deploy db per-slot global; deploy app per-slot global"),
         (1381, "deploy db image global strategy=binpack; stop; node-rm n3; node-rm n2; prune n1; node-rm n1"),
     ],

@@ -115,7 +115,7 @@ def _is_same(volume: Volume, copy: Copy, found: FoundData) -> bool:
 def _brought_along(view: View, volume: Volume, node: Node, found: FoundData) -> Copy | None:
     """Return the copy that the node's machine had as an earlier node."""
     for copy, since_ns, address in strays(view, volume):
-        is_namesake = bool(found.id) and not found.is_empty and copy.node_name == node.description.hostname
+        is_namesake = bool(found.id) and not found.is_empty and copy.node_name in ("", node.description.hostname)
         is_same = copy.id == found.id if copy.id else is_namesake
         if is_same and (ns(node.meta.created_at) >= since_ns or node.status.address == address):
             return copy
@@ -127,8 +127,9 @@ def strays(view: View, volume: Volume) -> Iterator[tuple[Copy, int, str | None]]
     if is_moving(volume) or is_removed(volume):
         return
     for copy in volume.data:
-        # An anonymous volume is written before it gets an id. Until then its unique name and its hostname stand in.
-        is_known_by_name = volume.HasField("anonymous") and not copy.id and bool(copy.node_name)
+        # An anonymous volume is written before it gets an id. Until then its unique name stands in, with the hostname
+        # unless the node was removed even before the volume was recorded.
+        is_known_by_name = volume.HasField("anonymous") and not copy.id
         if holds_data(copy) and (copy.id not in ("", NO_IDENTITY) or is_known_by_name):
             if (node := view.nodes.get(copy.node_id)) is None:
                 yield copy, ns(copy.created_at), None
