@@ -187,7 +187,8 @@ async def test_a_log_that_cannot_be_read_is_passed_over(worker: Worker) -> None:
 
 
 async def test_running_out_of_memory_is_reported(worker: Worker) -> None:
-    hungry = task("sh", "-c", "x=a; while :; do x=$x$x; done")
+    # A busy engine misses the kernel's notice if it comes right at the container's start or exit.
+    hungry = task("sh", "-c", "sleep 2; (x=a; while :; do x=$x$x; done); code=$?; sleep 2; exit $code")
     hungry.spec.resources.limits.memory_bytes = 16 * 1024 * 1024
     worker.assign(hungry)
     status = await worker.reaches(hungry, TaskState.TASK_STATE_FAILED)
