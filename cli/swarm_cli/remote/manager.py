@@ -120,7 +120,8 @@ def _next_caller(listener: socket.socket) -> tuple[socket.socket, bytes]:
 
 def _to_manager(caller: socket.socket, data: bytes, relay: "subprocess.Popen[bytes]") -> None:
     assert relay.stdin is not None
-    with contextlib.suppress(OSError), relay.stdin:  # the client connects again
+    # The client connects again. ValueError: `_from_manager` has seen the relay end, and closed its pipes.
+    with contextlib.suppress(OSError, ValueError), relay.stdin:
         while data:
             relay.stdin.write(data)
             relay.stdin.flush()
