@@ -41,7 +41,8 @@ def losses(stored: Any, present: Any, path: str) -> Iterator[str]:
         for key in sorted(stored.keys() - _VOLATILE):
             yield from losses(stored[key], present.get(key), f"{path}.{key}")
     elif isinstance(stored, list) and isinstance(present, list):
-        yield from losses(_keyed(stored), _keyed(present), path)
+        had_ids = any(isinstance(item, dict) and "id" in item for item in stored)  # `id` may be a new key, too
+        yield from losses(_keyed(stored, by_id=had_ids), _keyed(present, by_id=had_ids), path)
     elif stored != present:
         yield f"{path} was {stored!r:.100} and is {present!r:.100}"
 
@@ -62,5 +63,5 @@ def _lowered(document: Any) -> Any:
     return document
 
 
-def _keyed(items: list[Any]) -> dict[str, Any]:
-    return {str(item.get("id", place) if isinstance(item, dict) else place): item for place, item in enumerate(items)}
+def _keyed(items: list[Any], *, by_id: bool) -> dict[str, Any]:
+    return {str(item.get("id", place) if by_id else place): item for place, item in enumerate(items)}
