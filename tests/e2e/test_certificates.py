@@ -1,6 +1,9 @@
 """Certificates that live for seconds: renewal goes unnoticed, and an expired node rejoins by a command."""
 
+from datetime import UTC, datetime, timedelta
+
 import pytest
+from cryptography import x509
 
 from testbed.cluster import Testbed, in_parallel
 from testbed.host import Host
@@ -112,8 +115,11 @@ def test_a_cluster_that_was_off_until_all_certificates_ended_is_recovered_by_com
     for host in (first, second):  # two of three are a quorum
         hasty.cli("rejoin", "--from-own-data", host=host)
     hasty.wait(lambda: bool(hasty.ask("info", host=first).get("leader_id")), "a leader", 60)
-    hasty.cli("rejoin", "--token", token(hasty, third), host=third)
-    hasty.cli("rejoin", "--token", token(hasty, worker), host=worker)
+    # The third may be the leader. If its restart delays a renewal by seconds, a short certificate ends a second time.
+    hasty.cli("cluster", "update", "--cert-expiry", "24h")
+    hasty.wait(lambda: _lasts(first) and _lasts(second), "lasting certificates", 60)
+    for host, join_token in [(host, token(hasty, host)) for host in (third, worker)]:
+        hasty.cli("rejoin", "--token", join_token, host=host)
     hasty.wait_ready()
     assert node_ids(hasty) == before, "the same nodes"
     assert [m["voter"] for m in hasty.ask("info")["managers"]] == [True, True, True]
@@ -132,6 +138,11 @@ def test_a_manager_that_missed_the_end_of_its_ca_comes_back_with_a_token(hasty: 
     hasty.cli("rejoin", "--token", token(hasty, late), leader.address, host=late)
     hasty.wait(lambda: [m["voter"] for m in hasty.ask("info", host=late)["managers"]] == [True] * 3, "three voters", 60)
     hasty.wait_ready()
+
+
+def _lasts(host: Host) -> bool:
+    pem = host.run(["cat", STATE_DIR / "node/node.crt"]).stdout
+    return x509.load_pem_x509_certificate(pem.encode()).not_valid_after_utc > datetime.now(UTC) + timedelta(hours=1)
 
 
 def _info(host: Host) -> str:
