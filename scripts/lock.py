@@ -24,17 +24,18 @@ DEVELOPMENT = ROOT / "requirements-dev.lock"
 _PINNED = re.compile(r"^([A-Za-z0-9._-]+)==([^ ;\\]+)", re.MULTILINE)
 
 
-def write() -> None:
+def write(*options: str) -> None:
     """Resolve the dependencies for every Python and platform that the project supports."""
-    _resolve(RELEASE)
-    _resolve(DEVELOPMENT, "--extra=dev", f"--constraint={RELEASE.name}")  # the tests run with a release's versions
+    _resolve(RELEASE, *options)
+    # The tests run with a release's versions.
+    _resolve(DEVELOPMENT, *options, "--extra=dev", f"--constraint={RELEASE.name}")
 
 
 def _resolve(lock: Path, *options: str) -> None:
     subprocess.run(
         [
             *(sys.executable, "-m", "uv", "pip", "compile", "pyproject.toml", "--universal", "--python-version=3.11"),
-            *("--generate-hashes", "--no-emit-index-url", "--upgrade", "--quiet", f"--output-file={lock.name}"),
+            *("--generate-hashes", "--no-emit-index-url", "--quiet", f"--output-file={lock.name}"),
             *("--custom-compile-command=scripts/lock.py", *options),
         ],
         cwd=ROOT,
@@ -73,8 +74,10 @@ def _missing(lock: Path, locked: dict[str, str], dependencies: list[str]) -> Ite
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--check", action="store_true", help="exit 1 and say what does not fit pyproject.toml")
-    if not parser.parse_args().check:
-        write()
+    parser.add_argument("--keep", action="store_true", help="keep the locked versions that still fit")
+    arguments = parser.parse_args()
+    if not arguments.check:
+        write("--no-upgrade" if arguments.keep else "--upgrade")
     elif found := problems():
         sys.exit(f"lock: {'; '.join(found)}. Run scripts/lock.py and commit the result.")
 
