@@ -9,6 +9,8 @@
     apt.py      packages of any Debian release     kernels.py  its kernel, in a virtual machine
     swarm.py    a cluster on the hosts             fork_server.py  fast starts of programs
     cli.py      scripts/testbed                    engine_versions.py  its Docker
+    site.py     a cluster's web page               forward.py  a host's port on this machine's loopback
+    browser.py  Chromium
 
-Standard library only, so that it runs before anything is installed.
+Standard library only, except for browser.py, so that it runs before anything is installed.
 """

@@ -17,7 +17,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Self, TypeVar
 
-from testbed import cgroup, engine_versions, requirements, roots
+from testbed import cgroup, engine_versions, forward, requirements, roots
 from testbed.engine import DEFAULT_OPTIONS, EngineError
 from testbed.errors import HostUnavailable
 from testbed.host import Host
@@ -158,9 +158,18 @@ class Testbed:
         laptop.power_on(None)
         return laptop
 
+    def forward(self, hosts: Sequence[Host], port: int, local_port: int = 0) -> int:
+        """Return a port of this machine's loopback that leads to the first of these hosts that listens on `port`.
+
+        It is `local_port` if that is free. Idempotent; the forward lasts until `down`.
+        """
+        with self._locked():
+            return forward.start(self.layout, [host.name for host in hosts], port, local_port)
+
     def down(self) -> None:
         """Remove every trace: processes, mounts, namespaces, control groups, disks. Works after any crash."""
         with self._locked():
+            forward.end_all(self.layout)
             known = {host.name for host in self.hosts} | set(cgroup.hosts_of(self.layout.name))
             hosts = [Host(self.layout, self.switch, name) for name in sorted(known)]
             in_parallel(lambda host: host.destroy(), hosts)

@@ -77,6 +77,11 @@ class Layout:
         """The private key that this testbed's machines admit."""
         return self.folder / "ssh_key"
 
+    @property
+    def forwards(self) -> Path:
+        """Has a folder for each port that is forwarded to this testbed's hosts."""
+        return self.folder / "forwards"
+
     def host_name(self, index: int) -> str:
         return f"n{index}"
 

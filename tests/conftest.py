@@ -14,9 +14,12 @@ from collections.abc import Iterator
 
 import hypothesis
 import pytest
+from xdist.remote import Producer
+from xdist.scheduler import LoadFileScheduling
 
 FOLDER_MARKS = ("integration", "e2e")
 E2E_TIMEOUT_S = 300  # with the time to boot hosts and form a cluster, on a machine that has other work
+WEB_FOLDER = "tests/e2e/web/"  # its files share a cluster and a browser
 #: The longest end-to-end files. They start first, so that no process is still at one when the others have finished.
 LONGEST_FILES = (
     "test_network_faults", "test_over_ssh", "test_faults", "test_updates_and_jobs", "test_certificates",
@@ -64,8 +67,26 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # before xdist reports the order
 def pytest_collection_finish(session: pytest.Session) -> None:
-    ranks = {name: rank for rank, name in enumerate(LONGEST_FILES)}
-    session.items.sort(key=lambda item: ranks.get(item.path.stem, len(ranks)) if item.get_closest_marker("e2e") else -1)
+    session.items.sort(key=_rank)
+
+
+def _rank(item: pytest.Item) -> tuple[int, int]:
+    name = item.path.stem
+    if not item.get_closest_marker("e2e"):
+        return 0, 0
+    if item.nodeid.startswith(WEB_FOLDER):
+        return 1, "faults" in name
+    return 2, LONGEST_FILES.index(name) if name in LONGEST_FILES else len(LONGEST_FILES)
+
+
+class _WebFolderAsOneFile(LoadFileScheduling):
+    def _split_scope(self, nodeid: str) -> str:
+        return WEB_FOLDER if nodeid.startswith(WEB_FOLDER) else super()._split_scope(nodeid)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadFileScheduling | None:
+    return _WebFolderAsOneFile(config, log) if config.getvalue("dist") == "loadfile" else None
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

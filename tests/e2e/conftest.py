@@ -45,6 +45,10 @@ def hosts(testbed: Testbed) -> list[Host]:
 
 @pytest.fixture(scope="module")
 def swarm(hosts: list[Host]) -> Swarm:
+    return formed(hosts)
+
+
+def formed(hosts: list[Host]) -> Swarm:
     cluster = Swarm(hosts)
     try:
         cluster.form()
