@@ -34,6 +34,7 @@ class ReadAuditRequest(_message.Message):
     FAILED_FIELD_NUMBER: _builtins.int
     FOLLOW_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
+    TAIL_FIELD_NUMBER: _builtins.int
     after: _builtins.int
     """only records with a higher position"""
     user: _builtins.str
@@ -47,6 +48,8 @@ class ReadAuditRequest(_message.Message):
     follow: _builtins.bool
     """continue with new records"""
     stale: _builtins.bool
+    tail: _builtins.int
+    """The first message has the latest records that match, up to this many and at most 500. `after` is ignored."""
     @_builtins.property
     def since(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -63,10 +66,11 @@ class ReadAuditRequest(_message.Message):
         failed: _builtins.bool = ...,
         follow: _builtins.bool = ...,
         stale: _builtins.bool = ...,
+        tail: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["since", b"since", "until", b"until"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "failed", b"failed", "follow", b"follow", "kind", b"kind", "name", b"name", "since", b"since", "stale", b"stale", "until", b"until", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "failed", b"failed", "follow", b"follow", "kind", b"kind", "name", b"name", "since", b"since", "stale", b"stale", "tail", b"tail", "until", b"until", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

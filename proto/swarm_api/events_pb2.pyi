@@ -147,6 +147,9 @@ class EventFilter(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     STACKS_FIELD_NUMBER: _builtins.int
+    MIN_SEVERITY_FIELD_NUMBER: _builtins.int
+    min_severity: Global___ClusterEvent.Severity.ValueType
+    """this one or a worse one"""
     @_builtins.property
     def kinds(self) -> _containers.RepeatedScalarFieldContainer[_objects_pb2.ObjectKind.ValueType]: ...
     @_builtins.property
@@ -176,10 +179,11 @@ class EventFilter(_message.Message):
         services: _abc.Iterable[_builtins.str] | None = ...,
         nodes: _abc.Iterable[_builtins.str] | None = ...,
         stacks: _abc.Iterable[_builtins.str] | None = ...,
+        min_severity: Global___ClusterEvent.Severity.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["actions", b"actions", "kinds", b"kinds", "names", b"names", "nodes", b"nodes", "services", b"services", "stacks", b"stacks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["actions", b"actions", "kinds", b"kinds", "min_severity", b"min_severity", "names", b"names", "nodes", b"nodes", "services", b"services", "stacks", b"stacks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -194,9 +198,12 @@ class ReadEventsRequest(_message.Message):
     UNTIL_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
+    TAIL_FIELD_NUMBER: _builtins.int
     after: _builtins.int
     """continue after this position; unset: begin at `since`"""
     stale: _builtins.bool
+    tail: _builtins.int
+    """The first message has the latest events that match, up to this many and at most 2000. `after` is ignored."""
     @_builtins.property
     def since(self) -> _timestamp_pb2.Timestamp:
         """unset: only what happens from now on"""
@@ -215,10 +222,11 @@ class ReadEventsRequest(_message.Message):
         until: _timestamp_pb2.Timestamp | None = ...,
         filter: Global___EventFilter | None = ...,
         stale: _builtins.bool = ...,
+        tail: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_after", b"_after", "after", b"after", "filter", b"filter", "since", b"since", "until", b"until"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after", b"_after", "after", b"after", "filter", b"filter", "since", b"since", "stale", b"stale", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_after", b"_after", "after", b"after", "filter", b"filter", "since", b"since", "stale", b"stale", "tail", b"tail", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__after: _TypeAlias = _typing.Literal["after"]  # noqa: Y015
     _WhichOneofArgType__after: _TypeAlias = _typing.Literal["_after", b"_after"]  # noqa: Y015

@@ -9,6 +9,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.audit_pb2 import ReadAuditRequest, ReadAuditResponse, RecordCallsRequest, RecordCallsResponse
 
 from swarm_manager.audit import records
+from swarm_manager.control.log_tail import tail
 from swarm_manager.core.state.audit_log import AuditLog, rfc3339
 from swarm_manager.core.state.times import ns
 from swarm_manager.errors import BadRequestError, DeniedError, NotLeaderError, TooOldError
@@ -24,10 +25,13 @@ class AuditRpcs(ServicerBase):
     """ReadAudit, RecordCalls."""
 
     async def ReadAudit(self, request: ReadAuditRequest) -> AsyncIterator[ReadAuditResponse]:
-        """First an empty message, then the records that match, and with `follow` those that come."""
+        """First a message with only the `tail`, then the records that match, and with `follow` those that come."""
         await self._view(stale=request.stale)
         wanted, position = _Filter(request), request.after
-        yield ReadAuditResponse()
+        log, count = self._store.snapshot.audit, min(request.tail, _AT_ONCE)
+        yield ReadAuditResponse(lines=await tail(log, count, lambda _, line: line if wanted.admits(line) else None))
+        if count:
+            position = log.end - 1
         while True:
             async for last, found in _pages(self._store.snapshot.audit, position):
                 position = last

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
+from functools import partial
 from itertools import islice
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -17,6 +18,7 @@ from swarm_api.events_pb2 import ClusterEvent, EventFilter, ReadEventsRequest, R
 from swarm_api.kinds import KINDS, NODE, SERVICE, TASK
 from swarm_api.text.event_text import describe, task_name_in
 
+from swarm_manager.control.log_tail import tail
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.state.bounded_log import BoundedLog
 from swarm_manager.core.state.snapshot import View
@@ -27,17 +29,18 @@ from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.leader_contact import POLL_INTERVAL_S, LeaderContact
 
 _AT_ONCE = 500  # events that are read before other tasks of the event loop run
+_MAX_TAIL = 2000
 
 
 class EventRpcs(ServicerBase):
     """ReadEvents."""
 
     async def ReadEvents(self, request: ReadEventsRequest) -> AsyncIterator[ReadEventsResponse]:
-        """First a message without events, then those that match, and those that come until `until`."""
+        """First a message with only the `tail`, then the events that match, and those that come until `until`."""
         log = (await self._caught_up(request)).events
-        asked_from = _start(request, log)
-        sent = position = max(asked_from, log.first - 1)
-        yield ReadEventsResponse(position=position, kept_since=_gap(request, log, asked_from))
+        first = await self._first_message(request, log)
+        sent = position = first.position
+        yield first
         async with aclosing(self._polls(request)) as polls:
             async for _ in polls:
                 is_over = self._is_over(request)
@@ -52,6 +55,14 @@ class EventRpcs(ServicerBase):
                 if is_over:
                     yield ReadEventsResponse(position=position, complete=True)
                     return
+
+    async def _first_message(self, request: ReadEventsRequest, log: BoundedLog) -> ReadEventsResponse:
+        if request.tail:
+            allowed = grants(self._store.snapshot)
+            events = await tail(log, min(request.tail, _MAX_TAIL), partial(_selected, request, allowed))
+            return ReadEventsResponse(position=log.end - 1, events=events)
+        asked_from = _start(request, log)
+        return ReadEventsResponse(position=max(asked_from, log.first - 1), kept_since=_gap(request, log, asked_from))
 
     async def _polls(self, request: ReadEventsRequest) -> AsyncGenerator[None]:
         """Now, and whenever there may be news or the time may be over; UnavailableError: this manager is cut off."""
@@ -79,8 +90,8 @@ class EventRpcs(ServicerBase):
         lines = log.after(after)
         while page := list(islice(lines, _AT_ONCE)):
             allowed = grants(self._store.snapshot)
-            events = (_shown(position, line, allowed) for position, line in page)
-            yield page[-1][0], [event for event in events if event is not None and _is_wanted(event, request)]
+            events = (_selected(request, allowed, position, line) for position, line in page)
+            yield page[-1][0], [event for event in events if event is not None]
             await asyncio.sleep(0)
 
 
@@ -110,6 +121,15 @@ def _time_of_oldest(log: BoundedLog) -> Timestamp:
     return ClusterEvent.FromString(log.line(log.first) or b"").at
 
 
+def _selected(request: ReadEventsRequest, allowed: Grants, position: int, line: bytes) -> ClusterEvent | None:
+    """Return the event with its sentence, if the caller wants it and may see it."""
+    event = _shown(position, line, allowed)
+    if event is None or not _is_wanted(event, request):
+        return None
+    describe(event)
+    return event if event.severity >= request.filter.min_severity else None
+
+
 def _shown(position: int, line: bytes, allowed: Grants) -> ClusterEvent | None:
     """The event as the caller may see it: not at all, or without the names of nodes that it may not see."""
     event = ClusterEvent.FromString(line)
@@ -122,7 +142,6 @@ def _shown(position: int, line: bytes, allowed: Grants) -> ClusterEvent | None:
         if not allowed.may("get", NODE.noun, event.former_node):
             event.former_node = ""
     event.position = position
-    describe(event)
     return event
 
 

@@ -25,6 +25,9 @@ PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
     "ListTasksRequest.exact_desired_states",
+    "EventFilter.min_severity",  # these three only choose what is read
+    "ReadAuditRequest.tail",
+    "ReadEventsRequest.tail",
     "BuildStart.base_images",  # the build says which base it lacks
     "BuildStart.context_digest",  # it is built again
     "CreateServiceRequest.await_images",  # these three: an old manager waits for no registry
