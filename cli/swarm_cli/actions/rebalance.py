@@ -2,18 +2,23 @@
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from swarm_api.client.errors import NotConvergedError
 from swarm_api.control_pb2 import RebalanceResponse
 from swarm_api.ids import short_id
-from swarm_api.naming import node_name
-from swarm_api.objects_pb2 import Node
+from swarm_api.naming import node_name, task_name
+from swarm_api.objects_pb2 import Node, Task
+from swarm_api.states import is_over, is_wanted
 
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table, print_table
 from swarm_cli.session import Session
+
+if TYPE_CHECKING:
+    from swarm_api.client.client import Client
 
 _POLL_INTERVAL_S = 0.2
 
@@ -47,6 +52,29 @@ def move_table(answer: RebalanceResponse, nodes: Mapping[str, Node]) -> Table:
         places = (node_name(nodes[i]) if i in nodes else short_id(i) for i in (move.from_node_id, move.to_node_id))
         table.add(f"{move.service_name}.{move.slot}", *places)
     return table
+
+
+def wait_drained(session: Session, node: Node, wait: Wait) -> None:
+    """Wait until a node has no tasks, as release 0.2 does. New code uses `Client.node_changes.wait_drained`."""
+
+    def describe(tasks: list[str]) -> str:
+        return f"{node_name(node)}: {len(tasks)} {'task' if len(tasks) == 1 else 'tasks'} left: {'; '.join(tasks)}"
+
+    _wait_until_none(lambda: tasks_left(session.client, node), wait, describe)
+
+
+def tasks_left(client: "Client", node: Node) -> list[str]:
+    """Name the tasks that a node still has, as release 0.2 does. New code uses `Client.node_changes.drain_verdict`."""
+    return [_why_left(client, task, node) for task in client.tasks.list(node_ids=[node.id]) if not is_over(task)]
+
+
+def _why_left(client: "Client", task: Task, node: Node) -> str:
+    name = task_name(task, node_name(node))
+    if not is_wanted(task):
+        return f"{name} is being stopped"
+    others = client.tasks.list(service_ids=[task.service_id])
+    waiting = [other.status.err for other in others if other.replaces == task.id and other.status.err]
+    return f"{name} ({waiting[0].rstrip('.')})" if waiting else name
 
 
 @goes_on_when_interrupted()

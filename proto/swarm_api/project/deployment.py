@@ -49,15 +49,22 @@ def deploy(
         if short not in project.services:
             raise ComposeError(f"The project has no service '{short}' to recreate; use its name in the compose file.")
         request.recreate.append(name_in_stack(stack, short))
+    if builds := declare_builds(client, conversion, progress, build=build):
+        list(run_builds(client, build_steps(project, stack, builds), builder or Builder(), progress))
+    return client.stacks.deploy(request)
+
+
+def declare_builds(client: Client, conversion: Conversion, progress: Progress, *, build: bool | None) -> list[Build]:
+    """Say in the request which images can be built. Return those to build before it is sent."""
+    request = conversion.request
     for wanted in conversion.builds:
         request.builds.add(service=wanted.service, may_pull=wanted.is_named and not (build or wanted.is_forced))
     builds = [] if build is False else _due_builds(client, conversion, progress, everything=bool(build))
-    if builds and dry_run:
+    if builds and request.dry_run:
         text = "A dry run builds nothing, so it does not show the tasks that a new image would replace."
         progress(Event("warning", text))
-    elif builds:
-        list(run_builds(client, build_steps(project, stack, builds), builder or Builder(), progress))
-    return client.stacks.deploy(request)
+        return []
+    return builds
 
 
 def _due_builds(client: Client, conversion: Conversion, progress: Progress, *, everything: bool) -> list[Build]:
