@@ -742,6 +742,9 @@ class PreviewNodeChangesResponse(_message.Message):
     STRANDED_FIELD_NUMBER: _builtins.int
     OUTAGES_FIELD_NUMBER: _builtins.int
     MOVES_FIELD_NUMBER: _builtins.int
+    MOVING_TASKS_FIELD_NUMBER: _builtins.int
+    STOPPING_TASKS_FIELD_NUMBER: _builtins.int
+    QUORUM_WARNINGS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def stranded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """a sentence for each volume or folder that tasks could no longer reach"""
@@ -754,16 +757,31 @@ class PreviewNodeChangesResponse(_message.Message):
     def moves(self) -> _containers.RepeatedCompositeFieldContainer[Global___MoveVolumesRequest]:
         """these, in order, would take the stranded volumes to nodes that can run their tasks"""
 
+    @_builtins.property
+    def moving_tasks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the names of the tasks that other nodes would take over"""
+
+    @_builtins.property
+    def stopping_tasks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the names of those that would stop: they are global, or among the outages"""
+
+    @_builtins.property
+    def quorum_warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a sentence for each risk that the changes of roles bring to the quorum"""
+
     def __init__(
         self,
         *,
         stranded: _abc.Iterable[_builtins.str] | None = ...,
         outages: _abc.Iterable[_builtins.str] | None = ...,
         moves: _abc.Iterable[Global___MoveVolumesRequest] | None = ...,
+        moving_tasks: _abc.Iterable[_builtins.str] | None = ...,
+        stopping_tasks: _abc.Iterable[_builtins.str] | None = ...,
+        quorum_warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["moves", b"moves", "outages", b"outages", "stranded", b"stranded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["moves", b"moves", "moving_tasks", b"moving_tasks", "outages", b"outages", "quorum_warnings", b"quorum_warnings", "stopping_tasks", b"stopping_tasks", "stranded", b"stranded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

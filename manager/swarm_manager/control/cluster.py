@@ -56,7 +56,7 @@ class ClusterRpcs(ServicerBase):
             term=raft.term,
             commit_index=raft.commit_index,
             applied_index=raft.applied_index,
-            managers=_managers(raft),
+            managers=manager_infos(raft),
             version=VERSION,
             journal_error=raft.journal_error,
             snapshot_error=raft.snapshot_error,
@@ -183,7 +183,8 @@ def _new_token(cluster: Cluster) -> str:
     return str(make_token(cluster.root_ca.certificate_pem, pki.new_secret()))
 
 
-def _managers(raft: RaftView) -> list[ManagerInfo]:
+def manager_infos(raft: RaftView) -> list[ManagerInfo]:
+    """Describe the members of Raft as this manager sees them."""
     managers = []
     for member in sorted(raft.members.values(), key=lambda member: member.node_id):
         info = ManagerInfo(

@@ -3,6 +3,7 @@
 import time
 
 from swarm_api.control_pb2 import (
+    GetInfoResponse,
     PreviewNodeChangesRequest,
     PreviewNodeChangesResponse,
     WaitDrainedRequest,
@@ -10,15 +11,22 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.kinds import NODE
 from swarm_api.objects_pb2 import Node
+from swarm_api.spec.quorum_warning import cost_of_demotion, warning_of_promotion
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 
+from swarm_manager.control.cluster import manager_infos
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.nodes import updated_node
 from swarm_manager.control.permitted import find, sees
 from swarm_manager.control.writes import check_spec
 from swarm_manager.core.node_changes.drain import drain_verdict
 from swarm_manager.core.node_changes.evacuation import evacuation
-from swarm_manager.core.node_changes.impact import describe_outage, describe_stranded, impact
+from swarm_manager.core.node_changes.impact import NodeChanges, describe_outage, describe_stranded, impact
+from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc.servicers import ServicerBase
+from swarm_manager.store.interface import RaftView
+from swarm_manager.store.lookup import name_in
+from swarm_manager.store.managers import refuse_losing_quorum
 
 
 class NodeChangeRpcs(ServicerBase):
@@ -38,6 +46,9 @@ class NodeChangeRpcs(ServicerBase):
             stranded=dict.fromkeys(describe_stranded(view, stranded, is_visible) for stranded in found.stranded),
             outages=dict.fromkeys(describe_outage(outage, is_visible) for outage in found.outages),
             moves=evacuation(view, changes, [stranded for stranded in found.stranded if is_visible(stranded.volume)]),
+            moving_tasks=sorted(name_in(view, task) for task in found.moving if is_visible(task)),
+            stopping_tasks=sorted(name_in(view, task) for task in found.stopping if is_visible(task)),
+            quorum_warnings=_quorum_warnings(view, self._store.raft, changes),
         )
 
     async def WaitDrained(self, request: WaitDrainedRequest) -> WaitDrainedResponse:
@@ -50,3 +61,16 @@ class NodeChangeRpcs(ServicerBase):
             if is_news or time.monotonic() >= deadline:
                 return response
             await wait_for_news(self._store, view, began, deadline)
+
+
+def _quorum_warnings(view: View, raft: RaftView, changes: NodeChanges) -> list[str]:
+    """Judge the changes of roles. Raises RefusedError for a demotion that UpdateNode would refuse."""
+    changed = [node for node in changes.values() if node and node.spec.role != view.nodes[node.id].spec.role]
+    demoted = [node.id for node in changed if node.spec.role != NODE_ROLE_MANAGER]
+    for node_id in demoted:
+        refuse_losing_quorum(view, raft, node_id, "demoted")
+    info = GetInfoResponse(managers=manager_infos(raft))
+    warnings = [cost_of_demotion(info, demoted)]
+    if promotions := len(changed) - len(demoted):
+        warnings.append(warning_of_promotion(info, promotions))
+    return list(filter(None, warnings))

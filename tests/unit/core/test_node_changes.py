@@ -69,6 +69,8 @@ def test_the_services_that_are_named_go_down_and_no_others(is_removed: bool) -> 
     cluster.run(60)
     down = sorted(spec.annotations.name for spec in specs if not cluster.running(spec.annotations.name))
     assert [name_of(outage.service) for outage in found.outages] == down == ["db", "pinned", "probe", "sidecar"]
+    assert [task.service_annotations.name for task in found.moving] == ["web"]
+    assert sorted(task.service_annotations.name for task in found.stopping) == ["agent", *down]
 
 
 def test_tasks_of_nodes_that_change_together_compete_for_the_room_that_is_left() -> None:
@@ -82,8 +84,8 @@ def test_tasks_of_nodes_that_change_together_compete_for_the_room_that_is_left()
 
 def test_a_pause_strands_data_without_an_outage_and_maintenance_costs_nothing() -> None:
     cluster = all_on_n1(mounting("db", "data"))
-    assert list(map(len, impact(cluster.snapshot, change(cluster, "n1", to=NODE_AVAILABILITY_PAUSE)))) == [1, 0]
-    assert impact(cluster.snapshot, change(cluster, "n1", to=NODE_AVAILABILITY_MAINTENANCE)) == ([], [])
+    assert list(map(len, impact(cluster.snapshot, change(cluster, "n1", to=NODE_AVAILABILITY_PAUSE)))) == [1, 0, 0, 0]
+    assert impact(cluster.snapshot, change(cluster, "n1", to=NODE_AVAILABILITY_MAINTENANCE)) == ([], [], [], [])
 
 
 def test_data_without_a_service_are_named_when_their_node_leaves() -> None:
@@ -115,7 +117,7 @@ def test_a_task_that_waited_before_does_not_block_a_drain() -> None:
 
 def test_what_a_user_may_not_see_counts_without_its_name() -> None:
     cluster = all_on_n1(mounting("payroll", "payroll_data"))
-    (stranded,), (outage,) = impact(cluster.snapshot, change(cluster, "n1"))
+    (stranded,), (outage,), *_ = impact(cluster.snapshot, change(cluster, "n1"))
     cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
     cluster.run(60)
     answer = drain_verdict(cluster.snapshot, "n1", lambda _: False)

@@ -1,6 +1,7 @@
 """Says what a change to nodes would strand or take down.  Every command that changes a node asks here first."""
 
 from collections.abc import Callable, Iterator, Mapping
+from itertools import chain
 from typing import NamedTuple
 
 from swarm_api.kinds import NODE, SERVICE, Stored, name_of
@@ -46,6 +47,8 @@ class Impact(NamedTuple):
 
     stranded: list[Stranded]
     outages: list[Outage]
+    moving: list[Task]  #: other nodes take them over
+    stopping: list[Task]  #: they are global, or among the outages
 
 
 def impact(view: View, changes: NodeChanges) -> Impact:
@@ -56,7 +59,13 @@ def impact(view: View, changes: NodeChanges) -> Impact:
             after.delete(NODE.number, node_id)
         else:
             after.put(NODE.number, node)
-    return Impact(list(_stranded(view, after, changes)), list(_outages(view, after, changes)))
+    evicted = _evicted(view, after, changes)
+    found = Impact(list(_stranded(view, after, changes)), list(_outages(view, after, changes, evicted)), [], [])
+    without_node = {task.id for outage in found.outages for task in outage.tasks}
+    for task in chain.from_iterable(evicted.values()):
+        stops = task.id in without_node or is_on_every_node(view.services[task.service_id].spec)
+        (found.stopping if stops else found.moving).append(task)
+    return found
 
 
 def cost_of_leaving(view: View, node_id: str) -> list[str]:
@@ -120,8 +129,7 @@ def _admits(node: Node, service: Service) -> bool:
     return is_open and NodeRules(service).admit(node)
 
 
-def _outages(view: View, after: View, changes: NodeChanges) -> Iterator[Outage]:
-    evicted = _evicted(view, after, changes)
+def _outages(view: View, after: View, changes: NodeChanges, evicted: Mapping[str, list[Task]]) -> Iterator[Outage]:
     reasons: dict[str, str] = {}  # by task id
     replaced: list[Task] = []
     for service_id, tasks in evicted.items():
