@@ -1,0 +1,49 @@
+/** The entries of the navigation. */
+import { computed } from "@preact/signals";
+import {
+  Activity,
+  Box,
+  Clock,
+  Disc3,
+  FileText,
+  HardDrive,
+  KeyRound,
+  Layers,
+  LayoutGrid,
+  type LucideIcon,
+  Network,
+  Rocket,
+  ScrollText,
+  Server,
+  Users,
+} from "lucide-preact";
+import { may } from "@/api/overview";
+
+export interface Section {
+  group: string;
+  title: string;
+  href: string;
+  icon: LucideIcon;
+  /** The RPC without which the section is of no use. */
+  rpc: string;
+}
+
+const SECTIONS: Section[] = [
+  { group: "", title: "Cluster", href: "/", icon: LayoutGrid, rpc: "WatchOverview" },
+  { group: "", title: "Nodes", href: "/nodes", icon: Server, rpc: "ListNodes" },
+  { group: "", title: "Events", href: "/events", icon: Activity, rpc: "ReadEvents" },
+  { group: "Applications", title: "Stacks", href: "/stacks", icon: Layers, rpc: "ListStacks" },
+  { group: "Applications", title: "Services", href: "/services", icon: Box, rpc: "ListServices" },
+  { group: "Applications", title: "Jobs", href: "/jobs", icon: Clock, rpc: "ListServices" },
+  { group: "Applications", title: "Deploy", href: "/deploy", icon: Rocket, rpc: "DeployStack" },
+  { group: "Resources", title: "Volumes", href: "/volumes", icon: HardDrive, rpc: "ListVolumes" },
+  { group: "Resources", title: "Networks", href: "/networks", icon: Network, rpc: "ListNetworks" },
+  { group: "Resources", title: "Images", href: "/images", icon: Disc3, rpc: "ListImages" },
+  { group: "Resources", title: "Secrets", href: "/secrets", icon: KeyRound, rpc: "ListSecrets" },
+  { group: "Resources", title: "Configs", href: "/configs", icon: FileText, rpc: "ListConfigs" },
+  { group: "Access", title: "Users", href: "/users", icon: Users, rpc: "ListUsers" },
+  { group: "Access", title: "Audit", href: "/audit", icon: ScrollText, rpc: "ReadAudit" },
+];
+
+/** The sections that the user may use. */
+export const sections = computed(() => SECTIONS.filter((section) => may({ name: section.rpc })));

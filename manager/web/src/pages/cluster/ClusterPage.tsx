@@ -1,0 +1,84 @@
+import "./cluster.css";
+import { Severity } from "@proto/overview_pb";
+import { NodeRole, NodeState, TaskState } from "@proto/types_pb";
+import { Rocket } from "lucide-preact";
+import { cluster, interruptedAt, may, nodes, problems, services, tasks } from "@/api/overview";
+import { Button, Notice, Page, ProblemList, Status } from "@/ui";
+import { NodeMap } from "./NodeMap";
+
+export function ClusterPage() {
+  const isWell = problems.value?.problems.length === 0 && interruptedAt.value === undefined;
+  const mayDeploy = may({ name: "DeployStack" });
+  return (
+    <Page
+      title="Cluster"
+      status={isWell && <Status tone="ok">No problems</Status>}
+      summary={`${cluster.value?.name} · Raftswarm ${cluster.value?.version}`}
+      actions={
+        mayDeploy && (
+          <Button kind="primary" icon={Rocket} href="/deploy">
+            Deploy a stack
+          </Button>
+        )
+      }
+    >
+      <ProblemList />
+      <Totals />
+      {services.value.size === 0 && mayDeploy && (
+        <Notice title="Nothing runs here yet">
+          <a href="/deploy">Paste a compose file</a>, or run <code>swarm-cli up</code> in its folder.
+        </Notice>
+      )}
+      <NodeMap />
+    </Page>
+  );
+}
+
+function Totals() {
+  const allNodes = [...nodes.value.values()];
+  const managers = allNodes.filter((node) => node.role === NodeRole.MANAGER);
+  const isUp = (node: { state: NodeState }) => node.state === NodeState.READY;
+  const activeServices = [...services.value.values()].filter(
+    (service) => service.judgement?.severity !== Severity.NONE,
+  );
+  const activeTasks = [...tasks.value.values()].filter((task) => task.judgement?.severity !== Severity.NONE);
+  return (
+    <div class="totals">
+      <Total label="Nodes up" href="/nodes" rows={allNodes} counts={isUp} />
+      <Total label="Managers up" href="/nodes?filter=manager" rows={managers} counts={isUp} />
+      <Total
+        label="Services healthy"
+        href="/services"
+        rows={activeServices}
+        counts={(service) => service.judgement?.severity === Severity.OK}
+      />
+      <Total
+        label="Tasks running"
+        href="/services"
+        rows={activeTasks}
+        counts={(task) => task.state === TaskState.RUNNING}
+      />
+    </div>
+  );
+}
+
+function Total<Row>({
+  label,
+  href,
+  rows,
+  counts,
+}: {
+  label: string;
+  href: string;
+  rows: Row[];
+  counts: (row: Row) => boolean;
+}) {
+  return (
+    <a href={href}>
+      {label}
+      <span>
+        <b>{rows.filter(counts).length.toLocaleString("en")}</b> of {rows.length.toLocaleString("en")}
+      </span>
+    </a>
+  );
+}

@@ -1,0 +1,93 @@
+import { type NodeRow, Severity } from "@proto/overview_pb";
+import { NodeRole } from "@proto/types_pb";
+import type { ComponentChildren } from "preact";
+import { useRef } from "preact/hooks";
+import { nodes, services, tasks, tasksByNode } from "@/api/overview";
+import { path, queryParameter } from "@/app/router";
+import { Badge, byName, counted, Empty, FilterField, formatBytes, Judged, ServiceLink, toneOf } from "@/ui";
+import { useMovingBlocks } from "./movement";
+import { TaskBlocks } from "./TaskBlocks";
+
+/** Beyond these numbers, blocks have no room for their names. */
+const MOST_NAMED_TASKS = 240;
+const MOST_SERVICES_IN_LEGEND = 24;
+
+/** Every node as a tile with its tasks. Nodes that need attention come first. */
+export function NodeMap() {
+  const [filter, setFilter] = queryParameter("filter");
+  const map = useRef<HTMLDivElement>(null);
+  useMovingBlocks(map);
+  const text = filter.trim().toLowerCase();
+  const matches = (row: { name: string }) => row.name.toLowerCase().includes(text);
+  const hasMatchingTask = (nodeId: string) => tasksByNode.value.get(nodeId)?.some(matches);
+  const shown = byName(nodes.value.values()).filter((node) => matches(node) || hasMatchingTask(node.id));
+  shown.sort((left, right) => urgency(right) - urgency(left));
+  const isDense = tasks.value.size > MOST_NAMED_TASKS;
+  return (
+    <section class="column" aria-label="Nodes and their tasks">
+      <div class="toolbar">
+        <Legend />
+        <FilterField label="Filter nodes and tasks" value={filter} onChange={setFilter} />
+      </div>
+      <div ref={map} class="node-map" data-dense={isDense}>
+        {hasMatchingTask("") && (
+          <div class="unplaced">
+            <h2>Waiting for a node</h2>
+            <TaskBlocks rows={tasksByNode.value.get("")} filter={text} isDense={isDense} />
+          </div>
+        )}
+        {shown.map((node) => (
+          <NodeTile key={node.id} node={node}>
+            <TaskBlocks rows={tasksByNode.value.get(node.id)} filter={matches(node) ? "" : text} isDense={isDense} />
+          </NodeTile>
+        ))}
+      </div>
+      {text && shown.length === 0 && !hasMatchingTask("") && <Empty title="Nothing matches the filter" />}
+    </section>
+  );
+}
+
+function urgency(node: NodeRow): number {
+  return Math.max(node.judgement?.severity ?? Severity.NONE, Severity.BUSY);
+}
+
+function NodeTile({ node, children }: { node: NodeRow; children: ComponentChildren }) {
+  const { nanoCpus, memoryBytes } = node.resources ?? {};
+  const facts = [
+    node.address,
+    nanoCpus && counted(Number(nanoCpus) / 1e9, "core"),
+    memoryBytes && formatBytes(memoryBytes),
+  ];
+  return (
+    <article class="tile" data-node={node.name} data-node-id={node.id} data-tone={toneOf(node.judgement)}>
+      <div>
+        <div class="tile-head">
+          <h2 class="truncate">
+            <a href={path("nodes", node.name)}>{node.name}</a>
+          </h2>
+          {node.role === NodeRole.MANAGER && (
+            <Badge tone={node.leader ? "busy" : "neutral"}>{node.leader ? "leader" : "manager"}</Badge>
+          )}
+          <Judged judgement={node.judgement} />
+        </div>
+        <small class="truncate">{facts.filter(Boolean).join(" · ")}</small>
+      </div>
+      {children}
+    </article>
+  );
+}
+
+function Legend() {
+  const withTasks = byName(services.value.values()).filter((service) => service.progress?.wanted);
+  const more = withTasks.length - MOST_SERVICES_IN_LEGEND;
+  return (
+    <div class="legend">
+      {withTasks.slice(0, MOST_SERVICES_IN_LEGEND).map(({ id, name, job, progress }) => (
+        <span key={id}>
+          <ServiceLink name={name} /> {!job && <small>{`${progress?.running}/${progress?.wanted}`}</small>}
+        </span>
+      ))}
+      {more > 0 && <a href="/services">and {more} more</a>}
+    </div>
+  );
+}
