@@ -26,9 +26,11 @@ import structlog
 from swarm_api.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from swarm_api.ca_pb2_grpc import CaStub
 from swarm_api.client.manager_channel import is_retried
+from swarm_api.defaults import LOAD_PERIOD_S
 from swarm_api.dispatcher_pb2 import SessionMessage, TaskReport
 from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import NodeDescription, Task, TaskStatus
+from swarm_api.readings_pb2 import NodeLoad
 from swarm_api.security import identity
 from swarm_api.security.identity import NodeCredentials
 from swarm_api.security.join_token import JoinToken
@@ -114,6 +116,16 @@ class FakeWorker:
         self.assignments = AssignmentSet()
         self._reported: dict[str, int] = {}  # the last state of each task
         self.opened = self.received = 0
+        self._load, self._next_load_at = NodeLoad(), 0.0
+
+    def load(self) -> NodeLoad:
+        """Return an invented reading, and a new one as often as a real worker has one."""
+        if time.monotonic() >= self._next_load_at:
+            self._next_load_at = time.monotonic() + LOAD_PERIOD_S
+            self._load = NodeLoad(cpus=16, memory_bytes=64 << 30, disk_bytes=500 << 30, used_disk_bytes=100 << 30)
+            self._load.used_millicpus = random.randrange(1000, 12_000)
+            self._load.used_memory_bytes = min(1 + len(self._reported), 64) << 30
+        return self._load
 
     def apply(self, message: SessionMessage) -> Verdict:
         """Take the orders of a message."""
@@ -213,6 +225,7 @@ class _Crew:
             node_address="127.0.0.1",
             on_managers=lambda _: None,
             on_node=lambda _: None,
+            load=worker.load,
         )
         self._workers[asyncio.create_task(session.run())] = worker, session
         return session

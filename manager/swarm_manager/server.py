@@ -68,6 +68,7 @@ from swarm_manager.relay.doctor import DoctorRpcs
 from swarm_manager.relay.images import ImageRpcs
 from swarm_manager.relay.mount_survey import MountSurveyor
 from swarm_manager.relay.pin_images import PinImages
+from swarm_manager.relay.readings import ReadingRpcs
 from swarm_manager.relay.registries import RegistryRpcs
 from swarm_manager.relay.service import ContainerRpcs
 from swarm_manager.relay.transfers import TransferRpcs
@@ -231,6 +232,7 @@ class Manager:
             "Control": ControlRpcs(self._store, [MountSurveyor(self._tunnels), PinImages(self._store, self._tunnels)]),
             "Containers": ContainerRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "Images": ImageRpcs(self._store, self._tunnels, self._record_calls, self._image_keeper.paused),
+            "Readings": ReadingRpcs(self._store, self._tunnels, self._sessions),
             "Transfers": TransferRpcs(self._store, self._tunnels),
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),

@@ -13,6 +13,9 @@ CONFIG_FILE = "/etc/raftswarm/raftswarm.toml"
 
 HEARTBEAT_PERIOD_S = 1.0
 NODE_DOWN_AFTER_S = 3.0  # a frozen node has 2 s to come back without losing a task
+LOAD_PERIOD_S = 5  # between two readings of a node's load
+USAGE_STEP_S = 10  # between two points of the history of CPU and memory; nodes and managers must agree on it
+USAGE_POINTS = 360  # an hour
 RESTART_GRACE_S = 30.0
 MAINTENANCE_GRACE_S = 600.0
 MAX_DRAIN_S = 60.0  # a task that has to stop waits no longer for other nodes to take it out of load balancing

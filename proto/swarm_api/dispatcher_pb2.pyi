@@ -10,6 +10,7 @@ from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from swarm_api import objects_pb2 as _objects_pb2
+from swarm_api import readings_pb2 as _readings_pb2
 from swarm_api import specs_pb2 as _specs_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
@@ -761,6 +762,7 @@ class HeartbeatRequest(_message.Message):
     SESSION_ID_FIELD_NUMBER: _builtins.int
     SENT_AT_FIELD_NUMBER: _builtins.int
     APPLIED_SEQUENCE_FIELD_NUMBER: _builtins.int
+    LOAD_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     applied_sequence: _builtins.int
     """of the last message of this session whose assignments the node's networking has applied;"""
@@ -768,16 +770,23 @@ class HeartbeatRequest(_message.Message):
     def sent_at(self) -> _timestamp_pb2.Timestamp:
         """on the node's clock, which the leader compares with its own"""
 
+    @_builtins.property
+    def load(self) -> _readings_pb2.NodeLoad:
+        """a heartbeat is sent early when this has grown
+        set when the node has a new reading
+        """
+
     def __init__(
         self,
         *,
         session_id: _builtins.str = ...,
         sent_at: _timestamp_pb2.Timestamp | None = ...,
         applied_sequence: _builtins.int = ...,
+        load: _readings_pb2.NodeLoad | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["sent_at", b"sent_at"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["load", b"load", "sent_at", b"sent_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_sequence", b"applied_sequence", "sent_at", b"sent_at", "session_id", b"session_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_sequence", b"applied_sequence", "load", b"load", "sent_at", b"sent_at", "session_id", b"session_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -210,7 +210,10 @@ class DispatcherRpcs:
         node_id, clock = caller().id, asyncio.get_running_loop().time
         async for heartbeat in requests:
             self._refuse_unless_leading()
-            self._sessions.heard(node_id, heartbeat.session_id).applied(heartbeat.applied_sequence)
+            session = self._sessions.heard(node_id, heartbeat.session_id)
+            session.applied(heartbeat.applied_sequence)
+            if heartbeat.HasField("load"):
+                self._sessions.note_load(session, heartbeat.load)
             if heartbeat.HasField("sent_at"):
                 self._store.clock.compare(node_id, ns(heartbeat.sent_at))
             response = HeartbeatResponse()

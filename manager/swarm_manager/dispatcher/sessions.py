@@ -31,7 +31,9 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from math import inf
 
+from swarm_api.defaults import LOAD_PERIOD_S
 from swarm_api.dispatcher_pb2 import Dial, ManagerPeer
+from swarm_api.readings_pb2 import NodeLoad
 from swarm_api.specs_pb2 import NodeSpec
 
 from swarm_manager.core.cluster.liveness import Liveness
@@ -50,6 +52,7 @@ _MAX_INTERVAL_S = 2.0
 _URGENT_SHARE = 0.25  # workers rely on others hearing within a second that a task is about to stop
 _FEW_NODES = 10  # that are sent everything at once
 _MAX_UNAPPLIED = 256  # messages that are remembered for a node that confirms none
+_MAX_LOAD_AGE_S = 4 * LOAD_PERIOD_S
 _POLL_INTERVAL_S = 0.05
 _LOOP_LAG_S = 0.05  # a loop that was later than this may have taken old heartbeats for new ones
 
@@ -71,6 +74,8 @@ class NodeSession:
     sent_managers: list[ManagerPeer] | None = None
     dials: list[Dial] = field(default_factory=list)  # not sent yet
     ended: ManagerError | None = None
+    load: NodeLoad | None = None
+    load_at: float = -inf
     unsent_since: float = inf  # when the first change came that has not been compared with `sent`
     #: The sequence number of each message that the node has not applied, and when its first change came.
     unapplied: deque[tuple[int, float]] = field(default_factory=lambda: deque(maxlen=_MAX_UNAPPLIED))
@@ -186,6 +191,18 @@ class Sessions:
             raise NotFoundError("The session is not known any more; open a new one.")
         self.liveness.heard(node_id, self._attentive_s())
         return session
+
+    def note_load(self, session: NodeSession, load: NodeLoad) -> None:
+        """Keep the reading that came with a heartbeat, without any fields that this release does not know."""
+        load.DiscardUnknownFields()
+        session.load, session.load_at = load, self._clock()
+
+    def recent_loads(self) -> Iterator[tuple[str, NodeLoad]]:
+        """Yield the id and the load of each connected node whose reading is not stale."""
+        oldest = self._clock() - _MAX_LOAD_AGE_S
+        for session in self._sessions.values():
+            if session.load is not None and session.load_at > oldest:
+                yield session.node_id, session.load
 
     def drop(self, node_id: str, reason: ManagerError) -> None:
         """End the node's session, if it has one."""

@@ -33,6 +33,7 @@ from swarm_manager.relay.doctor import DoctorRpcs
 from swarm_manager.relay.images import ImageRpcs
 from swarm_manager.relay.mount_survey import MountSurveyor
 from swarm_manager.relay.pin_images import PinImages
+from swarm_manager.relay.readings import ReadingRpcs
 from swarm_manager.relay.registries import RegistryRpcs
 from swarm_manager.relay.service import ContainerRpcs
 from swarm_manager.relay.transfers import TransferRpcs
@@ -112,6 +113,7 @@ def handlers_of(
         "Containers": ContainerRpcs(store, nodes or tunnels, record, _no_answer),
         "Ca": CaRpcs(store),
         "Doctor": DoctorRpcs(store, nodes or tunnels),
+        "Readings": ReadingRpcs(store, nodes or tunnels, sessions),
         "Transfers": TransferRpcs(store, nodes or tunnels),
         "Images": ImageRpcs(store, nodes or tunnels, record),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),

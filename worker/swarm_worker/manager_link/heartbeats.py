@@ -20,6 +20,7 @@ import grpc
 from swarm_api.defaults import HEARTBEAT_PERIOD_S
 from swarm_api.dispatcher_pb2 import HeartbeatRequest, HeartbeatResponse
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
+from swarm_api.readings_pb2 import NodeLoad
 from swarm_api.runtime.cancellation import reraise_if_cancelled
 
 from swarm_worker.core.assignments import AssignmentSet
@@ -49,6 +50,7 @@ class Heartbeats:
         managers: Callable[[], tuple[str, ...]],
         assignments: AssignmentSet,
         has_applied: asyncio.Event,
+        load: Callable[[], NodeLoad | None] = lambda: None,
     ) -> None:
         self._pool = pool
         self._address = address
@@ -57,6 +59,8 @@ class Heartbeats:
         self._assignments = assignments
         self._has_applied = has_applied
         self._sent_sequence = 0
+        self._load = load
+        self._sent_load: NodeLoad | None = None
 
     async def run(self, stub: "DispatcherAsyncStub", period_s: float) -> None:
         """Send heartbeats until the session ends (SessionError): refused, unanswered, or another manager leads."""
@@ -98,7 +102,7 @@ class Heartbeats:
     async def _send(self, call: "Call") -> HeartbeatResponse:
         try:
             with closed_calls_as_session_errors(self._address):
-                heartbeat = HeartbeatRequest(session_id=self._session_id)
+                heartbeat = HeartbeatRequest(session_id=self._session_id, load=self._new_load())
                 heartbeat.applied_sequence = self._sent_sequence = self._assignments.applied_in(self._session_id)
                 heartbeat.sent_at.FromNanoseconds(time.time_ns())
                 await call.write(heartbeat)
@@ -110,6 +114,11 @@ class Heartbeats:
         if not isinstance(answer, HeartbeatResponse):
             raise SessionError(f"the manager at {self._address} accepts no more heartbeats")
         return answer
+
+    def _new_load(self) -> NodeLoad | None:
+        """Return each reading once, so that the leader can tell how old it is."""
+        sent, self._sent_load = self._sent_load, self._load()
+        return None if self._sent_load is sent else self._sent_load
 
     async def _check_leader(self) -> None:
         """Raise NotLeaderError when another manager answers and does not name this one as the leader."""

@@ -22,6 +22,7 @@ import structlog
 from swarm_api.dispatcher_pb2 import Dial, SessionMessage, SessionRequest, UpdateTaskStatusRequest, WaitAppliedRequest
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
 from swarm_api.objects_pb2 import NodeDescription
+from swarm_api.readings_pb2 import NodeLoad
 from swarm_api.runtime.cancellation import reraise_if_cancelled
 from swarm_api.specs_pb2 import NodeSpec
 
@@ -100,11 +101,12 @@ class Session:
         trusted_ca: Callable[[], str] = str,
         on_trusted_ca: Callable[[str], None] = lambda _: None,
         on_dial: Callable[[Dial], None] = lambda _: None,
+        load: Callable[[], NodeLoad | None] = lambda: None,
     ) -> None:
         """`managers` are the first API addresses to try; `node_address` is where overlay traffic reaches this node.
 
         `trusted_ca` is what this node reports under that name, and `on_trusted_ca` gets what it should be.
-        `on_dial` is called for each tunnel that a manager waits for.
+        `on_dial` is called for each tunnel that a manager waits for. `load` returns the latest reading.
         """
         self._agent = agent
         self._pool = pool
@@ -113,6 +115,7 @@ class Session:
         self._on_managers, self._on_node = on_managers, on_node
         self._trusted_ca, self._on_trusted_ca = trusted_ca, on_trusted_ca
         self._on_dial = on_dial
+        self._load = load
         self._boot_id = random.getrandbits(63)
         self._reported_description = NodeDescription()
         self._open_timeout_s = OPEN_TIMEOUT_S
@@ -256,7 +259,13 @@ class Session:
     async def _work(self, session: OpenSession) -> None:
         agent, session_id = self._agent, session.first.session_id
         heartbeats = Heartbeats(
-            self._pool, session.address, session_id, lambda: self._managers, agent.assignments, agent.has_applied
+            self._pool,
+            session.address,
+            session_id,
+            lambda: self._managers,
+            agent.assignments,
+            agent.has_applied,
+            self._load,
         )
         period_s = session.first.heartbeat_period.ToTimedelta().total_seconds()
         async with asyncio.TaskGroup() as group:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 import structlog
-from swarm_api import node_doctor_pb2, transfers_pb2
+from swarm_api import node_doctor_pb2, node_readings_pb2, transfers_pb2
 from swarm_api.node_file import NodeFile
 from swarm_api.raft_pb2 import RaftLeaveRequest
 from swarm_api.raft_pb2_grpc import RaftMembershipStub
@@ -30,6 +30,7 @@ from swarm_worker.node.certificates import Certificates
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.images import IMAGE_RPCS, Images
 from swarm_worker.node.manager_command import manager_command
+from swarm_worker.node.readings import NodeReadings
 from swarm_worker.node.storage import NodeStore
 from swarm_worker.node.supervisor import Supervisor
 from swarm_worker.node.systemd import is_shutting_down
@@ -49,6 +50,7 @@ NEW_ROLE_S = 5.0  # for a node whose manager has left Raft to become a worker
 MANAGER_START_S = 20.0  # until this node's manager listens: a busy machine loads Python's modules for long
 LAST_REPORTS_S = 2.0
 _DOCTOR = node_doctor_pb2.DESCRIPTOR.services_by_name["NodeDoctor"]
+_READINGS = node_readings_pb2.DESCRIPTOR.services_by_name["NodeReadings"]
 _TRANSFERS = transfers_pb2.DESCRIPTOR.services_by_name["Transfers"]
 _FAST_RETRY = (("grpc.initial_reconnect_backoff_ms", 50), ("grpc.max_reconnect_backoff_ms", 100))
 
@@ -83,6 +85,9 @@ class NodeServices:
             pin_copy=self._images.pin_copy,
             identify_images=self._images.identify,
         )
+        self._readings = NodeReadings(
+            node.node_id, lambda: self.agent.records, lambda: self.agent.description.disk.folder
+        )
         self._containers: ContainerService | None = None
         self._tunnels = Tunnels(lambda address: open_tunnel_channel(address, identity.credentials), self._answer)
         self.session = Session(
@@ -95,6 +100,7 @@ class NodeServices:
             trusted_ca=lambda: identity.trusted_ca,
             on_trusted_ca=self._on_trusted_ca,
             on_dial=self._tunnels.dial,
+            load=lambda: self._readings.load,
         )
         self.supervisor: Supervisor | None = None
         self._certificates = Certificates(identity, self._on_renewed)
@@ -129,6 +135,7 @@ class NodeServices:
                 self._group.create_task(self.agent.run(), name="agent")
                 self._group.create_task(self._certificates.run(), name="certificates")
                 self._group.create_task(self._images.collect_garbage(), name="images")
+                self._group.create_task(self._readings.run(), name="readings")
                 self._session_task = self._group.create_task(self.session.run(), name="session")
                 if endpoint := metrics_endpoint(self._config):
                     from swarm_worker.node.metrics import serve  # most nodes do without, and it takes 10 MB
@@ -146,6 +153,8 @@ class NodeServices:
             answers = call_method(NodeDoctor(self._config, self.identity), method, requests)
         elif rpc in IMAGE_RPCS:
             answers = self._images.answer(rpc, requests)
+        elif method := _READINGS.methods_by_name.get(rpc):
+            answers = call_method(self._readings, method, requests)
         elif method := _TRANSFERS.methods_by_name.get(rpc):
             answers = call_method(self._transfers, method, requests)
         else:

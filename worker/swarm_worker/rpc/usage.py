@@ -8,7 +8,7 @@ from swarm_api.naming import stable_task_name
 from swarm_api.objects_pb2 import Task
 
 from swarm_worker.rpc.base import ContainerRpcs
-from swarm_worker.tasks.usage import Usage, UsageReader, usage_of
+from swarm_worker.tasks.usage import Usage, UsageReader, cpus_between, usage_of
 
 FIRST_S = 1.0  # over which the use of processors is measured for the first answer
 
@@ -40,7 +40,7 @@ def _message(task: Task, now: Usage, before: tuple[Task, Usage] | None) -> Conta
         task_id=task.id,
         name=stable_task_name(task),
         service=task.service_annotations.name,
-        cpus=0.0 if before is None else _cpus(before[1], now),
+        cpus=0.0 if before is None else cpus_between(before[1], now),
         memory_bytes=now.memory_bytes,
         memory_limit_bytes=now.memory_limit_bytes,
         received_bytes=sum(one.received_bytes for one in now.interfaces.values()),
@@ -49,8 +49,3 @@ def _message(task: Task, now: Usage, before: tuple[Task, Usage] | None) -> Conta
         written_bytes=sum(written for _, written in now.disks.values()),
         processes=now.processes,
     )
-
-
-def _cpus(before: Usage, now: Usage) -> float:
-    """How many processors were in use between two readings, on average."""
-    return max(0.0, now.cpu_s - before.cpu_s) / max(now.at_s - before.at_s, 1e-3)

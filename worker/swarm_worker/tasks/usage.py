@@ -106,6 +106,11 @@ def usage_of(records: Iterable[TaskRecord], reader: UsageReader) -> Iterator[tup
                 yield record, reader.read(record.container.id, record.container.pid)
 
 
+def cpus_between(before: Usage, now: Usage) -> float:
+    """How many processors were in use between two readings, on average."""
+    return max(0.0, now.cpu_s - before.cpu_s) / max(now.at_s - before.at_s, 1e-3)
+
+
 def _mounts(mountinfo: str) -> Iterator[tuple[str, tuple[str, str]]]:
     for line in mountinfo.splitlines():
         before, _, after = line.partition(" - ")
