@@ -5,6 +5,8 @@ import { useRef } from "preact/hooks";
 import { nodes, services, tasks, tasksByNode } from "@/api/overview";
 import { path, queryParameter } from "@/app/router";
 import { Badge, byName, counted, Empty, FilterField, formatBytes, Judged, ServiceLink, toneOf } from "@/ui";
+import { LoadMeters } from "@/usage/LoadMeters";
+import { useNodeLoads } from "@/usage/nodeLoads";
 import { useMovingBlocks } from "./movement";
 import { TaskBlocks } from "./TaskBlocks";
 
@@ -17,6 +19,7 @@ export function NodeMap() {
   const [filter, setFilter] = queryParameter("filter");
   const map = useRef<HTMLDivElement>(null);
   useMovingBlocks(map);
+  const loads = useNodeLoads();
   const text = filter.trim().toLowerCase();
   const matches = (row: { name: string }) => row.name.toLowerCase().includes(text);
   const hasMatchingTask = (nodeId: string) => tasksByNode.value.get(nodeId)?.some(matches);
@@ -38,6 +41,7 @@ export function NodeMap() {
         )}
         {shown.map((node) => (
           <NodeTile key={node.id} node={node}>
+            <LoadMeters load={loads.get(node.id)} />
             <TaskBlocks rows={tasksByNode.value.get(node.id)} filter={matches(node) ? "" : text} isDense={isDense} />
           </NodeTile>
         ))}
