@@ -40,9 +40,9 @@ from swarm_manager.core.state.times import SECOND_NS, ns
 #: How long a task must have run to count: a container that exits at once is not running.
 STABLE_NS = SECOND_NS // 2
 #: The same for a task whose predecessor crashed, as it is likely to crash, too.
-_STABLE_AFTER_CRASH_NS = 5 * SECOND_NS
+STABLE_AFTER_CRASH_NS = 5 * SECOND_NS
 #: Tasks that crash one after the other, each within this time, are a crash loop.
-_CRASH_LOOP_NS = 60 * SECOND_NS
+CRASH_LOOP_NS = 60 * SECOND_NS
 
 _UNDER_WAY = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED})
 _PAUSED = frozenset({UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED})
@@ -111,32 +111,35 @@ def _of_job(view: View, service: Service, wanted: list[Task], now_ns: int) -> Se
 def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, stable_ns: int) -> ServiceProgress:
     is_outdated = outdated_test(view, service)
     current = wanted if is_held_back(service) else [task for task in wanted if not is_outdated(task)]
-    running = [task for task in current if _runs(view, task)]
+    idle = [task for task in wanted if not _runs(view, task)]  # usually few, and most questions are about them
+    idle_ids = {task.id for task in idle}
+    running = [task for task in current if task.id not in idle_ids]
+    current_idle = [task for task in current if task.id in idle_ids]
     settling = [
         task
         for task in running
-        if now_ns - _running_since_ns(task) < max(stable_ns, _probation_ns(view, task, is_outdated))
+        if now_ns - running_since_ns(task) < max(stable_ns, probation_ns(view, task, is_outdated))
     ]
-    ends = _final_states(view, service, current, is_outdated)
+    ends = _final_states(view, service, current_idle, is_outdated)
     found = ServiceProgress(
         wanted=_slots_wanted(view, service, wanted),
-        running=sum(_runs(view, task) for task in wanted),
+        running=len(wanted) - len(idle),
         up_to_date=len(running),
         settling=len(settling),
-        paused=sum(view.is_known_to_run(task) and task.status.container.paused for task in current),
-        completed=sum(task.status.state == TASK_STATE_COMPLETE for task in wanted),
+        paused=sum(view.is_known_to_run(task) and task.status.container.paused for task in current_idle),
+        completed=sum(task.status.state == TASK_STATE_COMPLETE for task in idle),
         finished=ends.count(TASK_STATE_COMPLETE),
         failed=len(ends) - ends.count(TASK_STATE_COMPLETE),
         misplaced=_misplaced(view, service, wanted),
         waiting_for=service.planning_error
-        or _waiting_for(view, current)
+        or _waiting_for(view, current_idle)
         or _before_update(view, service)
-        or _waiting_for(view, wanted)
-        or _paused(view, wanted)
+        or _waiting_for(view, idle)
+        or _paused(view, idle)
         or _on_probation(view, settling, is_outdated),
     )
     found.verdict, found.reason = _verdict(service, found, len(wanted))
-    _note_lost_data(view, current, found, now_ns)
+    _note_lost_data(view, current_idle, found, now_ns)
     return found
 
 
@@ -199,25 +202,26 @@ def _final_states(view: View, service: Service, current: list[Task], is_outdated
     return [task.status.state for task in final]
 
 
-def _probation_ns(view: View, task: Task, is_outdated: Test) -> int:
+def probation_ns(view: View, task: Task, is_outdated: Test) -> int:
     """How long a task must run because of crashes before it. In a crash loop it has to outlive its predecessors."""
     lifetimes_ns: list[int] = []
     while len(lifetimes_ns) < 2 and (previous := view.tasks.get(task.replaces)) is not None:
         if previous.status.state != TASK_STATE_FAILED or previous.status.interrupted or is_outdated(previous):
             break
-        lifetimes_ns.append(ns(previous.status.timestamp) - _running_since_ns(previous))
+        lifetimes_ns.append(ns(previous.status.timestamp) - running_since_ns(previous))
         task = previous
-    if len(lifetimes_ns) == 2 and max(lifetimes_ns) < _CRASH_LOOP_NS:
-        return max(lifetimes_ns) + _STABLE_AFTER_CRASH_NS
-    return _STABLE_AFTER_CRASH_NS if lifetimes_ns else 0
+    if len(lifetimes_ns) == 2 and max(lifetimes_ns) < CRASH_LOOP_NS:
+        return max(lifetimes_ns) + STABLE_AFTER_CRASH_NS
+    return STABLE_AFTER_CRASH_NS if lifetimes_ns else 0
 
 
-def _running_since_ns(task: Task) -> int:
+def running_since_ns(task: Task) -> int:
+    """When the task began to run; if it never did, when it reached its state."""
     return ns(task.status.running_since) or ns(task.status.timestamp)
 
 
 def _on_probation(view: View, settling: list[Task], is_outdated: Test) -> str:
-    task = min((task for task in settling if _probation_ns(view, task, is_outdated)), key=slot_key, default=None)
+    task = min((task for task in settling if probation_ns(view, task, is_outdated)), key=slot_key, default=None)
     return "" if task is None else f"{_place(view, task)} has just been restarted: {_failure_before(view, task)}"
 
 

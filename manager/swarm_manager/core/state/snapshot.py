@@ -36,7 +36,7 @@ from swarm_api.objects_pb2 import (
     Volume,
 )
 from swarm_api.store_pb2 import RememberedRequest
-from swarm_api.types_pb2 import NodeState, TaskState
+from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN, TASK_STATE_RUNNING
 
 from swarm_manager.core.state.audit_log import AuditLog
 from swarm_manager.core.state.bounded_log import BoundedLog
@@ -138,14 +138,14 @@ class View:
     def node_is_gone(self, node_id: str) -> bool:
         """Whether the node was removed or is down, so that what runs on it is unknown."""
         node = self.nodes.get(node_id)
-        return node is None or node.status.state == NodeState.NODE_STATE_DOWN
+        return node is None or node.status.state == NODE_STATE_DOWN
 
     def is_known_to_run(self, task: Task) -> bool:
         """Whether the task runs and is meant to. That is unknown while its node is gone or disconnected."""
-        if not task.status.state == task.desired_state == TaskState.TASK_STATE_RUNNING:
+        if not task.status.state == task.desired_state == TASK_STATE_RUNNING:
             return False
         node = self.nodes.get(task.node_id)
-        away = (NodeState.NODE_STATE_DOWN, NodeState.NODE_STATE_DISCONNECTED)
+        away = (NODE_STATE_DOWN, NODE_STATE_DISCONNECTED)
         return node is not None and node.status.state not in away
 
     def name_of_node(self, node_id: str) -> str:
