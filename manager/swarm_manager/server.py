@@ -32,6 +32,8 @@ from swarm_manager.ca.trust import TrustSource
 from swarm_manager.config import Settings, check_listen_address, metrics_endpoint, read_node
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.overview import OverviewRpcs
+from swarm_manager.control.overview_feed import OverviewFeed
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import DispatcherRpcs
@@ -135,6 +137,7 @@ class Manager:
         self._admission = Admission(settings, self._node, self._credentials.current, self._peers, self._store)
         self._leadership = StoreLeadership(self._store)
         self._sessions = Sessions(asyncio.get_running_loop().time)
+        self._overview = OverviewFeed(self._store)
         self._reports = Reports(self._store)
         self._tunnels = Tunnels(self._dial_node, lambda node_id: self._store.snapshot.name_of_node(node_id))
         self._image_keeper = ImageKeeper(self._store, self._tunnels)
@@ -234,6 +237,7 @@ class Manager:
             "Images": ImageRpcs(self._store, self._tunnels, self._record_calls, self._image_keeper.paused),
             "Readings": ReadingRpcs(self._store, self._tunnels, self._sessions),
             "Transfers": TransferRpcs(self._store, self._tunnels),
+            "Overview": OverviewRpcs(self._store, self._overview),
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
             "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
@@ -336,6 +340,7 @@ class Manager:
             await self._listener.reconcile()
             await self._key_wrapping.reconcile()
             self._door.streams.look_for_leader(self._store)
+            self._overview.look_for_leader()
         if self._store.raft.removed:
             _log.warning("this manager was removed from the cluster; its Raft data are deleted")
         else:

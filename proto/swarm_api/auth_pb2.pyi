@@ -15,6 +15,7 @@ LEADER_ONLY_FIELD_NUMBER: _builtins.int
 PERMISSION_FIELD_NUMBER: _builtins.int
 CONFIDENTIAL_FIELD_NUMBER: _builtins.int
 UNMETERED_FIELD_NUMBER: _builtins.int
+WITHOUT_QUORUM_FIELD_NUMBER: _builtins.int
 roles: _extension_dict._ExtensionFieldDescriptor[_descriptor_pb2.MethodOptions, _builtins.str]
 """The roles an RPC admits, comma separated. An RPC without this option admits no one.
   user           a person or program, whose permissions decide further, or root through a manager's local socket
@@ -36,3 +37,7 @@ confidential: _extension_dict._ExtensionFieldDescriptor[_descriptor_pb2.MethodOp
 """True when the answer is confidential: a call is in the audit log before it is answered."""
 unmetered: _extension_dict._ExtensionFieldDescriptor[_descriptor_pb2.MethodOptions, _builtins.bool]
 """True when only the opening of a stream counts against its caller's budget, not each message on it."""
+without_quorum: _extension_dict._ExtensionFieldDescriptor[_descriptor_pb2.MethodOptions, _builtins.bool]
+"""True when a manager that has lost its leader still answers, and judges the caller by its own copy of the state.
+Only for answers that hold no specs and say how old they are (docs/secure/model.md).
+"""

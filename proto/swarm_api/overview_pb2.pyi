@@ -87,7 +87,7 @@ class OverviewChange(_message.Message):
     ABILITIES_FIELD_NUMBER: _builtins.int
     CHANGED_KINDS_FIELD_NUMBER: _builtins.int
     reset: _builtins.bool
-    """forget all earlier rows first"""
+    """forget all earlier rows first, also those of a message with `more`"""
     more: _builtins.bool
     """the next message continues this one; show them together"""
     @_builtins.property
@@ -192,7 +192,7 @@ class ClusterRow(_message.Message):
     """of that manager"""
     @_builtins.property
     def stale_since(self) -> _timestamp_pb2.Timestamp:
-        """Set while that manager has no leader: when it last had one. The rows may have changed since."""
+        """Set once that manager has had no leader for five seconds: when it last had one. The rows may have changed since."""
 
     def __init__(
         self,
@@ -344,7 +344,7 @@ Global___ServiceRow: _TypeAlias = ServiceRow  # noqa: Y015
 
 @_typing.final
 class TaskRow(_message.Message):
-    """A task that is wanted, still has a container, or is the last of its slot and failed. ListTasks also has past ones."""
+    """A task that is wanted, is known to have a container still, or is the last of its slot and failed. ListTasks also has past ones."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -434,6 +434,8 @@ class Problem(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     SERVICE_ID_FIELD_NUMBER: _builtins.int
     LOG_TASK_ID_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
     severity: Global___Severity.ValueType
     """WARNING or ERROR"""
     title: _builtins.str
@@ -446,6 +448,10 @@ class Problem(_message.Message):
     """the service that it is about, if any"""
     log_task_id: _builtins.str
     """the task whose log tells more, if any"""
+    kind: _builtins.str
+    """a word for programs: "node_down", "quorum_lost", "task_failing" """
+    id: _builtins.str
+    """the same for as long as the problem lasts"""
     @_builtins.property
     def remedy(self) -> _types_pb2.Remedy:
         """what to do about it"""
@@ -465,10 +471,12 @@ class Problem(_message.Message):
         node_id: _builtins.str = ...,
         service_id: _builtins.str = ...,
         log_task_id: _builtins.str = ...,
+        kind: _builtins.str = ...,
+        id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["remedy", b"remedy", "since", b"since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["log_task_id", b"log_task_id", "node_id", b"node_id", "reason", b"reason", "remedy", b"remedy", "service_id", b"service_id", "severity", b"severity", "since", b"since", "title", b"title"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "kind", b"kind", "log_task_id", b"log_task_id", "node_id", b"node_id", "reason", b"reason", "remedy", b"remedy", "service_id", b"service_id", "severity", b"severity", "since", b"since", "title", b"title"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -530,18 +538,24 @@ class Namespaces(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAMES_FIELD_NUMBER: _builtins.int
+    PATTERNS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the empty name stands for the whole cluster"""
+
+    @_builtins.property
+    def patterns(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """also for the objects whose whole names match one of these; `*` stands for any text"""
 
     def __init__(
         self,
         *,
         names: _abc.Iterable[_builtins.str] | None = ...,
+        patterns: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "patterns", b"patterns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -45,7 +45,7 @@ class OverviewServicer:
     """Missing associated documentation comment in .proto file."""
 
     def WatchOverview(self, request, context):
-        """First all that the caller may see, then what changes. Every manager answers from its own state.
+        """First all that the caller may see, then what changes. Every manager answers from its own state, also without a quorum.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -32,13 +32,13 @@ class OverviewStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> OverviewAsyncStub: ...
     WatchOverview: _grpc.UnaryStreamMultiCallable[_overview_pb2.WatchOverviewRequest, _overview_pb2.OverviewChange]
-    """First all that the caller may see, then what changes. Every manager answers from its own state."""
+    """First all that the caller may see, then what changes. Every manager answers from its own state, also without a quorum."""
 
 @_typing.type_check_only
 class OverviewAsyncStub(OverviewStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     WatchOverview: _aio.UnaryStreamMultiCallable[_overview_pb2.WatchOverviewRequest, _overview_pb2.OverviewChange]  # type: ignore[assignment]
-    """First all that the caller may see, then what changes. Every manager answers from its own state."""
+    """First all that the caller may see, then what changes. Every manager answers from its own state, also without a quorum."""
 
 class OverviewServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -47,6 +47,6 @@ class OverviewServicer(metaclass=_abc_1.ABCMeta):
         request: _overview_pb2.WatchOverviewRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_overview_pb2.OverviewChange], _abc.AsyncIterator[_overview_pb2.OverviewChange]]:
-        """First all that the caller may see, then what changes. Every manager answers from its own state."""
+        """First all that the caller may see, then what changes. Every manager answers from its own state, also without a quorum."""
 
 def add_OverviewServicer_to_server(servicer: OverviewServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

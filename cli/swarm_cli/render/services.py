@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.ids import short_id
 from swarm_api.objects_pb2 import Service, UpdateStatus
-from swarm_api.spec.modes import is_job, is_stopped
+from swarm_api.spec.modes import is_job, is_stopped, mode_text
 from swarm_api.types_pb2 import PortConfig, RestartPolicy
 
 from swarm_cli.render.runs import next_run
@@ -44,8 +44,7 @@ def service_table(
 
 def mode_name(service: Service) -> str:
     """`replicated`, `global`, `replicated job`, `global job` or `cron`."""
-    mode = (service.spec.WhichOneof("mode") or "replicated").replace("_", " ")
-    return f"cron ({service.spec.schedule.expression})" if service.spec.schedule.expression else mode
+    return mode_text(service.spec)
 
 
 def replicas(service: Service, progress: ServiceProgress | None) -> Cell:

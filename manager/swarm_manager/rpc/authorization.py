@@ -93,6 +93,8 @@ def still_permitted(authenticator: Authenticator, store: Store) -> Recheck:
     """A caller as the state has it now, refused when it has lost the RPC's permission."""
 
     async def judge(who: Caller, rule: Rule, *, latest: bool = False) -> Caller:
+        if rule.without_quorum and not store.raft.leader_id:
+            latest = False
         now = await authenticator.again(who, latest=latest)
         if now is not who:  # else its permission was checked before the RPC ran, or is about to be
             await _check(rule, store, now)

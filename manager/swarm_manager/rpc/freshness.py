@@ -8,7 +8,7 @@ Theory of operation
     After that its state is behind by milliseconds, or by more while the manager is cut off.  That is enough to forward
     a call, because the leader judges its caller again.  It is not enough to refuse anyone, or to answer from this
     manager's own copy: then the state is brought up to date first (`confirm`).  If that fails, the caller learns that
-    it can try again.
+    it can try again.  Only RPCs with the option `without_quorum` do without that, and only while no leader is known.
 """
 
 import asyncio

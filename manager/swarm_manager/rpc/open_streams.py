@@ -6,7 +6,8 @@ Theory of operation
     on which nothing is sent.  One that is not ends with the reason.
 
     A manager that is cut off from the leader does not see such a commit.  So it ends people's streams after a while;
-    they continue on another manager.  Root on the manager's machine keeps its own.
+    they continue on another manager.  Root on the manager's machine keeps its own, and RPCs with the option
+    `without_quorum` go on.
 
     Admission only asks whether the caller may do such a thing to any object.  A stream that is about one object adds
     the question whether the caller may still do it to that one (`OpenStream.checks`).
@@ -128,7 +129,7 @@ class OpenStreams:
         if self._looks_without_leader < LOOKS_WITHOUT_LEADER:
             return
         for stream in list(self._open):
-            if stream.rule.permission and not stream.caller.is_local_root:
+            if stream.rule.permission and not (stream.rule.without_quorum or stream.caller.is_local_root):
                 stream.end(NotLeaderError("This manager has lost contact with the leader; start again on another one."))
 
     async def follow(self, store: Store) -> None:

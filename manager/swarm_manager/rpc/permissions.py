@@ -18,6 +18,7 @@ from swarm_api import (
     dispatcher_pb2,
     doctor_pb2,
     images_pb2,
+    overview_pb2,
     raft_pb2,
     readings_pb2,
     registries_pb2,
@@ -40,6 +41,7 @@ SERVED = (
     readings_pb2.DESCRIPTOR,
     volumes_pb2.DESCRIPTOR,
     doctor_pb2.DESCRIPTOR,
+    overview_pb2.DESCRIPTOR,
     images_pb2.DESCRIPTOR,
     transfers_pb2.DESCRIPTOR,
     *_STANDARD,
@@ -60,6 +62,7 @@ class Rule:
     confidential: bool = False  # the audit log has every call
     unmetered: bool = False  # only the opening of a stream counts against the caller's budget
     is_standard: bool = False  # health or reflection: a user needs no permission, and the manager no quorum
+    without_quorum: bool = False  # a manager that has lost its leader still answers from its own copy
 
     @property
     def has_request_id(self) -> bool:
@@ -97,5 +100,6 @@ def read_rules(files: Iterable[FileDescriptor] = SERVED) -> Mapping[str, Rule]:
                 confidential=options.Extensions[auth_pb2.confidential],
                 unmetered=options.Extensions[auth_pb2.unmetered],
                 is_standard=service.file in _STANDARD,
+                without_quorum=options.Extensions[auth_pb2.without_quorum],
             )
     return rules

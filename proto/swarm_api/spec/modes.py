@@ -10,6 +10,12 @@ def mode_of(spec: ServiceSpec) -> str:
     return "cron" if spec.HasField("schedule") else (spec.WhichOneof("mode") or "replicated").replace("_", "-")
 
 
+def mode_text(spec: ServiceSpec) -> str:
+    """Return the mode as listings show it: `replicated`, `global job`, `cron (0 3 * * *)`."""
+    mode = (spec.WhichOneof("mode") or "replicated").replace("_", " ")
+    return f"cron ({spec.schedule.expression})" if spec.schedule.expression else mode
+
+
 def is_job(spec: ServiceSpec) -> bool:
     """Whether the service's tasks run to completion."""
     return spec.WhichOneof("mode") in ("replicated_job", "global_job")

@@ -159,7 +159,12 @@ def test_every_time_in_the_state_is_known_to_be_of_one_clock_or_the_other() -> N
 
     files = (objects_pb2.DESCRIPTOR, types_pb2.DESCRIPTOR)
     found = {name for file in files for kind in file.message_types_by_name.values() for name in times(kind)}
-    known = (CLUSTER_TIMES | WALL_TIMES) - {"WatchMessage.at"}
+    known = (CLUSTER_TIMES | WALL_TIMES) - {
+        "WatchMessage.at",
+        "ClusterRow.stale_since",
+        "Problem.since",
+        "TaskRow.since",
+    }
     assert found == known, "add a new time to WALL_TIMES here, or to CLUSTER_TIMES if it is stamped with `store.clock`"
 
 

@@ -70,6 +70,10 @@ class Grants:
         """Whether the user may do this whatever the name."""
         return self._names.get((verb, kind)) == (_ALL_NAMES,)
 
+    def names_for(self, verb: str, kind: str) -> tuple[Names, ...]:
+        """The names for which the user may do this."""
+        return self._names.get((verb, kind), ())
+
     def cover(self, other: "Grants") -> bool:
         """Whether the user may do all that `other` allows, and so may give it to others."""
         return all(

@@ -45,6 +45,11 @@ class Problem:
 
 
 def port_warnings(view: View, services: Iterable[Service]) -> Iterator[str]:
+    """The sentences of `port_conflicts`."""
+    return (text for _, text in port_conflicts(view, services))
+
+
+def port_conflicts(view: View, services: Iterable[Service]) -> Iterator[tuple[Service, str]]:
     """A sentence for each port of these services that the cluster or a program on a node needs.
 
     New ports of this kind are refused; services keep those that they had.
@@ -61,15 +66,18 @@ def port_warnings(view: View, services: Iterable[Service]) -> Iterator[str]:
             command = f"swarm-cli service update --publish-rm {target} --publish-add PORT:{target} {name}"
             remedy = f"publish another port with '{command}'"
             if use := purpose(view, port, of_cluster):
-                yield f"Service {name} publishes port {port_text(port)}, which is {use}: {remedy}."
+                yield service, f"Service {name} publishes port {port_text(port)}, which is {use}: {remedy}."
             elif (
                 port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS
                 and not port.force
                 and (node := listening_node(view, port)) is not None
             ):
                 yield (
-                    f"Service {name} publishes port {port_text(port)}, so a program on node {node_name(node)} that "
-                    f"listens on it gets no connections: stop the program, or {remedy}."
+                    service,
+                    (
+                        f"Service {name} publishes port {port_text(port)}, so a program on node {node_name(node)} that "
+                        f"listens on it gets no connections: stop the program, or {remedy}."
+                    ),
                 )
 
 

@@ -16,11 +16,13 @@ from swarm_manager.core.state.times import ns
 #: The fields with times of the cluster clock.  All other times are those of a wall clock, such as a certificate's end.
 CLUSTER_TIMES = frozenset(
     {
+        "ClusterRow.stale_since",
         "Meta.created_at",
         "Meta.updated_at",
         "Network.unused_since",
         "NodeStatus.expected_by",
         "NodeStatus.since",
+        "Problem.since",
         "Restoration.nodes_due",
         "Restoration.restored_at",
         "ScheduledRun.ended_at",
@@ -31,6 +33,7 @@ CLUSTER_TIMES = frozenset(
         "StackRevision.created_at",
         "StateSince.since",
         "Task.start_after",
+        "TaskRow.since",
         "TaskStatus.running_since",
         "TaskStatus.timestamp",
         "UpdateStatus.completed_at",

@@ -1,0 +1,105 @@
+"""What one manager knows of the managers, and the problems that follow: a lost quorum, a disk that refuses writes."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, ClusterRow, Problem
+from swarm_api.releases import VERSION
+from swarm_api.states import quorum_of
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.core.cluster.quorum import Health
+from swarm_manager.core.cluster.warnings import MIN_SILENCE_S, Clocks
+from swarm_manager.core.overview.problems import QUORUM_LOST, Finding, found, sentence
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import timestamp
+
+
+@dataclass(frozen=True, slots=True)
+class Managers:
+    """What the manager that answers knows apart from the replicated state."""
+
+    own_id: str = ""
+    leader_id: str = ""
+    members: tuple[Health, ...] = ()
+    stale_since_ns: int = 0  # when it last had a leader, once that is longer ago than an election takes
+    journal_error: str = ""
+    snapshot_error: str = ""
+    clocks: Clocks = Clocks()  # noqa: RUF009 - it is frozen
+
+    @property
+    def missing(self) -> frozenset[str]:
+        """The ids of the unreachable managers. While there is a quorum, each has a moment in which to restart."""
+        patience_s = 0.0 if self.stale_since_ns else MIN_SILENCE_S
+        return frozenset(member.node_id for member in self.members if member.unreachable_s > patience_s)
+
+    @property
+    def lasting_health(self) -> list[Health]:
+        """The members, of which only the missing ones count as unreachable."""
+        missing = self.missing
+        return [member if member.node_id in missing else replace(member, unreachable_s=0) for member in self.members]
+
+    @property
+    def outline(self) -> tuple[object, ...]:
+        """All of this but the durations, which change all the time."""
+        voters = {member.node_id: member.voter for member in self.members}
+        return self.leader_id, voters, self.missing, self.stale_since_ns, self.journal_error, self.snapshot_error
+
+
+def cluster_row(view: View, managers: Managers) -> ClusterRow:
+    """Describe the cluster and the manager that answers."""
+    return ClusterRow(
+        name="" if view.cluster is None else view.cluster.spec.annotations.name,
+        manager_id=managers.own_id,
+        version=VERSION,
+        stale_since=timestamp(managers.stale_since_ns) if managers.stale_since_ns else None,
+    )
+
+
+def missing_names(view: View, managers: Managers) -> str:
+    """Name the missing managers for a sentence: `n1, n2 and n3`."""
+    names = sorted(map(view.name_of_node, managers.missing))
+    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+
+
+def manager_problems(view: View, managers: Managers) -> Iterator[Finding]:
+    """Yield what keeps the manager that answers from working."""
+    if managers.stale_since_ns:
+        yield found(_lost_quorum(view, managers))
+    name = view.name_of_node(managers.own_id)
+    for kind, severity, failure, error in (
+        ("journal", SEVERITY_ERROR, "cannot store changes", managers.journal_error),
+        ("snapshot", SEVERITY_WARNING, "cannot compact its log", managers.snapshot_error),
+    ):
+        if error:
+            remedy = Remedy(action=f"Free some space on the disk of {name}, or repair it.")
+            problem = Problem(kind=kind, severity=severity, reason=sentence(error), remedy=remedy)
+            problem.title, problem.node_id = f"Manager {name} {failure}", managers.own_id
+            yield found(problem)
+
+
+def _lost_quorum(view: View, managers: Managers) -> Problem:
+    voters = [member for member in managers.members if member.voter]
+    own, missing, quorum = view.name_of_node(managers.own_id), missing_names(view, managers), quorum_of(len(voters))
+    if sum(member.is_reachable for member in voters) < quorum:
+        title = "The managers have no quorum"
+        cause = f"Manager {own} cannot reach {missing}, and {quorum} of the {len(voters)} managers are needed."
+        remedy = Remedy(
+            action=f"Bring {missing} back. If only {own} is cut off, use another manager. If the others are lost for "
+            f"good, recover the cluster on {own}.",
+            cli=f"only if they are lost for good, run 'swarm-cli recover --force-new-cluster' on {own}",
+        )
+    else:
+        title, cause = "No manager leads", f"Manager {own} reaches enough managers, but hears from no leader."
+        remedy = Remedy(
+            action="Check the managers' disks and load, and the network between them.",
+            cli="run 'swarm-cli doctor' on each manager",
+        )
+    return Problem(
+        kind=QUORUM_LOST,
+        severity=SEVERITY_ERROR,
+        title=title,
+        reason=f"{cause} Containers keep running, but nothing can be changed and no task is replaced.",
+        remedy=remedy,
+        since=timestamp(managers.stale_since_ns),
+    )

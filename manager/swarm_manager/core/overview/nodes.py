@@ -1,0 +1,135 @@
+"""The row of a node, and what is wrong with it."""
+
+from swarm_api.kinds import NODE
+from swarm_api.naming import node_name
+from swarm_api.node_claims import usable_resources
+from swarm_api.objects_pb2 import Node
+from swarm_api.overview_pb2 import (
+    SEVERITY_BUSY,
+    SEVERITY_ERROR,
+    SEVERITY_NONE,
+    SEVERITY_OK,
+    SEVERITY_WARNING,
+    Judgement,
+    NodeRow,
+    Problem,
+)
+from swarm_api.states import has_left, is_rebooting, is_restarting
+from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_DRAIN,
+    NODE_AVAILABILITY_MAINTENANCE,
+    NODE_AVAILABILITY_PAUSE,
+    NODE_STATE_DISCONNECTED,
+    NODE_STATE_DOWN,
+    NODE_STATE_READY,
+    Remedy,
+)
+
+from swarm_manager.core.overview.managers import Managers
+from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
+
+_AT_REST = {
+    NODE_AVAILABILITY_PAUSE: ("paused", "It keeps its tasks, and gets no new ones."),
+    NODE_AVAILABILITY_DRAIN: ("drained", "Its tasks go to other nodes."),
+    NODE_AVAILABILITY_MAINTENANCE: ("maintenance", "It gets no new tasks, and its tasks wait while it is down."),
+}
+_STATE_OF_PROBLEM = {
+    "node_left": "left",
+    "node_down": "down",
+    "node_disconnected": "disconnected",
+    "engine": "no engine",
+    "disk_full": "disk full",
+}
+
+
+def node_row(node: Node, managers: Managers, warning: str) -> NodeRow:
+    """Describe a node, about which there may be a warning."""
+    return NodeRow(
+        id=node.id,
+        name=node_name(node),
+        judgement=_judgement(node, managers, warning),
+        role=node.spec.role,
+        leader=node.id == managers.leader_id,
+        state=node.status.state,
+        availability=node.spec.availability,
+        address=node.status.address,
+        resources=usable_resources(node),
+    )
+
+
+def node_problems(node: Node) -> list[Finding]:
+    """Return what keeps the node from running tasks, if anything does."""
+    if (problem := _problem(node)) is None:
+        return []
+    problem.node_id = node.id
+    return [found(problem, Scope(NODE.noun, node_name(node)))]
+
+
+def _judgement(node: Node, managers: Managers, warning: str) -> Judgement:
+    if (problem := _problem(node)) is not None:
+        return Judgement(severity=problem.severity, state=_STATE_OF_PROBLEM[problem.kind], reason=problem.reason)
+    if node.id in managers.missing:
+        severity = SEVERITY_ERROR if managers.stale_since_ns else SEVERITY_WARNING
+        return Judgement(severity=severity, state="unreachable", reason="Its manager does not answer.")
+    if is_rebooting(node):
+        return Judgement(severity=SEVERITY_BUSY, state="rebooting", reason="It is in maintenance; its tasks wait.")
+    if is_restarting(node):
+        return Judgement(severity=SEVERITY_BUSY, state="restarting", reason="Its daemon is stopped; its tasks run on.")
+    if node.status.state != NODE_STATE_READY:
+        return Judgement(severity=SEVERITY_BUSY, state="joining", reason="It has not reported yet.")
+    state, reason = _AT_REST.get(node.spec.availability, ("ready", ""))
+    if warning:
+        return Judgement(severity=SEVERITY_WARNING, state=state, reason=warning)
+    return Judgement(severity=SEVERITY_NONE if reason else SEVERITY_OK, state=state, reason=reason)
+
+
+def _problem(node: Node) -> Problem | None:
+    name = node_name(node)
+    if node.status.state in (NODE_STATE_DOWN, NODE_STATE_DISCONNECTED):
+        return None if is_rebooting(node) else _absence(node, name)
+    if node.description.engine_error:
+        return Problem(
+            kind="engine",
+            severity=SEVERITY_ERROR,
+            title=f"Node {name} cannot run tasks",
+            reason=sentence(node.description.engine_error),
+            remedy=Remedy(
+                action=f"Start Docker on {name}. If it runs, the doctor says what else is wrong.",
+                cli=f"run 'swarm-cli doctor --node {name}'",
+                rpc="CheckNodes",
+                target=name,
+            ),
+        )
+    if node.description.disk.is_full:
+        return Problem(
+            kind="disk_full",
+            severity=SEVERITY_WARNING,
+            title=f"The disk of {name} is full",
+            reason="It gets no new tasks until it has more free space.",
+            remedy=Remedy(
+                action="Remove images and volumes that are not needed, or enlarge the disk.",
+                cli="'swarm-cli system df' shows what takes the space",
+            ),
+        )
+    return None
+
+
+def _absence(node: Node, name: str) -> Problem:
+    problem = Problem(severity=SEVERITY_WARNING, reason=sentence(node.status.message), since=node.status.since)
+    removal = "demote and remove the node" if node.manager_address else "remove the node"
+    if has_left(node):
+        problem.kind, problem.title = "node_left", f"Node {name} has left"
+        remedy = Remedy(action=sentence(removal), cli=f"run 'swarm-cli node rm {name}'", rpc="RemoveNode", target=name)
+    elif node.status.state == NODE_STATE_DISCONNECTED:
+        problem.kind, problem.title = "node_disconnected", f"Node {name} has not reconnected"
+        remedy = Remedy(action=f"Have it rejoin the cluster, or {removal}.", cli=f"run 'swarm-cli rejoin' on {name}")
+    else:
+        problem.kind, problem.title = "node_down", f"Node {name} is down"
+        if node.spec.availability != NODE_AVAILABILITY_DRAIN or node.manager_address:
+            problem.severity = SEVERITY_ERROR
+        remedy = Remedy(
+            action=f"Check its power, network and daemon; it rejoins by itself. If it is gone for good, {removal}.",
+            cli=f"run 'swarm-cli doctor' on {name}",
+        )
+    problem.remedy.CopyFrom(remedy)
+    return problem

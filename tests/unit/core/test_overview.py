@@ -1,0 +1,237 @@
+"""The overview's rows and problems. After every commit, what a reader was sent must equal a picture made afresh."""
+
+import inspect
+import re
+
+import pytest
+from swarm_api.objects_pb2 import TaskStatus
+from swarm_api.specs_pb2 import Permission, RoleBinding, ServiceSpec
+from swarm_api.store_pb2 import ChangeSet
+from swarm_api.types_pb2 import (
+    NODE_AVAILABILITY_DRAIN,
+    NODE_AVAILABILITY_MAINTENANCE,
+    TASK_STATE_COMPLETE,
+    TASK_STATE_FAILED,
+    TASK_STATE_REJECTED,
+    RestartPolicy,
+    TaskState,
+    UpdateConfig,
+)
+from swarm_manager.core.access.grants import Grants
+from swarm_manager.core.access.subjects import EVERYTHING
+from swarm_manager.core.cluster import warnings
+from swarm_manager.core.cluster.quorum import Health
+from swarm_manager.core.overview.difference import difference, shown_changes, shown_whole
+from swarm_manager.core.overview.managers import Managers
+from swarm_manager.core.overview.picture import Moment, Picture, next_picture
+from swarm_manager.core.overview.warnings import WORDING
+from swarm_manager.core.state.machine import Outcome
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.times import SECOND_NS, ns
+
+from tests.unit.core.simulated import SimulatedCluster, service_spec
+from tests.unit.overview_reader import OverviewReader
+
+
+class Watched(SimulatedCluster):
+    """A cluster of three nodes whose overview someone follows."""
+
+    def __init__(self, *specs: ServiceSpec) -> None:
+        self.picture, self.managers, self.reader = Picture(), Managers(), OverviewReader()
+        self.history: list[list[str]] = [[]]  # the titles, each time that they changed
+        super().__init__("n1", "n2", "n3")
+        for spec in specs:
+            self.create(spec)
+        self.run(1)
+
+    def submit(self, entry: ChangeSet) -> Outcome:
+        outcome = super().submit(entry)
+        self.look()
+        return outcome
+
+    def run(self, seconds: float = 0.0) -> None:
+        super().run(seconds)
+        self.look()
+
+    def look(self) -> None:
+        if not self.picture.holds_at(self.moment()):
+            changed = difference(self.picture, next_picture(self.picture, self.moment()))
+            self.picture = changed.new
+            self.reader.apply(b"".join(shown_changes(changed, EVERYTHING)))
+        fresh = self.opened_by(EVERYTHING)
+        assert (self.reader.rows, self.reader.problems) == (fresh.rows, fresh.problems)
+        assert all(problem.reason and problem.remedy.action for problem in fresh.problems)
+        if fresh.titles != self.history[-1]:
+            self.history.append(fresh.titles)
+
+    def moment(self) -> Moment:
+        return Moment(self.snapshot, self.managers, self.now_ns, self.wall_ahead_ns)
+
+    def opened_by(self, allowed: Grants) -> OverviewReader:
+        reader = OverviewReader()
+        reader.apply(b"".join(shown_whole(next_picture(Picture(), self.moment()), allowed)))
+        return reader
+
+    def break_image(self, image: str, how: "TaskState.ValueType" = TASK_STATE_FAILED) -> None:
+        for worker in self.workers.values():
+            worker.broken_images[image] = how
+
+
+def test_ordinary_work_is_never_a_problem() -> None:
+    cluster = Watched(service_spec("web", replicas=3))
+    cluster.update("web", image="app:2", replicas=2)
+    cluster.run(100)
+    cluster.set_availability("n1", NODE_AVAILABILITY_DRAIN)
+    cluster.end_task(cluster.running("web")[0])  # a single crash
+    cluster.run(20)
+    running = dict.fromkeys(("web", "web.1", "web.2"), "running")
+    assert cluster.reader.states == {"n1": "drained", "n2": "ready", "n3": "ready", **running}
+    cluster.remove("web")
+    cluster.run(20)
+    assert (set(cluster.reader.rows), cluster.history) == ({"n1", "n2", "n3"}, [[]])
+
+
+def test_a_lost_node_is_one_problem() -> None:
+    agent = service_spec("agent")
+    getattr(agent, "global").SetInParent()
+    cluster = Watched(service_spec("web", replicas=6), agent)
+    cluster.lose("n2")
+    cluster.run(30)
+    assert (cluster.reader.states["n2"], cluster.reader.states["agent.n2"]) == ("down", "unknown")
+    cluster.connect("n2")
+    cluster.run(30)
+    assert cluster.history == [[], ["Node n2 is down"], []]
+
+
+def test_a_reboot_in_maintenance_is_none() -> None:
+    cluster = Watched(service_spec("web", replicas=3))
+    cluster.set_availability("n2", NODE_AVAILABILITY_MAINTENANCE)
+    cluster.lose("n2")
+    cluster.run(30)
+    assert (cluster.reader.states["n2"], cluster.history) == ("rebooting", [[]])
+
+
+@pytest.mark.parametrize(
+    ("end", "lifetime_s", "title"),
+    [
+        (TASK_STATE_FAILED, 1, "web.3 does not start"),
+        (TASK_STATE_FAILED, 20, "web.3 keeps crashing"),
+        (TASK_STATE_COMPLETE, 1, "web.3 does not start"),
+    ],
+)
+def test_a_crash_loop_is_one_steady_problem(end: "TaskState.ValueType", lifetime_s: int, title: str) -> None:
+    cluster = Watched(service_spec("web", replicas=3))
+    for _ in range(4):
+        cluster.run(lifetime_s)
+        cluster.end_task(crashed := cluster.running("web")[2], end)
+        while len(cluster.running("web")) < 3:
+            cluster.run(1)
+    assert (cluster.reader.problems[0].log_task_id, cluster.reader.states["web.3"]) == (crashed.id, "failing")
+    commits = cluster.commits
+    cluster.run(60)
+    assert (cluster.history, cluster.commits) == ([[], [title], []], commits), "time alone ends it"
+
+
+def test_rejected_tasks_share_a_problem_without_a_log() -> None:
+    cluster = Watched()
+    cluster.break_image("app:1", TASK_STATE_REJECTED)
+    cluster.create(service_spec("web", replicas=3))
+    cluster.run(8)
+    assert (cluster.reader.titles, cluster.reader.problems[0].log_task_id) == (["web.1 and 2 more do not start"], "")
+
+
+def test_a_task_without_a_node_is_a_problem_once_that_lasts() -> None:
+    spec = service_spec("web")
+    spec.task.placement.constraints.append("node.labels.gpu == yes")
+    cluster = Watched(spec)
+    assert cluster.reader.states["web.1"] == "pending"
+    cluster.run(5)
+    assert "node.labels.gpu" in cluster.reader.problems[0].reason
+    waiting = copy_of(cluster.wanted("web")[0])
+    waiting.status.waiting_for = TaskStatus.WAITING_FOR_DATA
+    cluster.put(waiting)
+    assert cluster.history == [[], ["web.1 cannot be placed"], ["web.1 has lost its data"]]
+
+
+@pytest.mark.parametrize(("is_job", "title"), [(True, "Job web has failed"), (False, "web.1 has failed")])
+def test_a_failure_for_good_names_its_log_to_those_who_may_read_it(is_job: bool, title: str) -> None:
+    spec = service_spec("web")
+    spec.task.restart.condition = RestartPolicy.CONDITION_NONE
+    if is_job:
+        spec.replicated_job.total_completions = spec.replicated_job.max_concurrent = 1
+    cluster = Watched(spec)
+    cluster.end_task(failed := cluster.running("web")[0])
+    cluster.run(30)
+    assert (cluster.history, cluster.reader.states["web.1"]) == ([[], [title]], "failed")
+    assert cluster.reader.problems[0].log_task_id == failed.id
+    limited = cluster.opened_by(Grants([RoleBinding(role="r")], {"r": [Permission(verbs=["get"], kinds=["service"])]}))
+    assert (list(limited.states), limited.problems[0].log_task_id) == (["web"], "")
+
+
+@pytest.mark.parametrize(
+    ("action", "state"),
+    [(UpdateConfig.FAILURE_ACTION_PAUSE, "update paused"), (UpdateConfig.FAILURE_ACTION_ROLLBACK, "rolled back")],
+)
+def test_a_failed_update_says_why_until_the_next(action: "UpdateConfig.FailureAction.ValueType", state: str) -> None:
+    spec = service_spec("web", replicas=2)
+    spec.update.failure_action = action
+    cluster = Watched(spec)
+    cluster.break_image("app:2")
+    cluster.update("web", image="app:2")
+    cluster.run(20)
+    problem = cluster.reader.problems[-1]
+    assert (cluster.reader.states["web"], problem.kind) == (state, state.replace(" ", "_"))
+    assert "exit code 1" in problem.reason
+    assert cluster.snapshot.tasks[problem.log_task_id].spec.container.image == "app:2"
+    cluster.update("web", image="app:3")
+    cluster.run(60)
+    assert cluster.reader.problems == []
+
+
+def test_missing_managers_are_named_once_their_absence_lasts() -> None:
+    cluster = Watched()
+
+    def titles(*silences_s: float, stale_since_ns: int = 0) -> list[str]:
+        members = tuple(Health(f"n{number}", True, silence_s) for number, silence_s in enumerate(silences_s, 1))
+        cluster.managers = Managers("n1", "", members, stale_since_ns)
+        cluster.look()
+        return cluster.reader.titles
+
+    assert titles(0, 3, 0) == []
+    assert titles(0, 30, 0) == ["The quorum is at risk", "Manager n2 is unreachable"]
+    assert "n2" in cluster.reader.problems[0].remedy.action
+    cluster.lose("n2")
+    assert titles(0, 30, 0) == ["Node n2 is down", "The quorum is at risk"]
+    assert titles(0, 30, 6, stale_since_ns=cluster.now_ns) == ["The managers have no quorum", "Node n2 is down"]
+    assert "cannot reach n2 and n3" in cluster.reader.problems[0].reason
+
+
+def test_a_network_problem_marks_its_node() -> None:
+    cluster = Watched()
+    node = copy_of(cluster.snapshot.nodes["n1"])
+    node.description.network_problems.append("Network shop: its bridge cannot be made.")
+    cluster.put(node)
+    assert cluster.reader.titles == ["Node n1 has a network problem"]
+    assert cluster.reader.rows["n1"].judgement.reason == node.description.network_problems[0]
+
+
+def test_every_kind_of_warning_has_a_title() -> None:
+    kinds = set(re.findall(r'\("([a-z_]+)", ', inspect.getsource(warnings)))
+    assert kinds == WORDING.keys() - {"port", "image_spare"}
+
+
+def test_times_follow_a_wall_clock_that_was_set() -> None:
+    cluster = Watched(service_spec("web"))
+    cluster.lose("n3")
+    since_ns, cluster.wall_ahead_ns = cluster.now_ns, 3600 * SECOND_NS
+    cluster.run(5)
+    assert ns(cluster.reader.problems[0].since) == since_ns + 3600 * SECOND_NS
+
+
+def test_a_commit_leaves_other_services_alone() -> None:
+    cluster = Watched(service_spec("web"), service_spec("db"))
+    before = cluster.picture
+    cluster.update("web", replicas=2)
+    cluster.run(60)
+    assert cluster.picture.services["s-db"] is before.services["s-db"]
+    assert cluster.picture.nodes is before.nodes
