@@ -1,0 +1,54 @@
+/** Records of the audit log, which the manager sends as JSON. */
+
+interface ChangedObject {
+  verb?: string;
+  kind?: string;
+  name?: string;
+  /** The values before and after, by field; none where they may be confidential. */
+  changed?: Record<string, unknown[]>;
+  /** Stands for this many objects that the record has no room for. */
+  more?: number;
+}
+
+export interface AuditRecord {
+  position: number;
+  at: string;
+  user: string;
+  role?: string;
+  address?: string;
+  method: string;
+  outcome: "done" | "denied" | "failed";
+  objects?: ChangedObject[];
+  program?: string;
+  reason?: string;
+  ended?: string;
+  times?: number;
+}
+
+const SHOWN_OBJECTS = 3;
+const decoder = new TextDecoder();
+
+export function parseRecord(line: Uint8Array): AuditRecord {
+  return JSON.parse(decoder.decode(line));
+}
+
+/** Return the call in words: "Update service". */
+export function actionOf({ method, program }: AuditRecord): string {
+  const words = method.replace(/\B[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
+  return program ? `${words} (${program})` : words;
+}
+
+/** Name the first objects of a record, and count the others. */
+export function objectsOf({ objects = [] }: AuditRecord): string {
+  const named = objects.filter((object) => object.kind).slice(0, SHOWN_OBJECTS);
+  const more = objects.reduce((count, object) => count + (object.more ?? 1), -named.length);
+  return named.map(({ kind, name }) => `${kind} ${name}`).join(", ") + (more ? ` and ${more} more` : "");
+}
+
+/** Say what was updated: "replicated.replicas: 2 → 3". */
+export function changesOf({ objects = [] }: AuditRecord): string {
+  const updated = objects.slice(0, SHOWN_OBJECTS).filter((object) => object.verb === "update");
+  const fields = updated.flatMap((object) => Object.entries(object.changed ?? {}));
+  const changes = fields.map(([field, values]) => (values.length ? `${field}: ${values.join(" → ")}` : field));
+  return [...new Set(changes)].join(", ");
+}
