@@ -47,9 +47,14 @@ export function onChange(kinds: readonly ObjectKind[], listener: () => void): ()
 
 /** Whether the user may call this RPC for the object of this name; without a name, for any object. */
 export function may(method: { name: string }, objectName?: string): boolean {
-  const namespaces = abilities.value?.rpcs[method.name]?.names ?? [];
-  if (objectName === undefined) return namespaces.length > 0;
-  return namespaces.some((namespace) => namespace === "" || `${objectName}_`.startsWith(`${namespace}_`));
+  const where = abilities.value?.rpcs[method.name];
+  if (!where || objectName === undefined) return Boolean(where);
+  const isIn = (namespace: string) => namespace === "" || `${objectName}_`.startsWith(`${namespace}_`);
+  return where.names.some(isIn) || where.patterns.some((pattern) => globExpression(pattern).test(objectName));
+}
+
+function globExpression(pattern: string): RegExp {
+  return new RegExp(`^${pattern.replace(/[^\w*]/g, "\\$&").replace(/\*+/g, ".*")}$`);
 }
 
 /** Keep the signals up to date for as long as the page is open. */

@@ -21,7 +21,7 @@ export function ProblemList({ about }: { about?: (problem: Problem) => boolean }
   return (
     <section class="problems" aria-label="Problems">
       {shown.map((problem) => (
-        <ProblemNotice key={problem.title} problem={problem} />
+        <ProblemNotice key={problem.id} problem={problem} />
       ))}
       {hidden > 0 && (
         <Button small onClick={() => setShowsAll(true)}>
@@ -54,7 +54,10 @@ function ProblemNotice({ problem }: { problem: Problem }) {
   return (
     <Notice tone={toneOf(problem)} title={title} actions={actions.length > 0 && actions}>
       <p>{problem.reason}</p>
-      <p class="muted">{problem.remedy?.action}</p>
+      <p class="muted">
+        {problem.remedy?.action}
+        {problem.remedy?.cli && ` On the command line: ${problem.remedy.cli}.`}
+      </p>
     </Notice>
   );
 }

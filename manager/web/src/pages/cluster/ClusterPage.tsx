@@ -1,6 +1,6 @@
 import "./cluster.css";
-import { Severity } from "@proto/overview_pb";
-import { NodeRole, NodeState, TaskState } from "@proto/types_pb";
+import { type Judgement, type NodeRow, Severity } from "@proto/overview_pb";
+import { NodeRole, NodeState } from "@proto/types_pb";
 import { Rocket } from "lucide-preact";
 import { cluster, interruptedAt, may, nodes, problems, services, tasks } from "@/api/overview";
 import { Button, Notice, Page, ProblemList, Status } from "@/ui";
@@ -37,7 +37,8 @@ export function ClusterPage() {
 function Totals() {
   const allNodes = [...nodes.value.values()];
   const managers = allNodes.filter((node) => node.role === NodeRole.MANAGER);
-  const isUp = (node: { state: NodeState }) => node.state === NodeState.READY;
+  const isUp = (node: NodeRow) => node.state === NodeState.READY && node.judgement?.state !== "unreachable";
+  const isWell = (row: { judgement?: Judgement }) => row.judgement?.severity === Severity.OK;
   const activeServices = [...services.value.values()].filter(
     (service) => service.judgement?.severity !== Severity.NONE,
   );
@@ -46,18 +47,8 @@ function Totals() {
     <div class="totals">
       <Total label="Nodes up" href="/nodes" rows={allNodes} counts={isUp} />
       <Total label="Managers up" href="/nodes?filter=manager" rows={managers} counts={isUp} />
-      <Total
-        label="Services healthy"
-        href="/services"
-        rows={activeServices}
-        counts={(service) => service.judgement?.severity === Severity.OK}
-      />
-      <Total
-        label="Tasks running"
-        href="/services"
-        rows={activeTasks}
-        counts={(task) => task.state === TaskState.RUNNING}
-      />
+      <Total label="Services healthy" href="/services" rows={activeServices} counts={isWell} />
+      <Total label="Tasks running" href="/services" rows={activeTasks} counts={isWell} />
     </div>
   );
 }
