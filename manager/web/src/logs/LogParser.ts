@@ -1,0 +1,125 @@
+import type { LogSource } from "@proto/containers_pb";
+import { plainText } from "./plainText";
+
+const HEADER_BYTES = 8;
+const TIME_BYTES = 30;
+const STDERR = 2;
+const ENGINE = 3;
+/** A longer line continues as another one. */
+const MAX_LINE_LENGTH = 1 << 20;
+
+const utf8 = new TextDecoder();
+let nextKey = 0;
+
+export interface LogLine {
+  key: number;
+  /** Such as "2026-12-22T18:00:00.123456789Z", by the node's clock. */
+  at: string;
+  /** Its place among all lines: `at`, but never before an earlier line of its log. */
+  order: string;
+  source: LogSource;
+  isStderr: boolean;
+  text: string;
+}
+
+export function byOrder(a: LogLine, b: LogLine): number {
+  if (a.order === b.order) return a.key - b.key;
+  return a.order < b.order ? -1 : 1;
+}
+
+/** Return "web.3@n2", or "web@n2" for a global service. */
+export function sourceName({ service, slot, node }: LogSource): string {
+  return slot ? `${service}.${slot}@${node}` : `${service}@${node}`;
+}
+
+/**
+ * Turns the chunks of one log into lines, and remembers how far it is.
+ *
+ * A position is the time of the last frame with the number of frames of that very time. The log is read again from
+ * that time on, and so many frames are dropped.
+ */
+export class LogParser {
+  /** The lines that no one has taken yet. */
+  lines: LogLine[] = [];
+  /** What the engine said in place of lines. */
+  engineMessage = "";
+  private at = "";
+  private order = "";
+  private count = 0;
+  private repeated = 0;
+  /** False while the frames are of the time at which a tail began: earlier ones of that time were not counted. */
+  private countedAll = true;
+  private rest: Uint8Array = new Uint8Array();
+  /** Lines that continue in a later frame, by stream. Docker may cut them within a character. */
+  private unfinished = new Map<number, { text: string; decoder: TextDecoder }>();
+
+  constructor(readonly source: LogSource) {}
+
+  /** Prepare for another read, and return where that must begin. */
+  rewind(tail?: bigint): { tail?: bigint; since?: { seconds: bigint; nanos: number } } {
+    this.rest = new Uint8Array();
+    if (!this.at) {
+      this.countedAll = tail === undefined;
+      return { tail };
+    }
+    this.repeated = this.countedAll ? this.count : 0;
+    const nanos = Number(this.at.slice(20, 29)) + (this.countedAll ? 0 : 1);
+    const seconds = Date.parse(`${this.at.slice(0, 19)}Z`) / 1000 + Math.floor(nanos / 1e9);
+    return { since: { seconds: BigInt(seconds || 0), nanos: nanos % 1e9 || 0 } };
+  }
+
+  take(frames: Uint8Array): void {
+    const data = new Uint8Array(this.rest.length + frames.length);
+    data.set(this.rest);
+    data.set(frames, this.rest.length);
+    const view = new DataView(data.buffer);
+    let start = 0;
+    while (start + HEADER_BYTES <= data.length) {
+      const stop = start + HEADER_BYTES + view.getUint32(start + 4);
+      if (stop > data.length) break;
+      this.takeFrame(view.getUint8(start), data.subarray(start + HEADER_BYTES, stop));
+      start = stop;
+    }
+    this.rest = data.slice(start);
+  }
+
+  /** Take the last lines, which may have no end. */
+  finish(): void {
+    for (const [stream, { text, decoder }] of this.unfinished) this.addLine(stream, text + decoder.decode());
+  }
+
+  private takeFrame(stream: number, content: Uint8Array): void {
+    if (stream === ENGINE) {
+      this.engineMessage = utf8.decode(content).trim();
+      return;
+    }
+    const at = utf8.decode(content.subarray(0, TIME_BYTES));
+    if (at !== this.at) {
+      this.countedAll ||= this.at !== "";
+      this.at = at;
+      this.count = this.repeated = 0;
+    }
+    if (this.repeated) {
+      this.repeated--;
+    } else {
+      this.count++;
+      this.takeText(stream, content.subarray(TIME_BYTES + 1));
+    }
+  }
+
+  private takeText(stream: number, bytes: Uint8Array): void {
+    const ends = bytes.at(-1) === 0x0a;
+    const line = this.unfinished.get(stream) ?? { text: "", decoder: ends ? utf8 : new TextDecoder() };
+    line.text += line.decoder.decode(bytes, { stream: !ends });
+    if (ends || line.text.length >= MAX_LINE_LENGTH) this.addLine(stream, line.text);
+    else this.unfinished.set(stream, line);
+  }
+
+  private addLine(stream: number, raw: string): void {
+    this.unfinished.delete(stream);
+    if (this.at > this.order) this.order = this.at;
+    const { at, order, source } = this;
+    const text = plainText(raw.replace(/\r?\n$/, ""));
+    this.lines.push({ key: nextKey++, at, order, source, isStderr: stream === STDERR, text });
+  }
+}

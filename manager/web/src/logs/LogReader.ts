@@ -1,0 +1,188 @@
+/**
+ * The caller's side of ReadLogs, as `swarm_api/client/log_merge.py` is for Python.
+ *
+ * Each log is read to its end, then followed, and when its container has ended it is read once more, because Docker's
+ * follower can miss the last lines. The manager sends a chunk only when an earlier one was taken, so nothing piles up.
+ */
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import {
+  Containers,
+  type LogEnd,
+  type LogSelectionSchema,
+  type LogSource,
+  type LogSources,
+  type ReadLogsRequestSchema,
+  type ReadLogsResponse,
+} from "@proto/containers_pb";
+import { Call } from "@/api/calls";
+import { ApiError } from "@/api/errors";
+import { byOrder, type LogLine, LogParser, sourceName } from "./LogParser";
+
+const RETRY_MS = 2000;
+const SHORTEST_TAIL = 20;
+
+export interface LogChoice {
+  selection: Pick<MessageInitShape<typeof LogSelectionSchema>, "stack" | "services" | "tasks" | "nodes">;
+  /** Narrows the selection. */
+  includes: (source: LogSource) => boolean;
+}
+
+interface ReadOptions {
+  follow?: boolean;
+  /** How many past lines to read, shared among the logs; by default all. */
+  pastLines?: number;
+}
+
+interface Log {
+  parser: LogParser;
+  phase: "past" | "following" | "rest" | "waiting" | "over";
+  tail?: bigint;
+  /** The chunks of which the manager has yet to hear that they were taken. */
+  owed: number;
+  problem: string;
+}
+
+export class LogReader {
+  private readonly logs = new Map<string, Log>();
+  private hasSources = false;
+  /** Whether no other logs will be named. */
+  private isComplete = false;
+  private send: (request: MessageInitShape<typeof ReadLogsRequestSchema>) => void = () => {};
+
+  constructor(
+    private readonly choice: LogChoice,
+    private readonly options: ReadOptions = {},
+  ) {}
+
+  get isOver(): boolean {
+    return this.isComplete && this.all().every((log) => log.phase === "over");
+  }
+
+  get isLoading(): boolean {
+    return !this.hasSources || this.all().some((log) => log.phase === "past" && !log.problem);
+  }
+
+  /** Return a sentence for each reason why logs cannot be read. */
+  problems(): string[] {
+    const names = new Map<string, Set<string>>();
+    for (const { problem, parser } of this.logs.values()) {
+      if (problem) names.set(problem, (names.get(problem) ?? new Set()).add(sourceName(parser.source)));
+    }
+    return [...names].map(
+      ([problem, [first, ...others]]) => `${first}${others.length ? ` and ${others.length} more` : ""}: ${problem}`,
+    );
+  }
+
+  /** Read until all logs are over. After an error, another call continues where this one stopped. */
+  async read(signal: AbortSignal, onNews: () => void): Promise<void> {
+    if (this.isOver) return;
+    const { selection } = this.choice;
+    const call = new Call(
+      selection.nodes?.length ? Containers.method.readNodeLogs : Containers.method.readLogs,
+      signal,
+    );
+    for (const log of this.logs.values()) log.owed = 0;
+    this.send = (request) => void call.send(request);
+    this.send({ selection: { ...selection, follow: this.options.follow } });
+    let isFirst = true;
+    for await (const { item } of call) {
+      if (isFirst && item.case === "sources") this.resume(item.value);
+      isFirst = false;
+      this.receive(item);
+      onNews();
+      if (this.isOver) return;
+    }
+    throw new ApiError("UNAVAILABLE", "The manager ended the call.");
+  }
+
+  /** Take all lines that have come, so that a silent node delays no other. */
+  takeAll(): LogLine[] {
+    return this.all().flatMap((log) => this.takeFrom(log, log.parser.lines.length));
+  }
+
+  /** Take the lines before which no other can come. */
+  takeInOrder(): LogLine[] {
+    const open = this.all().filter((log) => log.phase !== "over");
+    const [bound] = open.map((log) => log.parser.lines.at(-1)?.order ?? "").sort();
+    const isDue = (line: LogLine) => bound === undefined || line.order <= bound;
+    return this.all()
+      .flatMap((log) => this.takeFrom(log, log.parser.lines.filter(isDue).length))
+      .sort(byOrder);
+  }
+
+  private all(): Log[] {
+    return [...this.logs.values()];
+  }
+
+  private takeFrom(log: Log, count: number): LogLine[] {
+    const { lines, source } = log.parser;
+    const taken = lines.splice(0, count);
+    for (; lines.length === 0 && log.owed > 0; log.owed--) this.send({ taken: source.id });
+    return taken;
+  }
+
+  private receive(item: ReadLogsResponse["item"]): void {
+    if (item.case === "sources") this.add(item.value);
+    else if (item.case) {
+      const log = this.logs.get(item.value.log);
+      if (!log) return;
+      if (item.case === "end") this.continueAfter(log, item.value);
+      else {
+        log.parser.take(item.value.frames);
+        log.owed++;
+      }
+    }
+  }
+
+  private resume({ sources }: LogSources): void {
+    const left = new Set(sources.map((source) => source.id));
+    for (const [id, log] of this.logs) {
+      if (!left.has(id)) this.finish(log, "");
+      else if (log.phase !== "over") this.begin(log, "past");
+    }
+  }
+
+  private add({ sources, complete }: LogSources): void {
+    const added = sources.filter((source) => !this.logs.has(source.id) && this.choice.includes(source));
+    // A task that starts later is read from its first line.
+    const pastLines = this.hasSources ? undefined : this.options.pastLines;
+    for (const source of added) {
+      const tail = pastLines ? BigInt(Math.max(Math.floor(pastLines / added.length), SHORTEST_TAIL)) : undefined;
+      const log: Log = { parser: new LogParser(source), phase: "past", tail, owed: 0, problem: "" };
+      this.logs.set(source.id, log);
+      this.begin(log, "past");
+    }
+    this.hasSources = true;
+    this.isComplete = complete;
+  }
+
+  private begin(log: Log, phase: Log["phase"]): void {
+    log.phase = phase;
+    this.send({ read: { log: log.parser.source.id, follow: phase === "following", ...log.parser.rewind(log.tail) } });
+  }
+
+  private continueAfter(log: Log, { problem, again }: LogEnd): void {
+    const continues = again && this.options.follow;
+    log.owed = 0;
+    log.problem = problem;
+    if (!problem) log.tail = undefined;
+    if (problem && continues) this.retryLater(log);
+    else if (log.phase === "rest") this.finish(log, "");
+    else if (problem) this.finish(log, problem);
+    else if (log.phase === "following") this.begin(log, "rest");
+    else if (continues) this.begin(log, "following");
+    else this.finish(log, log.parser.engineMessage);
+  }
+
+  private retryLater(log: Log): void {
+    const sendOfThisCall = this.send;
+    log.phase = "waiting";
+    setTimeout(() => this.send === sendOfThisCall && this.begin(log, "past"), RETRY_MS);
+  }
+
+  private finish(log: Log, problem: string): void {
+    log.parser.finish();
+    log.phase = "over";
+    log.problem = problem;
+  }
+}

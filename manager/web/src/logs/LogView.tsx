@@ -1,0 +1,111 @@
+import "./logs.css";
+import type { LogSource } from "@proto/containers_pb";
+import type { ComponentChildren } from "preact";
+import { useMemo, useState } from "preact/hooks";
+import { connected } from "@/api/socket";
+import { queryParameter } from "@/app/router";
+import { Button, Checkbox, counted, Empty, ErrorNotice, FilterField, Notice, Spinner, Status } from "@/ui";
+import { DownloadButton } from "./DownloadButton";
+import { LogLines } from "./LogLines";
+import { sourceName } from "./LogParser";
+import type { LogChoice } from "./LogReader";
+import { type LogState, matching, useLog } from "./useLog";
+
+const PROBLEMS_SHOWN = 3;
+
+/** Whose log is shown: a name or an id of one of these. */
+interface Subject {
+  stack?: string;
+  service?: string;
+  /** With `service`, only the tasks of this slot; of a global service, those on the node with this id. */
+  slot?: string;
+  task?: string;
+  node?: string;
+}
+
+/** Logs merged by time and followed. `fallback` is shown if there are no lines. */
+export function LogView({ stack, service, slot, task, node, fallback }: Subject & { fallback?: ComponentChildren }) {
+  const choice = useMemo(() => choiceOf({ stack, service, slot, task, node }), [stack, service, slot, task, node]);
+  const [search, setSearch] = queryParameter("search");
+  const [wholeSearch, setWholeSearch] = useState("");
+  const [showsTimes, setShowsTimes] = useState(true);
+  const [wraps, setWraps] = useState(true);
+  const searchesAll = search === wholeSearch;
+  const log = useLog(choice, searchesAll ? search : "");
+  const lines = matching(log.lines, search);
+  const fileName = [stack, service, slot, task, node, "log"].filter(Boolean).join(".");
+  return (
+    <div class="column">
+      {connected.value && <ErrorNotice error={log.error} />}
+      <Missing problems={log.problems} />
+      <div class="log-view">
+        <div class="toolbar">
+          <FilterField label="Search the log" value={search} onChange={setSearch} />
+          {search && !searchesAll && <Button onClick={() => setWholeSearch(search)}>Search older lines</Button>}
+          <span class="log-state muted">
+            <Progress log={log} /> ·{" "}
+            {search ? counted(lines.length, "match", "matches") : `last ${counted(lines.length, "line")}`}
+          </span>
+          <Checkbox label="Timestamps" value={showsTimes} onChange={setShowsTimes} />
+          <Checkbox label="Wrap" value={wraps} onChange={setWraps} />
+          <DownloadButton choice={choice} fileName={fileName} />
+        </div>
+        {lines.length > 0 ? (
+          <LogLines
+            key={search}
+            lines={lines}
+            search={search}
+            showsTimes={showsTimes}
+            wraps={wraps}
+            nameOf={namer({ slot, task })}
+          />
+        ) : (
+          <NoLines log={log} search={search} fallback={fallback} />
+        )}
+      </div>
+    </div>
+  );
+}
+
+function choiceOf({ stack, service, slot, task, node }: Subject): LogChoice {
+  const listed = (name?: string) => (name ? [name] : []);
+  return {
+    selection: { stack, services: listed(service), tasks: listed(task), nodes: listed(node) },
+    includes: (source) => !slot || slot === String(source.slot || source.nodeId),
+  };
+}
+
+function namer({ slot, task }: Subject) {
+  if (task) return undefined;
+  return slot ? attemptName : sourceName;
+}
+
+function attemptName({ id, node }: LogSource): string {
+  return `${id.slice(0, 6)}@${node}`;
+}
+
+function Missing({ problems }: { problems: string[] }) {
+  if (problems.length === 0) return null;
+  const more = problems.length - PROBLEMS_SHOWN;
+  return (
+    <Notice tone="warning" title="Some lines are missing">
+      {problems.slice(0, PROBLEMS_SHOWN).join("\n")}
+      {more > 0 && `\nAnd ${counted(more, "more reason")}.`}
+    </Notice>
+  );
+}
+
+function Progress({ log }: { log: LogState }) {
+  if (log.isOver) return <Status tone="neutral">Ended</Status>;
+  if (log.error || !connected.value) return <Status tone="warning">Interrupted</Status>;
+  return log.isLoading ? <Status tone="busy">Reading</Status> : <Status tone="ok">Live</Status>;
+}
+
+function NoLines({ log, search, fallback }: { log: LogState; search: string; fallback: ComponentChildren }) {
+  if (log.isLoading && !log.error) return <Spinner />;
+  if (search) return <Empty title="No line matches the search" />;
+  if (fallback) return <div class="log-fallback">{fallback}</div>;
+  return (
+    <Empty title="No log lines">{!log.isOver && !log.error && "New lines appear here as they are printed."}</Empty>
+  );
+}
