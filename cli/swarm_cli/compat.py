@@ -10,11 +10,11 @@ from swarm_api.ids import short_id
 from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import Node, Task
 from swarm_api.states import state_name
+from swarm_api.text.plain_data import to_data
 
 from swarm_cli.flags.param_type import MOMENT, Number
 from swarm_cli.render.document import format_item
 from swarm_cli.render.output import echo
-from swarm_cli.render.plain_data import to_data
 from swarm_cli.session import current
 
 _KINDS = ("node", "service", "task", "network", "secret", "config", "stack", "cluster")

@@ -2,6 +2,7 @@
 
 certificate file ─┬─ Raft (own thread, own port) ── store ──────┬─ leader loops (while leading)
                   └─ gRPC on TCP (mTLS) ─────┐                  │
+                     HTTPS (web page, JSON) ─┤                  │
                      gRPC on a unix socket ──┴─ door ─ servicers┘
 """
 
@@ -10,12 +11,13 @@ import contextlib
 import signal
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from functools import partial
+from importlib import import_module
 from typing import Any
 
 import grpc
 import structlog
 from google.protobuf.message import Message
-from swarm_api.addresses import on_all_interfaces, raft_address
+from swarm_api.addresses import on_all_interfaces, raft_address, split_address
 from swarm_api.audit_pb2 import RecordCallsRequest
 from swarm_api.client.manager_channel import LARGE_FRAMES
 from swarm_api.dispatcher_pb2 import DialNodeRequest
@@ -40,6 +42,8 @@ from swarm_manager.dispatcher.service import DispatcherRpcs
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.dispatcher.tunnels import DIAL_NODE, Tunnels
 from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotLeaderError, StartError
+from swarm_manager.http.gateway.connections import HttpServer
+from swarm_manager.http.gateway.port import WebPort
 from swarm_manager.leader.announcement import Announcement
 from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.ca_rotation import CaRotator
@@ -148,11 +152,19 @@ class Manager:
             self._admission.cluster, self._credentials.current().ca_pem, lambda: self._store.snapshot.users
         )
         self._freshness = Freshness(self._store, self._leadership)
-        authenticator = Authenticator(self._store, trust, self._freshness)
+        authenticator = self._authenticator = Authenticator(self._store, trust, self._freshness)
         self._door = self._make_door(rules, still_permitted(authenticator, self._store))
         certificates = ServerCertificates(self._node.node_id, self._admission.cluster)
         make_server = partial(self._make_server, authenticator, trusted_ca=lambda: trust.current().digest)
         self._listener = Listener(self._listen, make_server, self._credentials, certificates, trust)
+        self._web_port = WebPort(
+            self._store,
+            self._admission.cluster,
+            self._make_web_server,
+            listen_host=split_address(self._listen)[0],
+            advertised_host=split_address(self._node.advertise_address)[0],
+            problem_file=settings.web_problem_file,
+        )
         self._local_server: grpc.aio.Server | None = None
         self._replica: Replica | None = None
         self._key_file: KeyFile | None = None
@@ -264,12 +276,20 @@ class Manager:
         Gate(self._door, checking_versions(authenticate, self._store), trusted_ca).add_to(server)
         return server
 
+    async def _make_web_server(self) -> HttpServer:
+        # Importing aiohttp takes too long for the event loop, and memory that a manager without visitors can save.
+        await asyncio.to_thread(import_module, "swarm_manager.http.gateway.app")
+        from swarm_manager.http.gateway.app import make_server
+        from swarm_manager.http.gateway.logins import NoLogins
+
+        return await make_server(self._door, self._store, NoLogins(), self._web_port.config)
+
     # ---------------------------------------------------------------------------------------- running
 
     async def _serve(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._leader_loops().run())
-            group.create_task(self._listener.open())
+            group.create_task(self._open_ports())
             group.create_task(self._poll_environment())
             group.create_task(self._refusals.run(self._record_calls))
             if self._settings.audit_export:
@@ -280,6 +300,10 @@ class Manager:
             group.create_task(self._tunnels.follow(self._store))
             if self._metrics_endpoint:
                 group.create_task(self._serve_metrics(self._metrics_endpoint))
+
+    async def _open_ports(self) -> None:
+        await self._listener.open()  # first, in case the web page is set to this manager's API port
+        await self._web_port.run()
 
     async def _serve_metrics(self, endpoint: Endpoint) -> None:
         from swarm_manager.http.metrics import Measured, serve

@@ -2,6 +2,7 @@
 
 API_PORT = 2377  # Docker Swarm's own, which we replace
 RAFT_PORT_OFFSET = 1  # the Raft transport listens on the API port plus this
+WEB_PORT = 8377  # HTTPS: the web page and the JSON API
 VXLAN_PORT = 4790  # 4789 is Docker Swarm's
 TRANSFER_PORT = 4790  # TCP: images and volumes from node to node; where it is closed, managers relay them
 WIREGUARD_PORT = 4792  # encrypted overlay traffic; network cards with RDMA keep 4791 for themselves

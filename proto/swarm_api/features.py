@@ -20,6 +20,7 @@ NEW_FEATURES: dict[str, str] = {
     "RemoveImagesRequest": "Removing images from all nodes at once",
     "UpdateServiceRequest.refresh_image": "Having the managers pin an image again",
     "ChangeServicesRequest": "Changing several services at once",
+    "ClusterSpec.web": "The web page",
     "DeleteVolumesRequest": "Deleting volumes in the background",
     "DeployStackRequest.compose": "A compose file as text",
     "DeployStackRequest.skip_absent_dependencies": "Skipping absent dependencies",

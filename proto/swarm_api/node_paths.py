@@ -124,6 +124,11 @@ class NodePaths:
         return self.run_dir / "manager.locked"
 
     @property
+    def web_problem_file(self) -> Path:
+        """Exists while this node's manager cannot open the web page's port, and says why."""
+        return self.run_dir / "manager.web-problem"
+
+    @property
     def worker_pid_file(self) -> Path:
         """The daemon's process id; the daemon holds a lock on the file while it runs."""
         return self.run_dir / "worker.pid"

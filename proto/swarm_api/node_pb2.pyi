@@ -11,6 +11,7 @@ from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarm_api import doctor_pb2 as _doctor_pb2
+from swarm_api import specs_pb2 as _specs_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -58,6 +59,7 @@ class InitRequest(_message.Message):
     IPV6_FIELD_NUMBER: _builtins.int
     DATA_PATH_ADDRESS_FIELD_NUMBER: _builtins.int
     IGNORED_CHECKS_FIELD_NUMBER: _builtins.int
+    WEB_FIELD_NUMBER: _builtins.int
     advertise_address: _builtins.str
     """host:port of the API as other nodes reach it"""
     listen_address: _builtins.str
@@ -79,6 +81,10 @@ class InitRequest(_message.Message):
     def ignored_checks(self) -> _containers.RepeatedScalarFieldContainer[_doctor_pb2.Check.Subject.ValueType]:
         """go on even if these fail"""
 
+    @_builtins.property
+    def web(self) -> _specs_pb2.WebConfig:
+        """unset: on, at the default port"""
+
     def __init__(
         self,
         *,
@@ -94,10 +100,11 @@ class InitRequest(_message.Message):
         ipv6: _builtins.bool = ...,
         data_path_address: _builtins.str = ...,
         ignored_checks: _abc.Iterable[_doctor_pb2.Check.Subject.ValueType] | None = ...,
+        web: _specs_pb2.WebConfig | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["web", b"web"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "advertise_address", b"advertise_address", "autolock", b"autolock", "availability", b"availability", "data_path_address", b"data_path_address", "ignored_checks", b"ignored_checks", "ipv6", b"ipv6", "listen_address", b"listen_address", "name", b"name", "overlay_encryption", b"overlay_encryption", "subnet_prefix_length", b"subnet_prefix_length", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "advertise_address", b"advertise_address", "autolock", b"autolock", "availability", b"availability", "data_path_address", b"data_path_address", "ignored_checks", b"ignored_checks", "ipv6", b"ipv6", "listen_address", b"listen_address", "name", b"name", "overlay_encryption", b"overlay_encryption", "subnet_prefix_length", b"subnet_prefix_length", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1345,6 +1345,7 @@ class ClusterSpec(_message.Message):
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
     NAMESPACE_POLICIES_FIELD_NUMBER: _builtins.int
     ENCRYPTED_OVERLAYS_FIELD_NUMBER: _builtins.int
+    WEB_FIELD_NUMBER: _builtins.int
     task_history_limit: _builtins.int
     """past tasks kept for each slot; default 5"""
     subnet_prefix_length: _builtins.int
@@ -1404,6 +1405,10 @@ class ClusterSpec(_message.Message):
 
     @_builtins.property
     def namespace_policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___NamespacePolicy]: ...
+    @_builtins.property
+    def web(self) -> Global___WebConfig:
+        """unset: no web page"""
+
     def __init__(
         self,
         *,
@@ -1427,14 +1432,57 @@ class ClusterSpec(_message.Message):
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
         namespace_policies: _abc.Iterable[Global___NamespacePolicy] | None = ...,
         encrypted_overlays: _builtins.bool = ...,
+        web: Global___WebConfig | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "web", b"web"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
+
+@_typing.final
+class WebConfig(_message.Message):
+    """How the managers serve the web page and the JSON API."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENABLED_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    PUBLIC_URLS_FIELD_NUMBER: _builtins.int
+    TRUSTED_PROXIES_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_SECRET_FIELD_NUMBER: _builtins.int
+    enabled: _builtins.bool
+    """every manager listens, on the same interfaces as for the API"""
+    port: _builtins.int
+    """default 8377"""
+    certificate_secret: _builtins.str
+    """the name of a secret with a certificate, its chain and its key (PEM); empty: from the cluster's CA"""
+    @_builtins.property
+    def public_urls(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """https://HOST[:PORT] of a proxy or a DNS name; links use the first"""
+
+    @_builtins.property
+    def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """IP addresses or CIDRs whose X-Forwarded-For and X-Forwarded-Host count"""
+
+    def __init__(
+        self,
+        *,
+        enabled: _builtins.bool = ...,
+        port: _builtins.int = ...,
+        public_urls: _abc.Iterable[_builtins.str] | None = ...,
+        trusted_proxies: _abc.Iterable[_builtins.str] | None = ...,
+        certificate_secret: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_secret", b"certificate_secret", "enabled", b"enabled", "port", b"port", "public_urls", b"public_urls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WebConfig: _TypeAlias = WebConfig  # noqa: Y015
 
 @_typing.final
 class VolumeSpec(_message.Message):

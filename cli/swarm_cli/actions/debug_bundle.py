@@ -30,13 +30,13 @@ from swarm_api.kinds import name_of
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Network, Node
 from swarm_api.releases import VERSION
+from swarm_api.text.plain_data import to_data
 
 from swarm_cli.local.machine_report import machine_report
 from swarm_cli.local.new_file import new_file
 from swarm_cli.render.document import format_document
 from swarm_cli.render.events import event_line, rfc3339
 from swarm_cli.render.output import printable, warn
-from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.redaction import Redactor
 from swarm_cli.session import Session
 

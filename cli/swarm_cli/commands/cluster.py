@@ -1,6 +1,7 @@
 """`init`, `join`, `leave`: making this machine a node, and back."""
 
 import contextlib
+from typing import Any
 
 import click
 from swarm_api import defaults
@@ -16,6 +17,7 @@ from swarm_cli.commands.unlocking import unlock_text
 from swarm_cli.errors import CliError, DaemonError
 from swarm_cli.flags.common import format_option
 from swarm_cli.flags.param_type import Number
+from swarm_cli.flags.web import apply_web, web_options
 from swarm_cli.local.consent import ask, yes_option
 from swarm_cli.local.daemon import Daemon, local_node_id, node_file
 from swarm_cli.render.document import print_document
@@ -108,6 +110,7 @@ data_path_option = click.option(
     help="Also publish ports on the nodes' IPv6 addresses. Implied by an IPv6 --advertise-address.",
 )
 @click.option("--autolock", is_flag=True, help="Require the unlock key when a manager starts.")
+@web_options
 @availability_option
 @ignore_option
 @config_option
@@ -126,6 +129,7 @@ def init(
     availability: str,
     ignored: tuple[str, ...],
     config_file: str | None,
+    **web_flags: Any,
 ) -> None:
     """Create a cluster with this machine as its first manager.
 
@@ -151,6 +155,8 @@ def init(
         availability=from_label(NodeAvailability, availability),
         ignored_checks=[from_label(Check.Subject, name) for name in ignored],
     )
+    request.web.enabled = True
+    apply_web(request.web, web_flags)
     made = daemon.call(lambda stub: stub.Init, request, _INIT_S)
     if session.format != "table":
         print_document(made, session.format)

@@ -7,6 +7,7 @@ import click
 from swarm_api.client.errors import AccessError, ClientError
 from swarm_api.doctor_pb2 import Check, CheckList
 from swarm_api.node_pb2 import JoinRequest
+from swarm_api.text.plain_data import to_data
 
 from swarm_cli.commands.cluster import config_option, data_path_option, listen_option, refuse_second, with_port
 from swarm_cli.commands.join_token import read_token, token_options
@@ -17,7 +18,6 @@ from swarm_cli.local.daemon import Daemon, local_node_id, node_paths
 from swarm_cli.render.checks import print_checks
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
-from swarm_cli.render.plain_data import to_data
 from swarm_cli.session import Session, current
 
 

@@ -8,6 +8,7 @@ from swarm_api.naming import MTU_OPTION
 from swarm_api.objects_pb2 import Network
 from swarm_api.spec.networks import OVERLAY, ipv4_config
 from swarm_api.specs_pb2 import IpamConfig, NetworkSpec
+from swarm_api.text.plain_data import to_data
 from swarm_api.trace_pb2 import TraceStep
 
 from swarm_cli.actions.process import choose_task
@@ -19,7 +20,6 @@ from swarm_cli.render.checks import print_step
 from swarm_cli.render.document import print_document
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
-from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago
 from swarm_cli.session import current

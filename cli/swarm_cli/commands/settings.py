@@ -20,6 +20,7 @@ from swarm_cli.errors import InputError
 from swarm_cli.flags.common import reading_options
 from swarm_cli.flags.param_type import DURATION, Number, ParamType
 from swarm_cli.flags.service import STRATEGIES
+from swarm_cli.flags.web import apply_web, certificate_option, web_options
 from swarm_cli.local import consent
 from swarm_cli.render.document import print_document
 from swarm_cli.render.inspect import show_objects
@@ -136,6 +137,8 @@ def inspect() -> None:
 )
 @click.option("--insecure-registry-rm", multiple=True, type=_REGISTRY, help="Remove an insecure registry.")
 @click.option("--strategy", type=click.Choice(STRATEGIES), help="Default placement strategy.")
+@web_options
+@certificate_option
 @compat.allow_privileged_option
 def update(**given: Any) -> None:
     """Update the cluster's settings."""
@@ -168,6 +171,7 @@ def _apply(spec: ClusterSpec, given: dict[str, Any]) -> None:
             getattr(spec, attribute).CopyFrom(given[flag])
     for flag, listed in (("registry_mirror", spec.registry_mirrors), ("insecure_registry", spec.insecure_registries)):
         _edit_list(listed, given[f"{flag}_add"], given[f"{flag}_rm"])
+    apply_web(spec.web, given)
     if given["autolock"] is not None:
         spec.autolock = given["autolock"] == "on"
     if given["overlay_encryption"] is not None:

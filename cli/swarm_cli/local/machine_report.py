@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from swarm_api.defaults import CONFIG_FILE, SYSTEMD_UNIT
+from swarm_api.text.plain_data import to_data
 
 from swarm_cli.errors import DaemonError
 from swarm_cli.local.daemon import Daemon, local_node_id, node_paths
 from swarm_cli.render.document import format_document
-from swarm_cli.render.plain_data import to_data
 from swarm_cli.session import Session
 
 

@@ -4,9 +4,9 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from google.protobuf.message import Message
+from swarm_api.text.plain_data import to_data
 
 from swarm_cli.render.output import as_json, echo, is_printable, printable
-from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.template import is_template, parse, print_with, scope_of
 
 if TYPE_CHECKING:

@@ -4,10 +4,10 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from google.protobuf.message import Message
+from swarm_api.text.plain_data import to_data
 
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo, echo_titled
-from swarm_cli.render.plain_data import to_data
 
 
 def show_objects(messages: Sequence[Message], form: str) -> None:

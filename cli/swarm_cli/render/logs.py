@@ -8,8 +8,8 @@ import re
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 
+from swarm_api.client.log_data import line_data
 from swarm_api.client.log_merge import LogLine, name_of
 from swarm_api.containers_pb2 import LogSource
 
@@ -71,7 +71,7 @@ class LogWriter:
         return self._prefixes[source.id]
 
     def _document(self, line: LogLine) -> bytes:
-        return format_item(_data(line, has_details=self._style.details), self._style.form).encode()
+        return format_item(line_data(line, has_details=self._style.details), self._style.form).encode()
 
 
 def harmless(text: str) -> str:
@@ -81,19 +81,3 @@ def harmless(text: str) -> str:
     parts = _COLOUR_CODE.split(text)
     shown = "".join(part if number % 2 else printable(part) for number, part in enumerate(parts))
     return shown + _RESET if len(parts) > 1 else shown
-
-
-def _data(line: LogLine, *, has_details: bool) -> dict[str, Any]:
-    source, text = line.source, line.text.decode(errors="replace")
-    data: dict[str, Any] = {
-        "at": line.at.decode(),
-        "service": source.service,
-        "slot": source.slot,
-        "task": source.id,
-        "node": source.node,
-        "stream": "stderr" if line.is_stderr else "stdout",
-    }
-    if has_details:
-        attributes, _, text = text.partition(" ")
-        data["details"] = dict(one.partition("=")[::2] for one in attributes.split(",") if one)
-    return {**data, "text": text}

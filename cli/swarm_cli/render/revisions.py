@@ -11,8 +11,8 @@ from swarm_api.defaults import SERVICE_HISTORY_LIMIT
 from swarm_api.objects_pb2 import Service, SpecRevision
 from swarm_api.spec.field_diff import changed_fields, differences
 from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.text.plain_data import field_data
 
-from swarm_cli.render.plain_data import field_data
 from swarm_cli.render.text import Cell, Column, Table
 from swarm_cli.render.units import ago, cpus, size
 

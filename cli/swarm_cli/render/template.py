@@ -15,12 +15,12 @@ from typing import Any
 from google.protobuf.message import Message
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Node
+from swarm_api.text.plain_data import field_data, to_data
 from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import Annotations
 
 from swarm_cli.errors import InputError
 from swarm_cli.render.output import as_json, echo
-from swarm_cli.render.plain_data import field_data, to_data
 from swarm_cli.render.text import Column, Table, plain_lines
 
 _ACTION = re.compile(r"(?:\s*\{\{-|\{\{)(.*?)(?:-\}\}\s*|\}\})", re.DOTALL)  # `-` trims the text next to it

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from swarm_api.containers_pb2 import ContainerUsage, NodeUsage
+from swarm_api.text.plain_data import to_data
 
-from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import size
 

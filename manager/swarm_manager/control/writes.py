@@ -34,7 +34,7 @@ from swarm_api.spec import validation
 from swarm_api.spec.field_diff import changed_fields
 
 from swarm_manager.audit import records
-from swarm_manager.control import permitted
+from swarm_manager.control import permitted, web_checks
 from swarm_manager.control.turns import Mode, Turns, mode_of
 from swarm_manager.core.state.machine import Outcome, reused_id
 from swarm_manager.core.state.objects import copy_of
@@ -75,6 +75,7 @@ async def write(
             return builder, _as_committed(reply_type.FromString(known.reply), snapshot, is_repeated=True)
         reply = decide(snapshot, builder)
         permitted.check(snapshot, builder)
+        web_checks.check(snapshot, builder.change_set)
         return builder, reply
 
     conflict: Conflict | None = None

@@ -1,4 +1,4 @@
-"""What a manager serves over HTTP: metrics, and targets for Prometheus.
+"""What a manager serves over HTTP: the web page, the JSON API, metrics, and targets for Prometheus.
 
 May import rpc, store and core.
 """

@@ -16,6 +16,7 @@ from swarm_api.objects_pb2 import Cluster, Node, ObjectKind
 from swarm_api.releases import RELEASE
 from swarm_api.security.identity import ROLE_MANAGER, NodeCredentials, utc_now
 from swarm_api.spec.validation import problems
+from swarm_api.specs_pb2 import WebConfig
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import NodeRole
 
@@ -123,6 +124,7 @@ def _set_spec(cluster: Cluster, request: InitRequest) -> None:
     spec.vxlan_port = request.vxlan_port or defaults.VXLAN_PORT
     spec.autolock = request.autolock
     spec.encrypted_overlays = request.overlay_encryption == OverlayEncryption.OVERLAY_ENCRYPTION_ON
+    spec.web.CopyFrom(request.web if request.HasField("web") else WebConfig(enabled=True))
     if found := problems(spec):
         text = " ".join(found).rstrip(".")
         for field, flag in _FLAGS.items():

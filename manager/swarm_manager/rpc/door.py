@@ -106,7 +106,7 @@ class Door:
 
     async def stream(
         self, caller: Caller, method: str, request: Request, deadline: float | None = None
-    ) -> AsyncIterator[bytes]:
+    ) -> AsyncGenerator[bytes, None]:
         """The answers of an RPC that streams them; StatusError when it is refused or breaks."""
         with _RecordedCall(self._observer, caller, method, streams=True):
             rule = self._admit(caller, method)

@@ -50,6 +50,7 @@ from swarm_api.spec.validation_network import (
     ipv6_network,
     network_problems,
 )
+from swarm_api.spec.web import web_problems
 from swarm_api.specs_pb2 import (
     ClusterSpec,
     ConfigSpec,
@@ -315,6 +316,7 @@ def _cluster(spec: ClusterSpec) -> Iterator[str]:
             yield f"--node-down-after must be longer than the {period.total_seconds():g}s between two heartbeats."
     yield from cluster_network_problems(spec)
     yield from _policies(spec)
+    yield from web_problems(spec.web)
     mirrored = (host for one in spec.registry_mirrors for host in (one.registry, one.mirror))
     for host in (*spec.insecure_registries, *mirrored):
         if not is_registry(host):

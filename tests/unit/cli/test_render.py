@@ -9,9 +9,9 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from rich.console import Console
 from swarm_api.client.convergence import Convergence
 from swarm_api.objects_pb2 import Config, Network, Service, Task
+from swarm_api.text.plain_data import to_data
 from swarm_api.types_pb2 import PortConfig
 from swarm_cli.commands.network import network_table
-from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.progress import progress
 from swarm_cli.render.tasks import ports_text, task_table
 from swarm_cli.render.text import Cell, Column, Table, fitting, plain_lines, rich_table

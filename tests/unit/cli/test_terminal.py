@@ -16,10 +16,10 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.client.convergence import Convergence
 from swarm_api.kinds import KINDS
 from swarm_api.objects_pb2 import Cluster, Network, Node, Service, Stack, Task
+from swarm_api.text.plain_data import to_data
 from swarm_cli.main import cli
 from swarm_cli.render.document import format_document
 from swarm_cli.render.output import printable
-from swarm_cli.render.plain_data import to_data
 from swarm_cli.render.progress import progress_table
 from swarm_cli.render.text import plain_lines
 

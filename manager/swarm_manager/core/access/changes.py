@@ -132,6 +132,10 @@ def _of_cluster(old: Cluster | None, new: Cluster | None) -> Iterator[Need]:
         yield Need("update", "cluster")
     if changed & POLICY_SETTINGS:
         yield Need("update", "policy")
+    if "web" in changed:  # who chooses the page's URL or its key can receive others' logins
+        yield Need("update", "policy")
+    if new.spec.web.certificate_secret not in ("", old.spec.web.certificate_secret):
+        yield Need("use", SECRET.noun, new.spec.web.certificate_secret)
     if new.unlock_key != old.unlock_key:
         yield Need("update", "unlock-key")
     if new.root_ca.join_tokens != old.root_ca.join_tokens:
@@ -157,9 +161,16 @@ def _beyond_its_own(view: View, change_set: ChangeSet, old: Stored | None, new: 
     """What a change needs beyond the permission for the object itself."""
     if _is_manager(new) and not _is_manager(old):
         yield Need("get", "join-token")  # a manager holds all keys, so this is equivalent to the managers' token
+    yield from _of_web_certificate(view, new)
     if isinstance(new, Service) and not new.pending_delete:
         known = set() if not isinstance(old, Service) else set(_references(view, change_set, old.spec.task))
         yield from dict.fromkeys(need for need in _references(view, change_set, new.spec.task) if need not in known)
+
+
+def _of_web_certificate(view: View, obj: Stored | None) -> Iterator[Need]:
+    """Who can read or replace the web page's key can pass for the page, so its secret is guarded like its settings."""
+    if isinstance(obj, Secret) and view.cluster and permission_name(obj) == view.cluster.spec.web.certificate_secret:
+        yield Need("update", "policy")
 
 
 def _is_manager(obj: Stored | None) -> bool:
@@ -177,6 +188,7 @@ def _references(view: View, change_set: ChangeSet, task: TaskSpec) -> Iterator[N
         obj = view.get(kind.number, object_id) or _created(change_set, object_id)
         if obj is not None:
             yield Need("use", kind.noun, permission_name(obj))
+            yield from _of_web_certificate(view, obj)
     partner = shared_service(task)
     if view.id_of_name(SERVICE.number, partner) is not None:  # else the same change creates it
         yield Need("update", SERVICE.noun, partner)  # its localhost is as open to the sidecar as to its own containers

@@ -11,11 +11,13 @@ from ipaddress import IPv4Network, IPv6Address, ip_address
 from swarm_api.addresses import AddressError, is_ip, split_address
 from swarm_api.defaults import API_PORT, RAFT_PORT_OFFSET, TRANSFER_PORT, VXLAN_PORT, WIREGUARD_PORT
 from swarm_api.objects_pb2 import Node, Service
+from swarm_api.spec.web import web_port
 from swarm_api.types_pb2 import PortConfig
 
 from swarm_manager.core.state.objects import port_key
 from swarm_manager.core.state.snapshot import View
 
+FOR_WEB_PAGE = "for the managers' web page"
 _SSH_PORT, _DNS_PORT = 22, 53
 
 
@@ -33,6 +35,8 @@ def cluster_ports(view: View) -> dict[str, str]:
         found[f"tcp/{port + RAFT_PORT_OFFSET}"] = "for Raft between the managers"
     found[f"tcp/{TRANSFER_PORT}"] = "for images and volumes between the nodes"
     found[f"udp/{vxlan_port(view)}"] = found[f"udp/{WIREGUARD_PORT}"] = "for the overlay networks"
+    if view.cluster is not None and (port := web_port(view.cluster.spec.web)):
+        found.setdefault(f"tcp/{port}", FOR_WEB_PAGE)
     return found
 
 

@@ -230,7 +230,7 @@ def test_what_says_how_many_and_where(keys: str, wanted: str, service: Callable[
 
 def _plain(spec: ServiceSpec) -> Any:
     """Without the empty messages that conversion may leave."""
-    from swarm_cli.render.plain_data import to_data
+    from swarm_api.text.plain_data import to_data
 
     def pruned(value: Any) -> Any:
         if isinstance(value, dict):

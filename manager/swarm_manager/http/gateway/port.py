@@ -1,0 +1,118 @@
+"""Opens, moves and closes the web page's port as the cluster's settings say."""
+
+import asyncio
+import contextlib
+import os
+import socket
+import ssl
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+import structlog
+from swarm_api.addresses import is_ip, is_ipv6, join_address
+from swarm_api.objects_pb2 import Cluster
+from swarm_api.spec.web import web_port
+from swarm_api.specs_pb2 import WebConfig
+
+from swarm_manager.errors import TooOldError
+from swarm_manager.http.gateway.connections import Connections, HttpServer
+from swarm_manager.http.gateway.tls import current_context
+from swarm_manager.pace import until_next
+from swarm_manager.store.interface import Store
+
+_RETRY_S = 1.0
+_ALL_INTERFACES = ("0.0.0.0", "::")  # noqa: S104 - only compared
+_log = structlog.get_logger("web")
+
+
+class WebPort:
+    """The HTTPS port of one manager."""
+
+    def __init__(
+        self,
+        store: Store,
+        cluster: Callable[[], Cluster | None],
+        make_server: Callable[[], Awaitable[HttpServer]],
+        *,
+        listen_host: str,
+        advertised_host: str,
+        problem_file: Path,
+    ) -> None:
+        """`cluster` returns the latest one, also while the store still applies its log after a start."""
+        self._store = store
+        self._cluster = cluster
+        self._host = listen_host
+        self._addresses = {host for host in (advertised_host, listen_host) if is_ip(host)}.difference(_ALL_INTERFACES)
+        self._problem_file = problem_file
+        self._connections = Connections(self.config, self._tls, make_server)
+
+    def config(self) -> WebConfig:
+        """Return the current settings."""
+        return (self._cluster() or Cluster()).spec.web
+
+    async def run(self) -> None:
+        """Follow the settings until cancelled."""
+        self._report("")  # a manager that was killed may have left a problem
+        while True:
+            port = web_port(self.config())
+            async with asyncio.TaskGroup() as group:
+                serving = group.create_task(self._serve(port))
+                await self._port_changed(port)
+                serving.cancel()
+
+    async def _port_changed(self, port: int) -> None:
+        while True:
+            index = self._store.snapshot.index  # read first: the Raft thread may apply a change at any moment
+            if web_port(self.config()) != port:
+                return
+            with contextlib.suppress(TooOldError):
+                async for _ in self._store.follow(index):
+                    if web_port(self.config()) != port:
+                        return
+
+    async def _serve(self, port: int) -> None:
+        if not port:
+            return
+        with await self._listen(port) as listener:
+            listener.setblocking(False)
+            _log.info("the web page's port is open", address=join_address(self._host, port))
+            await self._connections.accept(listener)
+
+    async def _listen(self, port: int) -> socket.socket:
+        """Wait until the port can be opened: a manager works without its web page."""
+        reported = ""
+        try:
+            while True:
+                try:
+                    return _listening_socket(self._host, port)
+                except OSError as error:
+                    reason = os.strerror(error.errno or 0).lower()
+                if reason != reported:
+                    reported = reason
+                    _log.warning("the web page's port cannot be opened; retrying", port=port, why=reason)
+                    self._report(
+                        f"Its manager cannot open port {port} for the web page ({reason}): free the port, or choose "
+                        "another with 'swarm-cli cluster update --web-port PORT'."
+                    )
+                await asyncio.sleep(until_next(_RETRY_S))
+        finally:
+            self._report("")
+
+    def _report(self, problem: str) -> None:
+        """Leave a sentence for the node's daemon, which reports it among the node's problems."""
+        with contextlib.suppress(OSError):
+            if problem:
+                self._problem_file.write_text(problem)
+            else:
+                self._problem_file.unlink()
+
+    def _tls(self) -> ssl.SSLContext:
+        cluster = self._cluster()
+        assert cluster is not None  # its settings have opened the port
+        return current_context(self._store.snapshot, cluster, self._store.raft.node_id, self._addresses)
+
+
+def _listening_socket(host: str, port: int) -> socket.socket:
+    if host in _ALL_INTERFACES and socket.has_dualstack_ipv6():  # gRPC, too, takes either for both IP versions
+        return socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True)
+    return socket.create_server((host, port), family=socket.AF_INET6 if is_ipv6(host) else socket.AF_INET)
