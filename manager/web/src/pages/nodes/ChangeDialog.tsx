@@ -1,0 +1,30 @@
+import { Control } from "@proto/control_pb";
+import type { Node } from "@proto/objects_pb";
+import type { NodeSpec } from "@proto/specs_pb";
+import type { ComponentChildren } from "preact";
+import { call } from "@/api/calls";
+import { ActionDialog, Loaded } from "@/ui";
+import { Consequences, usePreview, warningsOf } from "./Consequences";
+
+interface ChangeProps {
+  node: Node;
+  /** The fields of the spec that change; undefined while a form is incomplete. */
+  change?: Partial<NodeSpec>;
+  title: string;
+  action: string;
+  onClose: () => void;
+  children?: ComponentChildren;
+}
+
+/** Changes a node's spec, after showing what the manager says will follow. */
+export function ChangeDialog({ node, change, children, ...dialog }: ChangeProps) {
+  const update = { id: node.id, spec: node.spec && { ...node.spec, ...change } };
+  const preview = usePreview(change && { updates: [update] });
+  const submit = () => call(Control.method.updateNode, { ...update, version: node.meta?.version });
+  return (
+    <ActionDialog {...dialog} danger={warningsOf(preview.data).length > 0} disabled={!preview.data} onSubmit={submit}>
+      {children}
+      {change && <Loaded reading={preview}>{(data) => <Consequences preview={data} />}</Loaded>}
+    </ActionDialog>
+  );
+}
