@@ -270,6 +270,11 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.RemoveResponse.FromString,
                 _registered_method=True)
+        self.ListUses = channel.unary_unary(
+                '/swarm.v1.Control/ListUses',
+                request_serializer=swarm__api_dot_control__pb2.ListUsesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.ListUsesResponse.FromString,
+                _registered_method=True)
         self.GetAccess = channel.unary_unary(
                 '/swarm.v1.Control/GetAccess',
                 request_serializer=swarm__api_dot_control__pb2.GetAccessRequest.SerializeToString,
@@ -699,6 +704,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListUses(self, request, context):
+        """Which services use which networks, volumes, secrets and configs.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetAccess(self, request, context):
         """What a person may do: their name, the roles and the permissions that follow from them.
         """
@@ -1094,6 +1106,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveConfig,
                     request_deserializer=swarm__api_dot_control__pb2.RemoveRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.RemoveResponse.SerializeToString,
+            ),
+            'ListUses': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListUses,
+                    request_deserializer=swarm__api_dot_control__pb2.ListUsesRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.ListUsesResponse.SerializeToString,
             ),
             'GetAccess': grpc.unary_unary_rpc_method_handler(
                     servicer.GetAccess,
@@ -2485,6 +2502,33 @@ class Control:
             '/swarm.v1.Control/RemoveConfig',
             swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
             swarm__api_dot_control__pb2.RemoveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListUses(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/ListUses',
+            swarm__api_dot_control__pb2.ListUsesRequest.SerializeToString,
+            swarm__api_dot_control__pb2.ListUsesResponse.FromString,
             options,
             channel_credentials,
             insecure,

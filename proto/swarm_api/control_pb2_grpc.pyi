@@ -111,6 +111,8 @@ class ControlStub:
     UpdateConfig: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateConfigRequest, _control_pb2.UpdateConfigResponse]
     """Other data makes a new version under the same name, and replaces the tasks that use it."""
     RemoveConfig: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]
+    ListUses: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListUsesRequest, _control_pb2.ListUsesResponse]
+    """Which services use which networks, volumes, secrets and configs."""
     GetAccess: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetAccessRequest, _control_pb2.GetAccessResponse]
     """What a person may do: their name, the roles and the permissions that follow from them."""
     ListUsers: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListUsersResponse]
@@ -228,6 +230,8 @@ class ControlAsyncStub(ControlStub):
     UpdateConfig: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateConfigRequest, _control_pb2.UpdateConfigResponse]  # type: ignore[assignment]
     """Other data makes a new version under the same name, and replaces the tasks that use it."""
     RemoveConfig: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]  # type: ignore[assignment]
+    ListUses: _aio.UnaryUnaryMultiCallable[_control_pb2.ListUsesRequest, _control_pb2.ListUsesResponse]  # type: ignore[assignment]
+    """Which services use which networks, volumes, secrets and configs."""
     GetAccess: _aio.UnaryUnaryMultiCallable[_control_pb2.GetAccessRequest, _control_pb2.GetAccessResponse]  # type: ignore[assignment]
     """What a person may do: their name, the roles and the permissions that follow from them."""
     ListUsers: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListUsersResponse]  # type: ignore[assignment]
@@ -624,6 +628,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RemoveRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveResponse, _abc.Awaitable[_control_pb2.RemoveResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ListUses(
+        self,
+        request: _control_pb2.ListUsesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.ListUsesResponse, _abc.Awaitable[_control_pb2.ListUsesResponse]]:
+        """Which services use which networks, volumes, secrets and configs."""
 
     @_abc_1.abstractmethod
     def GetAccess(

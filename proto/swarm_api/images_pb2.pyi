@@ -160,6 +160,8 @@ class Image(_message.Message):
     HAS_CONTAINERS_FIELD_NUMBER: _builtins.int
     IS_MANAGED_FIELD_NUMBER: _builtins.int
     IS_KEPT_FIELD_NUMBER: _builtins.int
+    SHOWN_NAMES_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """with the containerd store the engine's own, until the image has travelled"""
     engine_id: _builtins.str
@@ -181,6 +183,14 @@ class Image(_message.Message):
 
     @_builtins.property
     def created_at(self) -> _timestamp_pb2.Timestamp: ...
+    @_builtins.property
+    def shown_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """what listings call it, at least one; RemoveImages takes them"""
+
+    @_builtins.property
+    def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the names of those that have it now, and that the caller may see"""
+
     def __init__(
         self,
         *,
@@ -193,10 +203,12 @@ class Image(_message.Message):
         has_containers: _builtins.bool = ...,
         is_managed: _builtins.bool = ...,
         is_kept: _builtins.bool = ...,
+        shown_names: _abc.Iterable[_builtins.str] | None = ...,
+        services: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "digests", b"digests", "engine_id", b"engine_id", "has_containers", b"has_containers", "id", b"id", "is_kept", b"is_kept", "is_managed", b"is_managed", "names", b"names", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "digests", b"digests", "engine_id", b"engine_id", "has_containers", b"has_containers", "id", b"id", "is_kept", b"is_kept", "is_managed", b"is_managed", "names", b"names", "services", b"services", "shown_names", b"shown_names", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -408,10 +420,13 @@ class RemoveImagesRequest(_message.Message):
     FORCE_FIELD_NUMBER: _builtins.int
     PRUNE_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
     force: _builtins.bool
     """also if a rollback or a stopped container needs it"""
     prune: Global___RemoveImagesRequest.Prune.ValueType
     """unused images"""
+    dry_run: _builtins.bool
+    """remove nothing, and answer as if the engines agreed"""
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """names, ids or starts of ids; an image that has other tags only loses this one"""
@@ -427,10 +442,11 @@ class RemoveImagesRequest(_message.Message):
         force: _builtins.bool = ...,
         prune: Global___RemoveImagesRequest.Prune.ValueType = ...,
         services: _abc.Iterable[Global___ServiceImage] | None = ...,
+        dry_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "names", b"names", "prune", b"prune", "services", b"services"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "force", b"force", "names", b"names", "prune", b"prune", "services", b"services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

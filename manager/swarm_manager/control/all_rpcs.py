@@ -21,6 +21,7 @@ from swarm_manager.control.services import ServiceRpcs
 from swarm_manager.control.stacks import StackRpcs
 from swarm_manager.control.tasks import TaskRpcs
 from swarm_manager.control.users import UserRpcs
+from swarm_manager.control.uses import UseRpcs
 from swarm_manager.control.volumes import VolumeRpcs
 from swarm_manager.control.watch import WatchRpcs
 
@@ -38,6 +39,7 @@ class ControlRpcs(
     NetworkRpcs,
     VolumeRpcs,
     DataObjectRpcs,
+    UseRpcs,
     StackRpcs,
     RemovalRpcs,
     UserRpcs,

@@ -19,8 +19,8 @@ from swarm_manager.control.permitted import described, find, require, visible
 from swarm_manager.control.references import members_of, users_of
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_updates import with_grace
-from swarm_manager.control.volume_deletions import delete_copy, delete_volume
-from swarm_manager.control.writes import write
+from swarm_manager.control.volume_deletions import delete_copy, delete_volume, deletion_effects
+from swarm_manager.control.writes import rehearse, write
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.servicers import ServicerBase
@@ -50,8 +50,12 @@ class RemovalRpcs(ServicerBase):
                     response.warnings.extend(delete_copy(view, changes, volume, request.node, force=request.force))
                 else:
                     response.warnings.extend(delete_volume(view, changes, volume, force=request.force))
+                if request.dry_run:
+                    response.effects.extend(deletion_effects(view, volume, request.node))
             return response
 
+        if request.dry_run:
+            return await rehearse(self._store, decide)
         return await write(self._store, request, DeleteVolumesResponse, decide)
 
 

@@ -1,16 +1,17 @@
 """Decides whether a volume, or one copy of it, may be deleted (`core/orchestrate/volume_removal.py`)."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from shlex import quote
 
 from swarm_api.ids import new_id
-from swarm_api.kinds import VOLUME, name_of
+from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.states import is_folder, is_wanted
+from swarm_api.spec.stack_parts import mounted_by
+from swarm_api.states import has_options, is_folder, is_wanted
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.control.permitted import require
+from swarm_manager.control.permitted import require, visible
 from swarm_manager.control.volume_checks import node_of_copy, refuse_moving, refuse_removed, refuse_users
 from swarm_manager.control.volume_restores import leave_behind
 from swarm_manager.core.orchestrate.lost_copies import out_of_reach, without_copy
@@ -80,6 +81,26 @@ def delete_copy(view: View, changes: ChangeSetBuilder, volume: Volume, node: str
         refuse_users(view, volume, _users(view, volume, [node_id]))
         changes.update(_marked(volume, Volume.Removal(id=new_id(), node_ids=[node_id], force=force, keeps_volume=True)))
     return leave_behind(view, changes, volume, [node_id])
+
+
+def deletion_effects(view: View, volume: Volume, node: str) -> Iterator[str]:
+    """Say what the deletion of a volume, or of its copy on `node`, does to the data."""
+    name = name_of(volume)
+    node_ids = [node_of_copy(view, volume, node)] if node else nodes_to_clear(view, volume)
+    cleared = ", ".join(sorted(view.name_of_node(node_id) for node_id in node_ids if not view.node_is_gone(node_id)))
+    if is_folder(volume):
+        yield f"The cluster forgets where the folder {name} is. No file is deleted."
+    elif not cleared:
+        yield f"The cluster forgets {'this copy of ' if node else ''}{name}. No node that is up has files to delete."
+    elif has_options(volume):
+        yield f"{name} is removed from {cleared}. Its driver and options decide whether its files are deleted too."
+    else:
+        yield f"All files of {name} on {cleared} are deleted. This cannot be undone."
+    if node and (others := sorted(place_of(view, copy) for copy in volume.data if copy.node_id not in node_ids)):
+        yield f"Its files on {', '.join(others)} are kept."
+    services = (service for service in visible(view, SERVICE) if not service.pending_delete)
+    if users := sorted(name_of(service) for service in services if mounted_by([service.spec])(name)):
+        yield f"It is still mounted by {', '.join(users)}, whose next tasks may start with an empty volume."
 
 
 def _marked(volume: Volume, removal: Volume.Removal) -> Volume:

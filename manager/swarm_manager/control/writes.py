@@ -106,6 +106,14 @@ async def write(
     raise VersionConflictError(conflict.reason) if conflict.stale else RefusedError(conflict.reason)
 
 
+async def rehearse(store: Store, decide: Decide[M]) -> M:
+    """Return the reply of a dry run, which is decided and refused as the write would be, and commits nothing."""
+    snapshot, changes = await store.read(), ChangeSetBuilder(now=store.clock.read().now)
+    reply = decide(snapshot, changes)
+    permitted.check(snapshot, changes)
+    return reply
+
+
 async def _uninterrupted(proposal: Awaitable[Outcome]) -> Outcome:
     """Wait for the outcome also when the client has gone: the entry may still commit, so the write keeps its turn."""
     task = asyncio.ensure_future(proposal)

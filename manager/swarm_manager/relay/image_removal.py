@@ -1,7 +1,7 @@
 """Removes images from all nodes (`swarm_api.images.removal` says which)."""
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
@@ -45,6 +45,20 @@ async def remove_images(
     for removal in removals:
         removal.result.nodes.sort(key=lambda node: node.name)
     return [removal.result for removal in removals]
+
+
+def preview_removals(view: View, request: RemoveImagesRequest, listed: Sequence[NodeImages]) -> Iterator[ImageRemoval]:
+    """Yield the answers that `remove_images` would give if no engine refused."""
+    nodes = {node.node_id: node for node in listed}
+    for removal in plan_removals(request, [copy_of(node) for node in listed], view.configs.values()):
+        for node_id, names in removal.names.items():
+            outcome = removal.result.nodes.add(name=nodes[node_id].node)
+            try:
+                if not request.prune or request.names or request.services:  # no service has what a prune chooses
+                    refuse_in_use(view, names, nodes[node_id].images)
+            except RefusedError as error:
+                outcome.problem = str(error)
+        yield removal.result
 
 
 def refuse_in_use(view: View, names: Sequence[str], images: Sequence[Image]) -> None:

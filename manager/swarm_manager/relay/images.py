@@ -8,6 +8,7 @@ from weakref import WeakValueDictionary
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.images.image_names import all_names, digest_in, is_digest, listed_name, local_name, needed_images
+from swarm_api.images.listing import short_name, shown_names
 from swarm_api.images_pb2 import (
     FindImageRequest,
     FindImageResponse,
@@ -40,7 +41,7 @@ from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.fan_out import FanOut
-from swarm_manager.relay.image_removal import named_by, refuse_in_use, remove_images
+from swarm_manager.relay.image_removal import named_by, preview_removals, refuse_in_use, remove_images
 from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.authorization import grants
@@ -80,6 +81,7 @@ class ImageRpcs:
         view = await self._store.catch_up()
         kept, sees_all = _kept(view), grants(view).may_all("get", "service")
         own = named_by(spec for service in visible(view, SERVICE) for spec in _versions(service))
+        users = _services_by_image(view)
         parts: FanOut[NodeImages] = FanOut(self._store, self._nodes)
         turns = asyncio.Semaphore(sources.ASKED_AT_ONCE)
 
@@ -98,6 +100,8 @@ class ImageRpcs:
                 answer.disk.CopyFrom(said.disk)
                 for image in said.images:
                     image.is_kept = not kept.isdisjoint(all_names(image))
+                    image.shown_names[:] = map(short_name, shown_names(image))
+                    image.services[:] = sorted({user for name in all_names(image) for user in users.get(name, ())})
                 answer.images.extend(one for one in said.images if sees_all or not own.isdisjoint(all_names(one)))
             await parts.send(answer)
 
@@ -185,13 +189,19 @@ class ImageRpcs:
         for node in nodes:
             require(view, ["update"], "node", permission_name(node))
 
+        async def listed() -> list[NodeImages]:
+            return sorted([node async for node in self.ListImages(ListImagesRequest())], key=lambda at: at.node)
+
         async def remove() -> list[ImageRemoval]:
             what = first_few(names)[:MAX_PROBLEM_LENGTH] if names else "unused images"
             async with self._removing(), self._audit.recorded(*nodes, verb="remove image from", program=what):
-                listed = sorted([node async for node in self.ListImages(ListImagesRequest())], key=lambda at: at.node)
-                return await remove_images(self._store, self._nodes, request, listed)
+                return await remove_images(self._store, self._nodes, request, await listed())
 
-        for removal in await self._removals.result((caller().id, request.SerializeToString()), remove):
+        if request.dry_run:
+            removals = list(preview_removals(view, request, await listed()))
+        else:
+            removals = await self._removals.result((caller().id, request.SerializeToString()), remove)
+        for removal in removals:
             yield removal
 
     async def FindImage(self, request: FindImageRequest) -> AsyncIterator[FindImageResponse]:
@@ -332,6 +342,16 @@ def _kept(view: View) -> set[str]:
     return named_by(spec for service in view.services.values() for spec in _versions(service)) | named_by(
         spec.task for deploy in deploys for spec in deploy.services
     )
+
+
+def _services_by_image(view: View) -> dict[str, list[str]]:
+    """Return the names of the services that the caller may see, by each name and id of their images."""
+    users: dict[str, list[str]] = {}
+    for service in visible(view, SERVICE):
+        if not service.pending_delete:
+            for name in named_by([service.spec.task]):
+                users.setdefault(name, []).append(shown_name(service))
+    return users
 
 
 def _versions(service: Service) -> list[TaskSpec]:
