@@ -1,0 +1,53 @@
+import { Plus } from "lucide-preact";
+import { may } from "@/api/overview";
+import { nameColumn, timeColumn, usedByColumn, useServicesOf } from "@/resources/objects";
+import { type Column, DialogButton, Empty, formatBytes, Loaded, Page, Table } from "@/ui";
+import { CreateDialog } from "./dialogs";
+import { CONFIGS, type DataKind, type DataObject, SECRETS, useDataObjects } from "./kinds";
+
+const SIZE: Column<DataObject> = {
+  title: "Size",
+  kind: "number",
+  value: ({ spec }) => spec?.data.length ?? 0,
+  cell: ({ spec }) => formatBytes(spec?.data.length ?? 0),
+};
+
+export const SecretsPage = () => <DataListPage kind={SECRETS} />;
+export const ConfigsPage = () => <DataListPage kind={CONFIGS} />;
+
+function DataListPage({ kind }: { kind: DataKind }) {
+  const reading = useDataObjects(kind);
+  const plural = `${kind.noun}s`;
+  const columns = [
+    nameColumn(plural),
+    usedByColumn(useServicesOf(kind.objectKind)),
+    kind === CONFIGS && SIZE,
+    timeColumn("Updated", "updatedAt"),
+  ];
+  const actions = may(kind.create) && (
+    <DialogButton label={`New ${kind.noun}`} kind="primary" icon={Plus}>
+      {(close) => <CreateDialog kind={kind} onClose={close} />}
+    </DialogButton>
+  );
+  const empty = (
+    <Empty title={`No ${plural}`}>
+      A compose file gives them to its services under <code>{plural}:</code>
+    </Empty>
+  );
+  return (
+    <Page title={kind.title} summary={kind.summary} actions={actions}>
+      <Loaded reading={reading}>
+        {(objects) => (
+          <Table<DataObject>
+            filterable
+            label={kind.title}
+            rows={objects.filter((object) => !object.replacedBy)}
+            rowKey={({ id }) => id}
+            columns={columns}
+            empty={empty}
+          />
+        )}
+      </Loaded>
+    </Page>
+  );
+}
