@@ -67,9 +67,10 @@ def remember(user: User, certificate_pem: bytes, name: str, now: Timestamp) -> N
     `name` says what it is for.  RefusedError when the user has too many.
     """
     kept = [one for one in user.certificates if ns(one.ends_at) > ns(now)]
-    if len(kept) >= MAX_CERTIFICATES:
+    count = sum(record.kind == UserCertificate.KIND_CERTIFICATE for record in kept)
+    if count >= MAX_CERTIFICATES:
         raise RefusedError(
-            f"User {user.spec.annotations.name} has {len(kept)} certificates and tokens that have not ended; "
+            f"User {user.spec.annotations.name} has {count} certificates and tokens that have not ended; "
             "wait until one has, or create another user."
         )
     made = UserCertificate(fingerprint=fingerprint(certificate_pem), name=name, issued_at=now)
@@ -102,10 +103,12 @@ def find_certificate(users: Iterable[User], fingerprint: str) -> tuple[User, Use
 
 
 def revoke(user: User, certificate: UserCertificate, now: Timestamp) -> bool:
-    """Revoke one of the user's certificates, and what its holder has renewed it to; whether there was one to revoke."""
+    """Revoke a certificate with its renewals, login links and web sessions. Return whether any was still valid."""
     first = certificate.renews or certificate.fingerprint
     valid = [
-        one for one in user.certificates if first in (one.fingerprint, one.renews) and not one.HasField("revoked_at")
+        record
+        for record in user.certificates
+        if first in (record.fingerprint, record.renews, record.made_by) and not record.HasField("revoked_at")
     ]
     for one in valid:
         one.revoked_at.CopyFrom(now)

@@ -12,7 +12,6 @@ from swarm_manager.control.networks import NetworkRpcs
 from swarm_manager.control.node_certificates import NodeCertificateRpcs
 from swarm_manager.control.node_changes import NodeChangeRpcs
 from swarm_manager.control.nodes import NodeRpcs
-from swarm_manager.control.passwords import PasswordRpcs
 from swarm_manager.control.rebalance import RebalanceRpcs
 from swarm_manager.control.removal import RemovalRpcs
 from swarm_manager.control.service_changes import ServiceChangeRpcs
@@ -24,6 +23,7 @@ from swarm_manager.control.users import UserRpcs
 from swarm_manager.control.uses import UseRpcs
 from swarm_manager.control.volumes import VolumeRpcs
 from swarm_manager.control.watch import WatchRpcs
+from swarm_manager.control.web_sessions import WebSessionRpcs
 
 
 class ControlRpcs(
@@ -51,5 +51,5 @@ class ControlRpcs(
     """Every RPC of control.proto."""
 
 
-class CaRpcs(NodeCertificateRpcs, PasswordRpcs, CaRotationRpcs, JoinTokenRpcs):
+class CaRpcs(NodeCertificateRpcs, WebSessionRpcs, CaRotationRpcs, JoinTokenRpcs):
     """Every RPC of ca.proto."""

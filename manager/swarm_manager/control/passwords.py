@@ -83,9 +83,7 @@ class PasswordRpcs(UserCertificateRpcs):
         set_caller(replace(guest, id=request.user), method())  # for the audit log
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> IssueUserCertificateResponse:
-            if _hash_of(snapshot, request.user) != hashed:
-                raise DeniedError(f"the password of {request.user} was changed a moment ago")
-            user = user_certificates.user_to_certify(snapshot, request.user)
+            user = user_with_password(snapshot, request.user, hashed)
             purpose = f"login from {source_of(guest.address)}"
             answer = self._issued_to(user, request, purpose, _LOGIN_VALIDITY_NS, snapshot, changes)
             user.certificates[-1].by_password = True
@@ -117,6 +115,13 @@ class PasswordRpcs(UserCertificateRpcs):
             return await asyncio.get_running_loop().run_in_executor(self._comparer, password.matches, text, hashed)
         finally:
             self._waiting -= 1
+
+
+def user_with_password(view: View, name: str, hashed: str) -> User:
+    """Return a copy of the user, who must still have the password that was compared."""
+    if _hash_of(view, name) != hashed:
+        raise DeniedError(f"the password of {name} was changed a moment ago")
+    return user_certificates.user_to_certify(view, name)
 
 
 def _hash_of(view: View, name: str) -> str:

@@ -68,7 +68,7 @@ class UserCertificateRpcs(ServicerBase):
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> IssueUserCertificateResponse:
             user = user_to_certify(snapshot, caller().id)
             own = next((one for one in user.certificates if one.fingerprint == caller().fingerprint), None)
-            if own is None:
+            if own is None or own.kind != own.KIND_CERTIFICATE:
                 raise RefusedError("This caller has no certificate that the cluster knows, so there is none to renew.")
             first = own.renews or own.fingerprint
             answer = self._issued_to(user, request, own.name, ns(own.ends_at) - changes.wall_ns, snapshot, changes)

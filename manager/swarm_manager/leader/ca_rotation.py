@@ -12,7 +12,7 @@ from swarm_api.objects_pb2 import Cluster, User
 from swarm_api.security.identity import utc_now
 from swarm_api.security.trust_digest import trust_digest
 
-from swarm_manager.ca import rotation
+from swarm_manager.ca import rotation, web_sessions
 from swarm_manager.core.cluster.ca_progress import ca_progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import ns
@@ -87,7 +87,7 @@ class CaRotator:
 def _without_certificates_before(began: Timestamp, users: Iterable[User]) -> Iterator[User]:
     """The users who had certificates of the CA that is gone, without those."""
     for user in users:
-        kept = [one for one in user.certificates if ns(one.issued_at) >= ns(began)]
+        kept = web_sessions.kept_after_rotation(user, ns(began))
         if len(kept) < len(user.certificates):
             changed = copy_of(user)
             del changed.certificates[:]

@@ -10,7 +10,8 @@ Theory of operation
     TLS checks a certificate when the connection begins, but connections live on: `Authenticator` checks its end with
     each call.
 
-    The local unix socket has no certificates: anyone who can open it (mode 0600) is an admin.
+    The local unix socket has no certificates: anyone who can open it (mode 0600) is an admin.  A browser has none
+    either: its proof names the record of its session or login link (`ca/web_sessions.py`).
 
     The state may be behind.  So a manager that has just started identifies no one.  A caller that the state refuses, or
     gives a smaller role than its certificate has, is judged again after the state was brought up to date
@@ -22,6 +23,7 @@ Theory of operation
 
 import contextlib
 import contextvars
+import time
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field, replace
 from operator import is_not
@@ -43,6 +45,7 @@ from swarm_api.security.identity import (
 )
 from swarm_api.types_pb2 import NodeRole, Remedy
 
+from swarm_manager.ca import web_sessions
 from swarm_manager.ca.early_contexts import EARLY_USER, early_fingerprint, is_early
 from swarm_manager.ca.rotation import doubted
 from swarm_manager.ca.trust import Trust, TrustSource
@@ -76,7 +79,7 @@ class Caller:
     via: str = ""  # that manager's id
     fingerprint: str = ""  # sha256 of its certificate, in hexadecimal digits; root on a manager's socket has none
     address: str = ""  # where it calls from, for people: ipv4:10.0.0.5:41234, or a manager's socket
-    proof: bytes = field(default=b"", repr=False)  # what it showed: its certificate (PEM), or LOCAL_ROOT
+    proof: bytes = field(default=b"", repr=False)  # what it showed: its certificate (PEM), LOCAL_ROOT, or a WebProof
     refused: ManagerError | None = None  # why it could not be identified; such a caller has no role
     #: What it was judged by in the state.  The judgement holds for as long as these are the same objects.
     judged_by: tuple[object, ...] = field(default=(), repr=False, compare=False)
@@ -95,6 +98,11 @@ class Caller:
     def is_person(self) -> bool:
         """Whether it is a user with a certificate, and not a node or root on a manager's socket."""
         return self.role == USER and self.proof != LOCAL_ROOT
+
+    @property
+    def is_unknown_guest(self) -> bool:
+        """Whether it is a guest who could be anyone. A guest with a valid login link has its user's name."""
+        return self.role == GUEST and not self.id
 
     @property
     def keeps_ca_certificates(self) -> bool:
@@ -171,6 +179,11 @@ class Authenticator:
         self._freshness.require()
         return await self._certain(lambda view: self._identified(peer, view))
 
+    async def holder_of(self, proof: bytes, address: str) -> Caller:
+        """Identify a caller over HTTP. The adapter must have seen the key or the secret that belongs to the proof."""
+        self._freshness.require()
+        return await self._certain(lambda view: self._holder(proof, address, view))
+
     async def again(self, caller: Caller, *, latest: bool = False) -> Caller:
         """The same caller, as the state has it now; `caller` itself when nothing that concerns it has changed.
 
@@ -234,6 +247,8 @@ class Authenticator:
 
     def _holder(self, pem: bytes, address: str, view: View, via: str = "") -> Caller:
         """The caller with this certificate, for whom the manager `via` calls."""
+        if (shown := web_sessions.WebProof.decode(pem)) is not None:
+            return _browser(shown, address, view, via)
         known = self._identify(pem)
         if known.identity.role == ROLE_ADMIN and (shared := early_fingerprint(view)) and is_early(pem):
             known = _Certificate(replace(known.identity, node_id=EARLY_USER), shared)
@@ -316,6 +331,28 @@ class Authenticator:
         if role == MANAGER and node.role == NodeRole.NODE_ROLE_WORKER:
             return WORKER  # demoted, and still showing the certificate from before
         return role
+
+
+def _browser(shown: web_sessions.WebProof, address: str, view: View, via: str) -> Caller:
+    """Identify the user of a web session, or a guest who is about to start one."""
+    is_session = shown.kind == web_sessions.SESSION
+    name = digest = ""
+    try:
+        user, _ = web_sessions.find(view, shown, time.time_ns())
+        name, digest = user.spec.annotations.name, shown.fingerprint
+    except DeniedError:
+        if is_session:
+            raise
+    return Caller(
+        USER if is_session else GUEST,
+        name,
+        forwarded=bool(via),
+        via=via,
+        fingerprint=digest,
+        address=address,
+        proof=shown.encode(),
+        judged_by=_concerning(view, name, via),
+    )
 
 
 def _concerning(view: View, caller_id: str, via: str) -> tuple[object, ...]:

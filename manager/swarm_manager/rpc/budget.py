@@ -109,7 +109,7 @@ class Budget:
                         "'swarm-cli join-token --rotate worker' (or 'manager')",
                     ),
                 )
-        elif who.role == GUEST and not self._logins.try_take(source_of(who.address), LOGINS, LOGINS_PER_S):
+        elif who.is_unknown_guest and not self._logins.try_take(source_of(who.address), LOGINS, LOGINS_PER_S):
             raise RefusedError("Too many attempts to log in came from this address; try again in a minute.")
 
     async def read(self, who: Caller, read: Callable[[], Awaitable[bytes]]) -> bytes:
