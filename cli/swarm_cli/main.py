@@ -61,6 +61,7 @@ ENTRIES = {
     "unlock": Entry(f"{_COMMANDS}.unlocking:unlock", "Unlock this machine's manager.", "Cluster"),
     "unlock-key": Entry(f"{_COMMANDS}.unlocking:unlock_key", "Print or rotate the unlock key.", "Cluster"),
     "info": Entry(f"{_COMMANDS}.info:info", "Show information about the cluster.", "Cluster"),
+    "web": Entry(f"{_COMMANDS}.web:web", "Open the cluster's web page in a browser.", "Cluster"),
     "cluster": Entry(f"{_COMMANDS}.settings:cluster", "Set up a cluster over ssh; manage its settings.", "Cluster"),
     "node": Entry(f"{_COMMANDS}.node:node", "Manage nodes.", "Cluster"),
     "rebalance": Entry(f"{_COMMANDS}.node:rebalance", "Rebalance tasks across the nodes.", "Cluster"),

@@ -64,7 +64,7 @@ class WebSessionRpcs(PasswordRpcs):
             return CreateLoginLinkResponse(
                 user=user.spec.annotations.name,
                 ends_at=record.ends_at,
-                web=WebConfig(enabled=True, port=web.port, public_urls=web.public_urls),
+                web=WebConfig(enabled=True, port=web.port, public_urls=web.public_urls, certificate_secret=web.certificate_secret),
                 managers=peers(self._store.raft),
                 ca_pem=rotation.trusted(cluster.root_ca),
             )

@@ -30,6 +30,8 @@ from swarm_api.backup_pb2 import BackupHead
 from swarm_api.ca_pb2 import (
     CreateJoinTokenRequest,
     CreateJoinTokenResponse,
+    CreateLoginLinkRequest,
+    CreateLoginLinkResponse,
     GetCaRotationRequest,
     GetCaRotationResponse,
     IssueUserCertificateRequest,
@@ -271,6 +273,11 @@ class Client:
         """Set a user's password by its hash (`swarm_api.security.password`); an empty one removes it."""
         request = SetPasswordRequest(user=user, password_hash=password_hash, request_id=new_id())
         self.connection.call_on(lambda channel: CaStub(channel).SetPassword, request)
+
+    def login_link(self, user: str = "") -> CreateLoginLinkResponse:
+        """Make a one-time link to the web page for yourself. Root on a manager may name any user."""
+        request = CreateLoginLinkRequest(user=user)
+        return self.connection.call_on(lambda channel: CaStub(channel).CreateLoginLink, request)
 
     def revoke_certificate(self, fingerprint: str) -> str:
         """Revoke a certificate or token, by its fingerprint or a unique prefix; returns its user's name."""
