@@ -1,7 +1,6 @@
 """`swarm-cli web`: a link that logs a browser in to the web page."""
 
 import os
-import re
 import sys
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -21,8 +20,6 @@ if TYPE_CHECKING:
 
     from swarm_cli.actions.find_web_page import WebPage
 
-_URL = re.compile(r"https://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?/?")
-
 
 @click.command()
 @click.option("--no-open", is_flag=True, help="Only print the link.")
@@ -39,10 +36,12 @@ def web(no_open: bool, user: str, url: str | None) -> None:
     Prints a link that logs you in, and opens it if this machine has a browser. The link works once, within ten minutes.
     With --format, it is not opened.
     """
+    from swarm_api.spec.web import origin_of
+
     from swarm_cli.actions.find_web_page import find_web_page
     from swarm_cli.render.document import print_document
 
-    if url is not None and not _URL.fullmatch(url):
+    if url is not None and origin_of(url) is None:
         raise InputError(f"--url must be https://HOST or https://HOST:PORT, not {url!r}.")
     link = _new_link(user)
     page = find_web_page(link, _api_addresses(), url)

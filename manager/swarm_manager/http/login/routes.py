@@ -10,7 +10,7 @@ from swarm_api.security.identity import GUEST
 
 from swarm_manager.ca.web_sessions import SESSION_NS
 from swarm_manager.core.state.times import SECOND_NS
-from swarm_manager.errors import BadRequestError, DeniedError, ManagerError
+from swarm_manager.errors import BadRequestError, DeniedError
 from swarm_manager.http.gateway.json_messages import read_message
 from swarm_manager.http.login import cookies
 from swarm_manager.http.login.callers import Callers
@@ -40,13 +40,11 @@ class WebLogins(Callers):
         return web.json_response({"user": name, "password": has_passwords, "oidc": ""})
 
     async def _log_in(self, request: web.Request) -> web.Response:
-        """Start a session for `{"link"}` or `{"user", "password"}`, in place of the one that the browser had."""
+        """Start a session for `{"link"}` or `{"user", "password"}`."""
         key, cookie_secret = _required_key(request), secrets.token_hex(32)
         start = await read_message(request, StartWebSessionRequest, LARGEST[GUEST])
         start.session_secret = cookies.session_secret(key, cookie_secret)
         answer = await self.call(await self.guest(request, start.link), _START, start)
-        with contextlib.suppress(ManagerError):
-            await self._end_session(request)
         response = web.Response(status=204)
         user_id = StartWebSessionResponse.FromString(answer).user_id
         cookies.set_cookie(response, key, user_id, cookie_secret, SESSION_NS // SECOND_NS)
@@ -56,13 +54,10 @@ class WebLogins(Callers):
         """End the browser's session, if it has one."""
         key = _required_key(request)
         with contextlib.suppress(DeniedError):
-            await self._end_session(request)
+            await self.call(await self._session_user(request), _END, EndWebSessionRequest())
         response = web.Response(status=204)
         cookies.delete_cookie(response, key)
         return response
-
-    async def _end_session(self, request: web.Request) -> None:
-        await self.call(await self._session_user(request), _END, EndWebSessionRequest())
 
 
 def _required_key(request: web.Request) -> str:
