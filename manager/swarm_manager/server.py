@@ -278,11 +278,13 @@ class Manager:
 
     async def _make_web_server(self) -> HttpServer:
         # Importing aiohttp takes too long for the event loop, and memory that a manager without visitors can save.
-        await asyncio.to_thread(import_module, "swarm_manager.http.gateway.app")
+        for module in ("gateway.app", "login.routes"):
+            await asyncio.to_thread(import_module, f"swarm_manager.http.{module}")
         from swarm_manager.http.gateway.app import make_server
-        from swarm_manager.http.gateway.logins import NoLogins
+        from swarm_manager.http.login.routes import WebLogins
 
-        return await make_server(self._door, self._store, NoLogins(), self._web_port.config)
+        logins = WebLogins(self._door, self._store, self._authenticator)
+        return await make_server(self._door, self._store, logins, self._web_port.config)
 
     # ---------------------------------------------------------------------------------------- running
 

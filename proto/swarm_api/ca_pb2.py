@@ -23,13 +23,15 @@ _sym_db = _symbol_database.Default()
 
 
 from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
+from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 from swarm_api import dispatcher_pb2 as swarm__api_dot_dispatcher__pb2
 from swarm_api import objects_pb2 as swarm__api_dot_objects__pb2
+from swarm_api import specs_pb2 as swarm__api_dot_specs__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x12swarm_api/ca.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x14swarm_api/auth.proto\x1a\x1aswarm_api/dispatcher.proto\x1a\x17swarm_api/objects.proto\x1a\x15swarm_api/types.proto\"\x98\x01\n\x16\x43reateJoinTokenRequest\x12 \n\x04role\x18\x01 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12,\n\tvalid_for\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\x04uses\x18\x03 \x01(\rH\x00\x88\x01\x01\x12\x12\n\nrequest_id\x18\x04 \x01(\tB\x07\n\x05_uses\"i\n\x17\x43reateJoinTokenResponse\x12%\n\x05token\x18\x01 \x01(\x0b\x32\x16.swarm.v1.LimitedToken\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x19\n\x11manager_addresses\x18\x03 \x03(\t\"\x17\n\x15ListJoinTokensRequest\"@\n\x16ListJoinTokensResponse\x12&\n\x06tokens\x18\x01 \x03(\x0b\x32\x16.swarm.v1.LimitedToken\"8\n\x16RemoveJoinTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\x19\n\x17RemoveJoinTokenResponse\"4\n\x0fRotateCaRequest\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\x12\n\x10RotateCaResponse\"\x16\n\x14GetCaRotationRequest\"\xc3\x01\n\x15GetCaRotationResponse\x12\x32\n\x04step\x18\x01 \x01(\x0e\x32$.swarm.v1.GetCaRotationResponse.Step\x12\r\n\x05nodes\x18\x02 \x01(\r\x12\x0f\n\x07waiting\x18\x03 \x03(\t\x12\x0c\n\x04\x64own\x18\x04 \x03(\t\x12\x11\n\tca_digest\x18\x05 \x01(\t\"5\n\x04Step\x12\r\n\tSTEP_NONE\x10\x00\x12\x0e\n\nSTEP_TRUST\x10\x01\x12\x0e\n\nSTEP_ISSUE\x10\x02\"B\n\x1bRenewUserCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\x86\x01\n\x1bIssueNodeCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\x12\x30\n\x0c\x61vailability\x18\x02 \x01(\x0e\x32\x1a.swarm.v1.NodeAvailability\x12\x10\n\x08hostname\x18\x03 \x01(\t\x12\x12\n\nrequest_id\x18\x04 \x01(\t\".\n\x1bRenewNodeCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\"`\n\x1dReissueNodeCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\x12\x1b\n\x13old_certificate_pem\x18\x02 \x01(\x0c\x12\x11\n\tsignature\x18\x03 \x01(\x0c\"\xb7\x01\n\x1cIssueNodeCertificateResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12 \n\x04role\x18\x03 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x04 \x01(\x0c\x12\x0e\n\x06\x63\x61_pem\x18\x05 \x01(\x0c\x12\'\n\x08managers\x18\x06 \x03(\x0b\x32\x15.swarm.v1.ManagerPeer\"\x8f\x01\n\x1bIssueUserCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07purpose\x18\x03 \x01(\t\x12,\n\tvalid_for\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x12\n\nrequest_id\x18\x05 \x01(\t\"p\n\x1cIssueUserCertificateResponse\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x01 \x01(\x0c\x12\x0e\n\x06\x63\x61_pem\x18\x02 \x01(\x0c\x12\'\n\x08managers\x18\x03 \x03(\x0b\x32\x15.swarm.v1.ManagerPeer\"M\n\x12SetPasswordRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x15\n\rpassword_hash\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"\x15\n\x13SetPasswordResponse\"?\n\x0cLoginRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x10\n\x08password\x18\x02 \x01(\t\x12\x0f\n\x07\x63sr_pem\x18\x03 \x01(\x0c\"G\n\x1cRevokeUserCertificateRequest\x12\x13\n\x0b\x66ingerprint\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"-\n\x1dRevokeUserCertificateResponse\x12\x0c\n\x04user\x18\x01 \x01(\t\"Q\n\x1cIssueAdminCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"q\n\x1dIssueAdminCertificateResponse\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x01 \x01(\x0c\x12\x0e\n\x06\x63\x61_pem\x18\x02 \x01(\x0c\x12\'\n\x08managers\x18\x03 \x03(\x0b\x32\x15.swarm.v1.ManagerPeer2\xb1\r\n\x02\x43\x61\x12\x8b\x01\n\x14IssueNodeCertificate\x12%.swarm.v1.IssueNodeCertificateRequest\x1a&.swarm.v1.IssueNodeCertificateResponse\"$\xa2\xbb\x18\x1cjoiner-worker,joiner-manager\xa8\xbb\x18\x01\x12}\n\x14RenewNodeCertificate\x12%.swarm.v1.RenewNodeCertificateRequest\x1a&.swarm.v1.IssueNodeCertificateResponse\"\x16\xa2\xbb\x18\x0eworker,manager\xa8\xbb\x18\x01\x12\x8f\x01\n\x16ReissueNodeCertificate\x12\'.swarm.v1.ReissueNodeCertificateRequest\x1a&.swarm.v1.IssueNodeCertificateResponse\"$\xa2\xbb\x18\x1cjoiner-worker,joiner-manager\xa8\xbb\x18\x01\x12\x82\x01\n\x14IssueUserCertificate\x12%.swarm.v1.IssueUserCertificateRequest\x1a&.swarm.v1.IssueUserCertificateResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate user\x12\x85\x01\n\x15IssueAdminCertificate\x12&.swarm.v1.IssueAdminCertificateRequest\x1a\'.swarm.v1.IssueAdminCertificateResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate user\x12\x85\x01\n\x15RevokeUserCertificate\x12&.swarm.v1.RevokeUserCertificateRequest\x1a\'.swarm.v1.RevokeUserCertificateResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate user\x12{\n\x14RenewUserCertificate\x12%.swarm.v1.RenewUserCertificateRequest\x1a&.swarm.v1.IssueUserCertificateResponse\"\x14\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x04none\x12g\n\x0bSetPassword\x12\x1c.swarm.v1.SetPasswordRequest\x1a\x1d.swarm.v1.SetPasswordResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate user\x12^\n\x05Login\x12\x16.swarm.v1.LoginRequest\x1a&.swarm.v1.IssueUserCertificateResponse\"\x15\xa2\xbb\x18\x05guest\xa8\xbb\x18\x01\xb2\xbb\x18\x04none\x12\\\n\x08RotateCa\x12\x19.swarm.v1.RotateCaRequest\x1a\x1a.swarm.v1.RotateCaResponse\"\x19\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\tupdate ca\x12h\n\rGetCaRotation\x12\x1e.swarm.v1.GetCaRotationRequest\x1a\x1f.swarm.v1.GetCaRotationResponse\"\x16\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x06get ca\x12y\n\x0f\x43reateJoinToken\x12 .swarm.v1.CreateJoinTokenRequest\x1a!.swarm.v1.CreateJoinTokenResponse\"!\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x11\x63reate join-token\x12s\n\x0eListJoinTokens\x12\x1f.swarm.v1.ListJoinTokensRequest\x1a .swarm.v1.ListJoinTokensResponse\"\x1e\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0eget join-token\x12y\n\x0fRemoveJoinToken\x12 .swarm.v1.RemoveJoinTokenRequest\x1a!.swarm.v1.RemoveJoinTokenResponse\"!\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x11remove join-tokenb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x12swarm_api/ca.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\x1a\x1aswarm_api/dispatcher.proto\x1a\x17swarm_api/objects.proto\x1a\x15swarm_api/specs.proto\x1a\x15swarm_api/types.proto\"\x98\x01\n\x16\x43reateJoinTokenRequest\x12 \n\x04role\x18\x01 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12,\n\tvalid_for\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\x04uses\x18\x03 \x01(\rH\x00\x88\x01\x01\x12\x12\n\nrequest_id\x18\x04 \x01(\tB\x07\n\x05_uses\"i\n\x17\x43reateJoinTokenResponse\x12%\n\x05token\x18\x01 \x01(\x0b\x32\x16.swarm.v1.LimitedToken\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x19\n\x11manager_addresses\x18\x03 \x03(\t\"\x17\n\x15ListJoinTokensRequest\"@\n\x16ListJoinTokensResponse\x12&\n\x06tokens\x18\x01 \x03(\x0b\x32\x16.swarm.v1.LimitedToken\"8\n\x16RemoveJoinTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\x19\n\x17RemoveJoinTokenResponse\"4\n\x0fRotateCaRequest\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\x12\n\x10RotateCaResponse\"\x16\n\x14GetCaRotationRequest\"\xc3\x01\n\x15GetCaRotationResponse\x12\x32\n\x04step\x18\x01 \x01(\x0e\x32$.swarm.v1.GetCaRotationResponse.Step\x12\r\n\x05nodes\x18\x02 \x01(\r\x12\x0f\n\x07waiting\x18\x03 \x03(\t\x12\x0c\n\x04\x64own\x18\x04 \x03(\t\x12\x11\n\tca_digest\x18\x05 \x01(\t\"5\n\x04Step\x12\r\n\tSTEP_NONE\x10\x00\x12\x0e\n\nSTEP_TRUST\x10\x01\x12\x0e\n\nSTEP_ISSUE\x10\x02\"B\n\x1bRenewUserCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\x86\x01\n\x1bIssueNodeCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\x12\x30\n\x0c\x61vailability\x18\x02 \x01(\x0e\x32\x1a.swarm.v1.NodeAvailability\x12\x10\n\x08hostname\x18\x03 \x01(\t\x12\x12\n\nrequest_id\x18\x04 \x01(\t\".\n\x1bRenewNodeCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\"`\n\x1dReissueNodeCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\x12\x1b\n\x13old_certificate_pem\x18\x02 \x01(\x0c\x12\x11\n\tsignature\x18\x03 \x01(\x0c\"\xb7\x01\n\x1cIssueNodeCertificateResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12 \n\x04role\x18\x03 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x04 \x01(\x0c\x12\x0e\n\x06\x63\x61_pem\x18\x05 \x01(\x0c\x12\'\n\x08managers\x18\x06 \x03(\x0b\x32\x15.swarm.v1.ManagerPeer\"\x8f\x01\n\x1bIssueUserCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07purpose\x18\x03 \x01(\t\x12,\n\tvalid_for\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x12\n\nrequest_id\x18\x05 \x01(\t\"p\n\x1cIssueUserCertificateResponse\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x01 \x01(\x0c\x12\x0e\n\x06\x63\x61_pem\x18\x02 \x01(\x0c\x12\'\n\x08managers\x18\x03 \x03(\x0b\x32\x15.swarm.v1.ManagerPeer\"M\n\x12SetPasswordRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x15\n\rpassword_hash\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"\x15\n\x13SetPasswordResponse\"?\n\x0cLoginRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x10\n\x08password\x18\x02 \x01(\t\x12\x0f\n\x07\x63sr_pem\x18\x03 \x01(\x0c\"&\n\x16\x43reateLoginLinkRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\"\xbf\x01\n\x17\x43reateLoginLinkResponse\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12+\n\x07\x65nds_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12 \n\x03web\x18\x04 \x01(\x0b\x32\x13.swarm.v1.WebConfig\x12\'\n\x08managers\x18\x05 \x03(\x0b\x32\x15.swarm.v1.ManagerPeer\x12\x0e\n\x06\x63\x61_pem\x18\x06 \x01(\x0c\"^\n\x16StartWebSessionRequest\x12\x0c\n\x04link\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x10\n\x08password\x18\x03 \x01(\t\x12\x16\n\x0esession_secret\x18\x04 \x01(\t\"W\n\x17StartWebSessionResponse\x12\x0f\n\x07user_id\x18\x01 \x01(\t\x12+\n\x07\x65nds_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"*\n\x14\x45ndWebSessionRequest\x12\x12\n\nrequest_id\x18\x01 \x01(\t\"\x17\n\x15\x45ndWebSessionResponse\"G\n\x1cRevokeUserCertificateRequest\x12\x13\n\x0b\x66ingerprint\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"-\n\x1dRevokeUserCertificateResponse\x12\x0c\n\x04user\x18\x01 \x01(\t\"Q\n\x1cIssueAdminCertificateRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"q\n\x1dIssueAdminCertificateResponse\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x01 \x01(\x0c\x12\x0e\n\x06\x63\x61_pem\x18\x02 \x01(\x0c\x12\'\n\x08managers\x18\x03 \x03(\x0b\x32\x15.swarm.v1.ManagerPeer2\xf6\x0f\n\x02\x43\x61\x12\x8b\x01\n\x14IssueNodeCertificate\x12%.swarm.v1.IssueNodeCertificateRequest\x1a&.swarm.v1.IssueNodeCertificateResponse\"$\xa2\xbb\x18\x1cjoiner-worker,joiner-manager\xa8\xbb\x18\x01\x12}\n\x14RenewNodeCertificate\x12%.swarm.v1.RenewNodeCertificateRequest\x1a&.swarm.v1.IssueNodeCertificateResponse\"\x16\xa2\xbb\x18\x0eworker,manager\xa8\xbb\x18\x01\x12\x8f\x01\n\x16ReissueNodeCertificate\x12\'.swarm.v1.ReissueNodeCertificateRequest\x1a&.swarm.v1.IssueNodeCertificateResponse\"$\xa2\xbb\x18\x1cjoiner-worker,joiner-manager\xa8\xbb\x18\x01\x12\x82\x01\n\x14IssueUserCertificate\x12%.swarm.v1.IssueUserCertificateRequest\x1a&.swarm.v1.IssueUserCertificateResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate user\x12\x85\x01\n\x15IssueAdminCertificate\x12&.swarm.v1.IssueAdminCertificateRequest\x1a\'.swarm.v1.IssueAdminCertificateResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate user\x12\x85\x01\n\x15RevokeUserCertificate\x12&.swarm.v1.RevokeUserCertificateRequest\x1a\'.swarm.v1.RevokeUserCertificateResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate user\x12{\n\x14RenewUserCertificate\x12%.swarm.v1.RenewUserCertificateRequest\x1a&.swarm.v1.IssueUserCertificateResponse\"\x14\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x04none\x12g\n\x0bSetPassword\x12\x1c.swarm.v1.SetPasswordRequest\x1a\x1d.swarm.v1.SetPasswordResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate user\x12^\n\x05Login\x12\x16.swarm.v1.LoginRequest\x1a&.swarm.v1.IssueUserCertificateResponse\"\x15\xa2\xbb\x18\x05guest\xa8\xbb\x18\x01\xb2\xbb\x18\x04none\x12l\n\x0f\x43reateLoginLink\x12 .swarm.v1.CreateLoginLinkRequest\x1a!.swarm.v1.CreateLoginLinkResponse\"\x14\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x04none\x12m\n\x0fStartWebSession\x12 .swarm.v1.StartWebSessionRequest\x1a!.swarm.v1.StartWebSessionResponse\"\x15\xa2\xbb\x18\x05guest\xa8\xbb\x18\x01\xb2\xbb\x18\x04none\x12\x66\n\rEndWebSession\x12\x1e.swarm.v1.EndWebSessionRequest\x1a\x1f.swarm.v1.EndWebSessionResponse\"\x14\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x04none\x12\\\n\x08RotateCa\x12\x19.swarm.v1.RotateCaRequest\x1a\x1a.swarm.v1.RotateCaResponse\"\x19\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\tupdate ca\x12h\n\rGetCaRotation\x12\x1e.swarm.v1.GetCaRotationRequest\x1a\x1f.swarm.v1.GetCaRotationResponse\"\x16\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x06get ca\x12y\n\x0f\x43reateJoinToken\x12 .swarm.v1.CreateJoinTokenRequest\x1a!.swarm.v1.CreateJoinTokenResponse\"!\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x11\x63reate join-token\x12s\n\x0eListJoinTokens\x12\x1f.swarm.v1.ListJoinTokensRequest\x1a .swarm.v1.ListJoinTokensResponse\"\x1e\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0eget join-token\x12y\n\x0fRemoveJoinToken\x12 .swarm.v1.RemoveJoinTokenRequest\x1a!.swarm.v1.RemoveJoinTokenResponse\"!\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x11remove join-tokenb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -54,6 +56,12 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CA'].methods_by_name['SetPassword']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\013update user'
   _globals['_CA'].methods_by_name['Login']._loaded_options = None
   _globals['_CA'].methods_by_name['Login']._serialized_options = b'\242\273\030\005guest\250\273\030\001\262\273\030\004none'
+  _globals['_CA'].methods_by_name['CreateLoginLink']._loaded_options = None
+  _globals['_CA'].methods_by_name['CreateLoginLink']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\004none'
+  _globals['_CA'].methods_by_name['StartWebSession']._loaded_options = None
+  _globals['_CA'].methods_by_name['StartWebSession']._serialized_options = b'\242\273\030\005guest\250\273\030\001\262\273\030\004none'
+  _globals['_CA'].methods_by_name['EndWebSession']._loaded_options = None
+  _globals['_CA'].methods_by_name['EndWebSession']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\004none'
   _globals['_CA'].methods_by_name['RotateCa']._loaded_options = None
   _globals['_CA'].methods_by_name['RotateCa']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\tupdate ca'
   _globals['_CA'].methods_by_name['GetCaRotation']._loaded_options = None
@@ -64,56 +72,68 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CA'].methods_by_name['ListJoinTokens']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\016get join-token'
   _globals['_CA'].methods_by_name['RemoveJoinToken']._loaded_options = None
   _globals['_CA'].methods_by_name['RemoveJoinToken']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\021remove join-token'
-  _globals['_CREATEJOINTOKENREQUEST']._serialized_start=163
-  _globals['_CREATEJOINTOKENREQUEST']._serialized_end=315
-  _globals['_CREATEJOINTOKENRESPONSE']._serialized_start=317
-  _globals['_CREATEJOINTOKENRESPONSE']._serialized_end=422
-  _globals['_LISTJOINTOKENSREQUEST']._serialized_start=424
-  _globals['_LISTJOINTOKENSREQUEST']._serialized_end=447
-  _globals['_LISTJOINTOKENSRESPONSE']._serialized_start=449
-  _globals['_LISTJOINTOKENSRESPONSE']._serialized_end=513
-  _globals['_REMOVEJOINTOKENREQUEST']._serialized_start=515
-  _globals['_REMOVEJOINTOKENREQUEST']._serialized_end=571
-  _globals['_REMOVEJOINTOKENRESPONSE']._serialized_start=573
-  _globals['_REMOVEJOINTOKENRESPONSE']._serialized_end=598
-  _globals['_ROTATECAREQUEST']._serialized_start=600
-  _globals['_ROTATECAREQUEST']._serialized_end=652
-  _globals['_ROTATECARESPONSE']._serialized_start=654
-  _globals['_ROTATECARESPONSE']._serialized_end=672
-  _globals['_GETCAROTATIONREQUEST']._serialized_start=674
-  _globals['_GETCAROTATIONREQUEST']._serialized_end=696
-  _globals['_GETCAROTATIONRESPONSE']._serialized_start=699
-  _globals['_GETCAROTATIONRESPONSE']._serialized_end=894
-  _globals['_GETCAROTATIONRESPONSE_STEP']._serialized_start=841
-  _globals['_GETCAROTATIONRESPONSE_STEP']._serialized_end=894
-  _globals['_RENEWUSERCERTIFICATEREQUEST']._serialized_start=896
-  _globals['_RENEWUSERCERTIFICATEREQUEST']._serialized_end=962
-  _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_start=965
-  _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_end=1099
-  _globals['_RENEWNODECERTIFICATEREQUEST']._serialized_start=1101
-  _globals['_RENEWNODECERTIFICATEREQUEST']._serialized_end=1147
-  _globals['_REISSUENODECERTIFICATEREQUEST']._serialized_start=1149
-  _globals['_REISSUENODECERTIFICATEREQUEST']._serialized_end=1245
-  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_start=1248
-  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_end=1431
-  _globals['_ISSUEUSERCERTIFICATEREQUEST']._serialized_start=1434
-  _globals['_ISSUEUSERCERTIFICATEREQUEST']._serialized_end=1577
-  _globals['_ISSUEUSERCERTIFICATERESPONSE']._serialized_start=1579
-  _globals['_ISSUEUSERCERTIFICATERESPONSE']._serialized_end=1691
-  _globals['_SETPASSWORDREQUEST']._serialized_start=1693
-  _globals['_SETPASSWORDREQUEST']._serialized_end=1770
-  _globals['_SETPASSWORDRESPONSE']._serialized_start=1772
-  _globals['_SETPASSWORDRESPONSE']._serialized_end=1793
-  _globals['_LOGINREQUEST']._serialized_start=1795
-  _globals['_LOGINREQUEST']._serialized_end=1858
-  _globals['_REVOKEUSERCERTIFICATEREQUEST']._serialized_start=1860
-  _globals['_REVOKEUSERCERTIFICATEREQUEST']._serialized_end=1931
-  _globals['_REVOKEUSERCERTIFICATERESPONSE']._serialized_start=1933
-  _globals['_REVOKEUSERCERTIFICATERESPONSE']._serialized_end=1978
-  _globals['_ISSUEADMINCERTIFICATEREQUEST']._serialized_start=1980
-  _globals['_ISSUEADMINCERTIFICATEREQUEST']._serialized_end=2061
-  _globals['_ISSUEADMINCERTIFICATERESPONSE']._serialized_start=2063
-  _globals['_ISSUEADMINCERTIFICATERESPONSE']._serialized_end=2176
-  _globals['_CA']._serialized_start=2179
-  _globals['_CA']._serialized_end=3892
+  _globals['_CREATEJOINTOKENREQUEST']._serialized_start=219
+  _globals['_CREATEJOINTOKENREQUEST']._serialized_end=371
+  _globals['_CREATEJOINTOKENRESPONSE']._serialized_start=373
+  _globals['_CREATEJOINTOKENRESPONSE']._serialized_end=478
+  _globals['_LISTJOINTOKENSREQUEST']._serialized_start=480
+  _globals['_LISTJOINTOKENSREQUEST']._serialized_end=503
+  _globals['_LISTJOINTOKENSRESPONSE']._serialized_start=505
+  _globals['_LISTJOINTOKENSRESPONSE']._serialized_end=569
+  _globals['_REMOVEJOINTOKENREQUEST']._serialized_start=571
+  _globals['_REMOVEJOINTOKENREQUEST']._serialized_end=627
+  _globals['_REMOVEJOINTOKENRESPONSE']._serialized_start=629
+  _globals['_REMOVEJOINTOKENRESPONSE']._serialized_end=654
+  _globals['_ROTATECAREQUEST']._serialized_start=656
+  _globals['_ROTATECAREQUEST']._serialized_end=708
+  _globals['_ROTATECARESPONSE']._serialized_start=710
+  _globals['_ROTATECARESPONSE']._serialized_end=728
+  _globals['_GETCAROTATIONREQUEST']._serialized_start=730
+  _globals['_GETCAROTATIONREQUEST']._serialized_end=752
+  _globals['_GETCAROTATIONRESPONSE']._serialized_start=755
+  _globals['_GETCAROTATIONRESPONSE']._serialized_end=950
+  _globals['_GETCAROTATIONRESPONSE_STEP']._serialized_start=897
+  _globals['_GETCAROTATIONRESPONSE_STEP']._serialized_end=950
+  _globals['_RENEWUSERCERTIFICATEREQUEST']._serialized_start=952
+  _globals['_RENEWUSERCERTIFICATEREQUEST']._serialized_end=1018
+  _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_start=1021
+  _globals['_ISSUENODECERTIFICATEREQUEST']._serialized_end=1155
+  _globals['_RENEWNODECERTIFICATEREQUEST']._serialized_start=1157
+  _globals['_RENEWNODECERTIFICATEREQUEST']._serialized_end=1203
+  _globals['_REISSUENODECERTIFICATEREQUEST']._serialized_start=1205
+  _globals['_REISSUENODECERTIFICATEREQUEST']._serialized_end=1301
+  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_start=1304
+  _globals['_ISSUENODECERTIFICATERESPONSE']._serialized_end=1487
+  _globals['_ISSUEUSERCERTIFICATEREQUEST']._serialized_start=1490
+  _globals['_ISSUEUSERCERTIFICATEREQUEST']._serialized_end=1633
+  _globals['_ISSUEUSERCERTIFICATERESPONSE']._serialized_start=1635
+  _globals['_ISSUEUSERCERTIFICATERESPONSE']._serialized_end=1747
+  _globals['_SETPASSWORDREQUEST']._serialized_start=1749
+  _globals['_SETPASSWORDREQUEST']._serialized_end=1826
+  _globals['_SETPASSWORDRESPONSE']._serialized_start=1828
+  _globals['_SETPASSWORDRESPONSE']._serialized_end=1849
+  _globals['_LOGINREQUEST']._serialized_start=1851
+  _globals['_LOGINREQUEST']._serialized_end=1914
+  _globals['_CREATELOGINLINKREQUEST']._serialized_start=1916
+  _globals['_CREATELOGINLINKREQUEST']._serialized_end=1954
+  _globals['_CREATELOGINLINKRESPONSE']._serialized_start=1957
+  _globals['_CREATELOGINLINKRESPONSE']._serialized_end=2148
+  _globals['_STARTWEBSESSIONREQUEST']._serialized_start=2150
+  _globals['_STARTWEBSESSIONREQUEST']._serialized_end=2244
+  _globals['_STARTWEBSESSIONRESPONSE']._serialized_start=2246
+  _globals['_STARTWEBSESSIONRESPONSE']._serialized_end=2333
+  _globals['_ENDWEBSESSIONREQUEST']._serialized_start=2335
+  _globals['_ENDWEBSESSIONREQUEST']._serialized_end=2377
+  _globals['_ENDWEBSESSIONRESPONSE']._serialized_start=2379
+  _globals['_ENDWEBSESSIONRESPONSE']._serialized_end=2402
+  _globals['_REVOKEUSERCERTIFICATEREQUEST']._serialized_start=2404
+  _globals['_REVOKEUSERCERTIFICATEREQUEST']._serialized_end=2475
+  _globals['_REVOKEUSERCERTIFICATERESPONSE']._serialized_start=2477
+  _globals['_REVOKEUSERCERTIFICATERESPONSE']._serialized_end=2522
+  _globals['_ISSUEADMINCERTIFICATEREQUEST']._serialized_start=2524
+  _globals['_ISSUEADMINCERTIFICATEREQUEST']._serialized_end=2605
+  _globals['_ISSUEADMINCERTIFICATERESPONSE']._serialized_start=2607
+  _globals['_ISSUEADMINCERTIFICATERESPONSE']._serialized_end=2720
+  _globals['_CA']._serialized_start=2723
+  _globals['_CA']._serialized_end=4761
 # @@protoc_insertion_point(module_scope)

@@ -7,10 +7,12 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import message as _message
+from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarm_api import dispatcher_pb2 as _dispatcher_pb2
 from swarm_api import objects_pb2 as _objects_pb2
+from swarm_api import specs_pb2 as _specs_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -529,6 +531,177 @@ class LoginRequest(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LoginRequest: _TypeAlias = LoginRequest  # noqa: Y015
+
+@_typing.final
+class CreateLoginLinkRequest(_message.Message):
+    """Without a request id, because the state keeps the answers to requests that have one. A retry makes another link."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    """empty: the caller, or "admin" for root on a manager. Only root may name another user"""
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CreateLoginLinkRequest: _TypeAlias = CreateLoginLinkRequest  # noqa: Y015
+
+@_typing.final
+class CreateLoginLinkResponse(_message.Message):
+    """The link is https://HOST:PORT/login#SECRET, with the address of any manager's web page."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SECRET_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    ENDS_AT_FIELD_NUMBER: _builtins.int
+    WEB_FIELD_NUMBER: _builtins.int
+    MANAGERS_FIELD_NUMBER: _builtins.int
+    CA_PEM_FIELD_NUMBER: _builtins.int
+    secret: _builtins.str
+    """it is shown this once"""
+    user: _builtins.str
+    """whom it logs in"""
+    ca_pem: _builtins.bytes
+    """signs the page's certificate, unless the cluster was given another one"""
+    @_builtins.property
+    def ends_at(self) -> _timestamp_pb2.Timestamp:
+        """it must be used before"""
+
+    @_builtins.property
+    def web(self) -> _specs_pb2.WebConfig:
+        """only the port, the public URLs, and the name of the certificate's secret"""
+
+    @_builtins.property
+    def managers(self) -> _containers.RepeatedCompositeFieldContainer[_dispatcher_pb2.ManagerPeer]:
+        """each of them serves the page"""
+
+    def __init__(
+        self,
+        *,
+        secret: _builtins.str = ...,
+        user: _builtins.str = ...,
+        ends_at: _timestamp_pb2.Timestamp | None = ...,
+        web: _specs_pb2.WebConfig | None = ...,
+        managers: _abc.Iterable[_dispatcher_pb2.ManagerPeer] | None = ...,
+        ca_pem: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["ends_at", b"ends_at", "web", b"web"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pem", b"ca_pem", "ends_at", b"ends_at", "managers", b"managers", "secret", b"secret", "user", b"user", "web", b"web"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CreateLoginLinkResponse: _TypeAlias = CreateLoginLinkResponse  # noqa: Y015
+
+@_typing.final
+class StartWebSessionRequest(_message.Message):
+    """Has a link, or a user and a password. A retry with the same `session_secret` is safe."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    PASSWORD_FIELD_NUMBER: _builtins.int
+    SESSION_SECRET_FIELD_NUMBER: _builtins.int
+    link: _builtins.str
+    """the secret of a login link"""
+    user: _builtins.str
+    """the user's name"""
+    password: _builtins.str
+    """the user's password"""
+    session_secret: _builtins.str
+    """random; what the browser will show from now on. Only its digest is kept"""
+    def __init__(
+        self,
+        *,
+        link: _builtins.str = ...,
+        user: _builtins.str = ...,
+        password: _builtins.str = ...,
+        session_secret: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["link", b"link", "password", b"password", "session_secret", b"session_secret", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StartWebSessionRequest: _TypeAlias = StartWebSessionRequest  # noqa: Y015
+
+@_typing.final
+class StartWebSessionResponse(_message.Message):
+    """The session that has started."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_ID_FIELD_NUMBER: _builtins.int
+    ENDS_AT_FIELD_NUMBER: _builtins.int
+    user_id: _builtins.str
+    """whose it is"""
+    @_builtins.property
+    def ends_at(self) -> _timestamp_pb2.Timestamp:
+        """unless it is revoked before"""
+
+    def __init__(
+        self,
+        *,
+        user_id: _builtins.str = ...,
+        ends_at: _timestamp_pb2.Timestamp | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["ends_at", b"ends_at"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ends_at", b"ends_at", "user_id", b"user_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StartWebSessionResponse: _TypeAlias = StartWebSessionResponse  # noqa: Y015
+
+@_typing.final
+class EndWebSessionRequest(_message.Message):
+    """Logs the caller out."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    request_id: _builtins.str
+    """makes a retry safe"""
+    def __init__(
+        self,
+        *,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EndWebSessionRequest: _TypeAlias = EndWebSessionRequest  # noqa: Y015
+
+@_typing.final
+class EndWebSessionResponse(_message.Message):
+    """No manager admits the session any more."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EndWebSessionResponse: _TypeAlias = EndWebSessionResponse  # noqa: Y015
 
 @_typing.final
 class RevokeUserCertificateRequest(_message.Message):

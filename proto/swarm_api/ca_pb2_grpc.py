@@ -79,6 +79,21 @@ class CaStub:
                 request_serializer=swarm__api_dot_ca__pb2.LoginRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_ca__pb2.IssueUserCertificateResponse.FromString,
                 _registered_method=True)
+        self.CreateLoginLink = channel.unary_unary(
+                '/swarm.v1.Ca/CreateLoginLink',
+                request_serializer=swarm__api_dot_ca__pb2.CreateLoginLinkRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_ca__pb2.CreateLoginLinkResponse.FromString,
+                _registered_method=True)
+        self.StartWebSession = channel.unary_unary(
+                '/swarm.v1.Ca/StartWebSession',
+                request_serializer=swarm__api_dot_ca__pb2.StartWebSessionRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_ca__pb2.StartWebSessionResponse.FromString,
+                _registered_method=True)
+        self.EndWebSession = channel.unary_unary(
+                '/swarm.v1.Ca/EndWebSession',
+                request_serializer=swarm__api_dot_ca__pb2.EndWebSessionRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_ca__pb2.EndWebSessionResponse.FromString,
+                _registered_method=True)
         self.RotateCa = channel.unary_unary(
                 '/swarm.v1.Ca/RotateCa',
                 request_serializer=swarm__api_dot_ca__pb2.RotateCaRequest.SerializeToString,
@@ -173,6 +188,27 @@ class CaServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CreateLoginLink(self, request, context):
+        """A link that logs one browser in to the web page as the caller. Its session ends with the caller's certificate at the latest.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def StartWebSession(self, request, context):
+        """Starts a session of the web page for anyone who has a link or knows a user's password.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def EndWebSession(self, request, context):
+        """Revokes the web session that makes this call.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def RotateCa(self, request, context):
         """Replaces the CA, on live connections: all nodes learn to trust the next one, get certificates of it, and forget the old one.
         Join tokens change with the CA. While it is being replaced, another call only sets `force`.
@@ -253,6 +289,21 @@ def add_CaServicer_to_server(servicer, server):
                     servicer.Login,
                     request_deserializer=swarm__api_dot_ca__pb2.LoginRequest.FromString,
                     response_serializer=swarm__api_dot_ca__pb2.IssueUserCertificateResponse.SerializeToString,
+            ),
+            'CreateLoginLink': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateLoginLink,
+                    request_deserializer=swarm__api_dot_ca__pb2.CreateLoginLinkRequest.FromString,
+                    response_serializer=swarm__api_dot_ca__pb2.CreateLoginLinkResponse.SerializeToString,
+            ),
+            'StartWebSession': grpc.unary_unary_rpc_method_handler(
+                    servicer.StartWebSession,
+                    request_deserializer=swarm__api_dot_ca__pb2.StartWebSessionRequest.FromString,
+                    response_serializer=swarm__api_dot_ca__pb2.StartWebSessionResponse.SerializeToString,
+            ),
+            'EndWebSession': grpc.unary_unary_rpc_method_handler(
+                    servicer.EndWebSession,
+                    request_deserializer=swarm__api_dot_ca__pb2.EndWebSessionRequest.FromString,
+                    response_serializer=swarm__api_dot_ca__pb2.EndWebSessionResponse.SerializeToString,
             ),
             'RotateCa': grpc.unary_unary_rpc_method_handler(
                     servicer.RotateCa,
@@ -523,6 +574,87 @@ class Ca:
             '/swarm.v1.Ca/Login',
             swarm__api_dot_ca__pb2.LoginRequest.SerializeToString,
             swarm__api_dot_ca__pb2.IssueUserCertificateResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateLoginLink(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Ca/CreateLoginLink',
+            swarm__api_dot_ca__pb2.CreateLoginLinkRequest.SerializeToString,
+            swarm__api_dot_ca__pb2.CreateLoginLinkResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def StartWebSession(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Ca/StartWebSession',
+            swarm__api_dot_ca__pb2.StartWebSessionRequest.SerializeToString,
+            swarm__api_dot_ca__pb2.StartWebSessionResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def EndWebSession(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Ca/EndWebSession',
+            swarm__api_dot_ca__pb2.EndWebSessionRequest.SerializeToString,
+            swarm__api_dot_ca__pb2.EndWebSessionResponse.FromString,
             options,
             channel_credentials,
             insecure,

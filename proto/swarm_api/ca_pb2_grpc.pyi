@@ -51,6 +51,12 @@ class CaStub:
     """Sets or removes a user's password, and revokes the certificates that the old one was good for."""
     Login: _grpc.UnaryUnaryMultiCallable[_ca_pb2.LoginRequest, _ca_pb2.IssueUserCertificateResponse]
     """Issues a certificate for a day to anyone who knows a user's password."""
+    CreateLoginLink: _grpc.UnaryUnaryMultiCallable[_ca_pb2.CreateLoginLinkRequest, _ca_pb2.CreateLoginLinkResponse]
+    """A link that logs one browser in to the web page as the caller. Its session ends with the caller's certificate at the latest."""
+    StartWebSession: _grpc.UnaryUnaryMultiCallable[_ca_pb2.StartWebSessionRequest, _ca_pb2.StartWebSessionResponse]
+    """Starts a session of the web page for anyone who has a link or knows a user's password."""
+    EndWebSession: _grpc.UnaryUnaryMultiCallable[_ca_pb2.EndWebSessionRequest, _ca_pb2.EndWebSessionResponse]
+    """Revokes the web session that makes this call."""
     RotateCa: _grpc.UnaryUnaryMultiCallable[_ca_pb2.RotateCaRequest, _ca_pb2.RotateCaResponse]
     """Replaces the CA, on live connections: all nodes learn to trust the next one, get certificates of it, and forget the old one.
     Join tokens change with the CA. While it is being replaced, another call only sets `force`.
@@ -84,6 +90,12 @@ class CaAsyncStub(CaStub):
     """Sets or removes a user's password, and revokes the certificates that the old one was good for."""
     Login: _aio.UnaryUnaryMultiCallable[_ca_pb2.LoginRequest, _ca_pb2.IssueUserCertificateResponse]  # type: ignore[assignment]
     """Issues a certificate for a day to anyone who knows a user's password."""
+    CreateLoginLink: _aio.UnaryUnaryMultiCallable[_ca_pb2.CreateLoginLinkRequest, _ca_pb2.CreateLoginLinkResponse]  # type: ignore[assignment]
+    """A link that logs one browser in to the web page as the caller. Its session ends with the caller's certificate at the latest."""
+    StartWebSession: _aio.UnaryUnaryMultiCallable[_ca_pb2.StartWebSessionRequest, _ca_pb2.StartWebSessionResponse]  # type: ignore[assignment]
+    """Starts a session of the web page for anyone who has a link or knows a user's password."""
+    EndWebSession: _aio.UnaryUnaryMultiCallable[_ca_pb2.EndWebSessionRequest, _ca_pb2.EndWebSessionResponse]  # type: ignore[assignment]
+    """Revokes the web session that makes this call."""
     RotateCa: _aio.UnaryUnaryMultiCallable[_ca_pb2.RotateCaRequest, _ca_pb2.RotateCaResponse]  # type: ignore[assignment]
     """Replaces the CA, on live connections: all nodes learn to trust the next one, get certificates of it, and forget the old one.
     Join tokens change with the CA. While it is being replaced, another call only sets `force`.
@@ -168,6 +180,30 @@ class CaServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_ca_pb2.IssueUserCertificateResponse, _abc.Awaitable[_ca_pb2.IssueUserCertificateResponse]]:
         """Issues a certificate for a day to anyone who knows a user's password."""
+
+    @_abc_1.abstractmethod
+    def CreateLoginLink(
+        self,
+        request: _ca_pb2.CreateLoginLinkRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_ca_pb2.CreateLoginLinkResponse, _abc.Awaitable[_ca_pb2.CreateLoginLinkResponse]]:
+        """A link that logs one browser in to the web page as the caller. Its session ends with the caller's certificate at the latest."""
+
+    @_abc_1.abstractmethod
+    def StartWebSession(
+        self,
+        request: _ca_pb2.StartWebSessionRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_ca_pb2.StartWebSessionResponse, _abc.Awaitable[_ca_pb2.StartWebSessionResponse]]:
+        """Starts a session of the web page for anyone who has a link or knows a user's password."""
+
+    @_abc_1.abstractmethod
+    def EndWebSession(
+        self,
+        request: _ca_pb2.EndWebSessionRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_ca_pb2.EndWebSessionResponse, _abc.Awaitable[_ca_pb2.EndWebSessionResponse]]:
+        """Revokes the web session that makes this call."""
 
     @_abc_1.abstractmethod
     def RotateCa(

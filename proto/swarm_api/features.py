@@ -22,7 +22,6 @@ NEW_FEATURES: dict[str, str] = {
     "ChangeServicesRequest": "Changing several services at once",
     "ClusterSpec.web": "The web page",
     "CreateLoginLinkRequest": "Logging in to the web page",
-    "StartWebSessionRequest": "Logging in to the web page",
     "EndWebSessionRequest": "Logging out of the web page",
     "DeleteVolumesRequest": "Deleting volumes in the background",
     "DeployStackRequest.compose": "A compose file as text",

@@ -1661,6 +1661,29 @@ class UserCertificate(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    class _Kind:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _KindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[UserCertificate._Kind.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        KIND_CERTIFICATE: UserCertificate._Kind.ValueType  # 0
+        """a context or a token"""
+        KIND_WEB_SESSION: UserCertificate._Kind.ValueType  # 1
+        """a browser that is logged in to the web page"""
+        KIND_LOGIN_LINK: UserCertificate._Kind.ValueType  # 2
+        """starts one web session"""
+
+    class Kind(_Kind, metaclass=_KindEnumTypeWrapper):
+        """What the holder shows. Of a session or a link, `fingerprint` is a digest of its secret."""
+
+    KIND_CERTIFICATE: UserCertificate.Kind.ValueType  # 0
+    """a context or a token"""
+    KIND_WEB_SESSION: UserCertificate.Kind.ValueType  # 1
+    """a browser that is logged in to the web page"""
+    KIND_LOGIN_LINK: UserCertificate.Kind.ValueType  # 2
+    """starts one web session"""
+
     FINGERPRINT_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     ISSUED_AT_FIELD_NUMBER: _builtins.int
@@ -1668,6 +1691,9 @@ class UserCertificate(_message.Message):
     REVOKED_AT_FIELD_NUMBER: _builtins.int
     RENEWS_FIELD_NUMBER: _builtins.int
     BY_PASSWORD_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    MADE_BY_FIELD_NUMBER: _builtins.int
+    SESSION_ENDS_AT_FIELD_NUMBER: _builtins.int
     fingerprint: _builtins.str
     """SHA-256 of the certificate (DER), lower-case hexadecimal"""
     name: _builtins.str
@@ -1676,6 +1702,10 @@ class UserCertificate(_message.Message):
     """the fingerprint of the first certificate that this one renews; they are revoked together"""
     by_password: _builtins.bool
     """from 'swarm-cli login': revoked when the password changes"""
+    kind: Global___UserCertificate.Kind.ValueType
+    """what the holder shows"""
+    made_by: _builtins.str
+    """of a link and its session: the first certificate of the context or token that made the link"""
     @_builtins.property
     def issued_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -1683,6 +1713,10 @@ class UserCertificate(_message.Message):
     @_builtins.property
     def revoked_at(self) -> _timestamp_pb2.Timestamp:
         """unset: it is valid"""
+
+    @_builtins.property
+    def session_ends_at(self) -> _timestamp_pb2.Timestamp:
+        """of a link: when its session will end"""
 
     def __init__(
         self,
@@ -1694,10 +1728,13 @@ class UserCertificate(_message.Message):
         revoked_at: _timestamp_pb2.Timestamp | None = ...,
         renews: _builtins.str = ...,
         by_password: _builtins.bool = ...,
+        kind: Global___UserCertificate.Kind.ValueType = ...,
+        made_by: _builtins.str = ...,
+        session_ends_at: _timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["ends_at", b"ends_at", "issued_at", b"issued_at", "revoked_at", b"revoked_at"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["ends_at", b"ends_at", "issued_at", b"issued_at", "revoked_at", b"revoked_at", "session_ends_at", b"session_ends_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by_password", b"by_password", "ends_at", b"ends_at", "fingerprint", b"fingerprint", "issued_at", b"issued_at", "name", b"name", "renews", b"renews", "revoked_at", b"revoked_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by_password", b"by_password", "ends_at", b"ends_at", "fingerprint", b"fingerprint", "issued_at", b"issued_at", "kind", b"kind", "made_by", b"made_by", "name", b"name", "renews", b"renews", "revoked_at", b"revoked_at", "session_ends_at", b"session_ends_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

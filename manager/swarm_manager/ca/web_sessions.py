@@ -5,7 +5,7 @@ Theory of operation
     listed, audited and revoked as certificates are, and every manager knows them.
 
     The manager that a browser talks to turns the secret into a `WebProof`, which takes a certificate's place from there
-    on, also in a forwarded call. A proof is no secret: it counts only from a manager (`rpc/caller_proof.py`).
+    on, also in a forwarded call. Anyone may know a proof: it counts only from a manager (`rpc/caller_proof.py`).
 """
 
 import hashlib

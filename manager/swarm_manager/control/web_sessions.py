@@ -33,7 +33,7 @@ from swarm_manager.store.managers import cluster_of, peers
 
 _MIN_SECRET_LENGTH = 32
 _TURN_ON = Remedy(
-    action="Turn the web page on.", cli="turn it on with 'swarm-cli cluster update --web'", rpc="UpdateCluster"
+    action="Turn the web page on.", cli="turn it on with 'swarm-cli cluster update --web on'", rpc="UpdateCluster"
 )
 _NAME_A_USER = Remedy(action="Name another user.", cli="name one from 'swarm-cli user ls' with --user", rpc="ListUsers")
 _NEW_CONTEXT = Remedy(
@@ -52,10 +52,7 @@ class WebSessionRpcs(PasswordRpcs):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> CreateLoginLinkResponse:
             nonlocal link
-            cluster = cluster_of(snapshot)
-            web = cluster.spec.web
-            if not web.enabled:
-                raise RefusedError("The web page is off in this cluster", _TURN_ON)
+            web = _required_page(snapshot)
             user = _user_of_link(snapshot, request.user)
             link = web_sessions.new_link(user.id)
             record = _add_callers_link(user, link, changes.wall_ns)
@@ -64,9 +61,11 @@ class WebSessionRpcs(PasswordRpcs):
             return CreateLoginLinkResponse(
                 user=user.spec.annotations.name,
                 ends_at=record.ends_at,
-                web=WebConfig(enabled=True, port=web.port, public_urls=web.public_urls, certificate_secret=web.certificate_secret),
+                web=WebConfig(
+                    enabled=True, port=web.port, public_urls=web.public_urls, certificate_secret=web.certificate_secret
+                ),
                 managers=peers(self._store.raft),
-                ca_pem=rotation.trusted(cluster.root_ca),
+                ca_pem=rotation.trusted(cluster_of(snapshot).root_ca),
             )
 
         answer = await write(self._store, request, CreateLoginLinkResponse, decide)
@@ -77,6 +76,7 @@ class WebSessionRpcs(PasswordRpcs):
         """Start a session for a guest who has a link or knows a password."""
         if len(request.session_secret) < _MIN_SECRET_LENGTH:
             raise BadRequestError(f"The secret of a session needs at least {_MIN_SECRET_LENGTH} random characters.")
+        _required_page(self._store.snapshot)
         return await (self._start_by_link(request) if request.link else self._start_by_password(request))
 
     async def _start_by_link(self, request: StartWebSessionRequest) -> StartWebSessionResponse:
@@ -122,6 +122,14 @@ class WebSessionRpcs(PasswordRpcs):
             return EndWebSessionResponse()
 
         return await write(self._store, request, EndWebSessionResponse, decide)
+
+
+def _required_page(view: View) -> WebConfig:
+    """Return the settings of the web page. Raise RefusedError while it is off."""
+    web = cluster_of(view).spec.web
+    if not web.enabled:
+        raise RefusedError("The web page is off in this cluster", _TURN_ON)
+    return web
 
 
 def _user_of_link(view: View, wanted: str) -> User:

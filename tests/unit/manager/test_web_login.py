@@ -1,5 +1,6 @@
 """Who calls over HTTP: the routes that log in, in front of the real door, authenticator and state."""
 
+import asyncio
 import json
 import secrets
 import time
@@ -8,7 +9,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import aiohttp
-import asyncio
 import pytest
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
@@ -285,7 +285,9 @@ async def test_a_token_works_with_its_key_until_it_is_revoked(manager: Manager) 
     holder = await manager.context(csr_pem)
     token = bearer(holder.proof, key_pem)
     assert (await manager.ask_with(token))[1]["user"] == "ann"
-    of_node = pki.issue_from_csr(CA, csr_pem, node_id="m1", role=identity.ROLE_MANAGER, cluster_id="c1", now=identity.utc_now())
+    of_node = pki.issue_from_csr(
+        CA, csr_pem, node_id="m1", role=identity.ROLE_MANAGER, cluster_id="c1", now=identity.utc_now()
+    )
     for wrong in (bearer(holder.proof, identity.new_key()), bearer(of_node, key_pem), token[:-9], "Basic YTpi"):
         assert (await manager.ask_with(wrong))[0] == 401
     await manager.call(ca_pb2.RevokeUserCertificateRequest(fingerprint=holder.fingerprint))

@@ -3,11 +3,9 @@
 from collections.abc import Iterable
 from typing import Protocol
 
-import grpc
 from aiohttp import web
 
 from swarm_manager.rpc.auth import Caller
-from swarm_manager.rpc.status import StatusError
 
 
 class Logins(Protocol):
@@ -17,20 +15,8 @@ class Logins(Protocol):
         """Return the routes below /auth. A ManagerError that a handler raises becomes the response."""
 
     async def caller(self, request: web.Request) -> Caller:
-        """Return who sends the request: by its `Authorization` header if it has one, else by its cookie.
+        """Return who sends the request: the user of its session, or else of its `Authorization` header.
 
         Raises StatusError with UNAUTHENTICATED when the session or token is missing or has ended, and UnavailableError
         when this manager cannot tell. A WebSocket asks again and again with the request that opened it.
         """
-
-
-class NoLogins:
-    """Admits no one."""
-
-    def routes(self) -> Iterable[web.RouteDef]:
-        """Return no routes."""
-        return ()
-
-    async def caller(self, request: web.Request) -> Caller:  # noqa: ARG002
-        """Refuse."""
-        raise StatusError(grpc.StatusCode.UNAUTHENTICATED, "Log in first.")
