@@ -2,6 +2,7 @@
 
 import click
 from swarm_api.objects_pb2 import Service, SpecRevision
+from swarm_api.syntax.spec_diff import field_changes, revisions
 
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import CliError
@@ -10,7 +11,7 @@ from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import Number
 from swarm_cli.render.output import echo
-from swarm_cli.render.revisions import diff_table, field_changes, revision_table, revisions
+from swarm_cli.render.revisions import diff_table, revision_table
 from swarm_cli.session import current
 
 _name = click.argument("name", type=SERVICE, metavar="SERVICE")

@@ -5,10 +5,10 @@ from collections.abc import Iterator, Sequence
 from swarm_api.control_pb2 import StackChange, TaskChange
 from swarm_api.objects_pb2 import ObjectKind, StackRevision
 from swarm_api.syntax.field_names import key_of
+from swarm_api.syntax.spec_diff import field_changes, value_text
 from swarm_api.text.enums import label
 
 from swarm_cli.render.output import echo, one_line
-from swarm_cli.render.revisions import field_changes, value_text
 from swarm_cli.render.text import Cell, Column, Table, plain_lines, print_table
 from swarm_cli.render.units import ago
 

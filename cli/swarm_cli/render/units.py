@@ -3,9 +3,11 @@
 import time
 
 from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.text.sizes import cpus, size
+
+__all__ = ["ago", "cpus", "minute", "size", "span"]
 
 _STEPS = (("second", 60), ("minute", 60), ("hour", 24), ("day", 7), ("week", 52), ("year", 10**9))
-_BYTES = ("B", "KiB", "MiB", "GiB", "TiB", "PiB")
 
 
 def ago(moment: Timestamp, now_s: float | None = None) -> str:
@@ -30,21 +32,3 @@ def span(length_s: float) -> str:
             return f"{count} {unit}{'' if count == 1 else 's'}"
         amount /= next_unit
     raise AssertionError("unreachable")
-
-
-def size(amount_bytes: float) -> str:
-    """`1.9 GiB`."""
-    for unit in _BYTES[:-1]:
-        if amount_bytes < 1024:
-            return f"{_three_digits(amount_bytes)} {unit}"
-        amount_bytes /= 1024
-    return f"{_three_digits(amount_bytes)} {_BYTES[-1]}"
-
-
-def _three_digits(number: float) -> str:
-    return f"{number:.0f}" if number >= 100 else f"{number:.3g}"
-
-
-def cpus(nano_cpus: int) -> str:
-    """Billionths of a core as cores: `0.5`."""
-    return f"{nano_cpus / 1e9:g}"

@@ -6,6 +6,7 @@ from swarm_manager.control.ca_rotation import CaRotationRpcs
 from swarm_manager.control.cluster import ClusterRpcs
 from swarm_manager.control.compromised_nodes import CompromisedNodeRpcs
 from swarm_manager.control.data_objects import DataObjectRpcs
+from swarm_manager.control.diffs import DiffRpcs
 from swarm_manager.control.events import EventRpcs
 from swarm_manager.control.join_tokens import JoinTokenRpcs
 from swarm_manager.control.networks import NetworkRpcs
@@ -17,6 +18,7 @@ from swarm_manager.control.removal import RemovalRpcs
 from swarm_manager.control.service_changes import ServiceChangeRpcs
 from swarm_manager.control.service_waits import ServiceWaitRpcs
 from swarm_manager.control.services import ServiceRpcs
+from swarm_manager.control.stack_source import StackSourceRpcs
 from swarm_manager.control.stacks import StackRpcs
 from swarm_manager.control.tasks import TaskRpcs
 from swarm_manager.control.users import UserRpcs
@@ -41,6 +43,8 @@ class ControlRpcs(
     DataObjectRpcs,
     UseRpcs,
     StackRpcs,
+    StackSourceRpcs,
+    DiffRpcs,
     RemovalRpcs,
     UserRpcs,
     AccessRpcs,

@@ -1,6 +1,7 @@
 """The process that loads one compose file for `compose_text.py`: a request on standard input, JSON on standard output.
 
-Its arguments are its limits: seconds of CPU time, bytes of memory, and bytes of the loaded request.
+Its arguments are its limits: seconds of CPU time, bytes of memory, and bytes of the loaded request.  The last one is
+the size of the request, which is followed by the stack that it edits.
 """
 
 import base64
@@ -18,19 +19,20 @@ _MAX_WARNINGS, _MAX_WARNING_LENGTH = 50, 500  # the reply is remembered in the r
 
 def main() -> None:
     """Load the request within the limits."""
-    cpu_s, memory_bytes, size_bytes = map(int, sys.argv[1:])
-    request = DeployStackRequest.FromString(sys.stdin.buffer.read())
+    cpu_s, memory_bytes, size_bytes, request_bytes = map(int, sys.argv[1:])
+    request = DeployStackRequest.FromString(sys.stdin.buffer.read(request_bytes))
+    deployed = DeployStackRequest.FromString(sys.stdin.buffer.read())
     for kind, limit in ((resource.RLIMIT_CPU, cpu_s), (resource.RLIMIT_DATA, memory_bytes), (resource.RLIMIT_CORE, 0)):
         resource.setrlimit(kind, (limit, limit))
     try:
-        json.dump(_answer(request, size_bytes), sys.stdout)
+        json.dump(_answer(request, deployed, size_bytes), sys.stdout)
     except (MemoryError, RecursionError):
         sys.exit(errno.ENOMEM)
 
 
-def _answer(request: DeployStackRequest, size_bytes: int) -> dict[str, object]:
+def _answer(request: DeployStackRequest, deployed: DeployStackRequest, size_bytes: int) -> dict[str, object]:
     try:
-        loaded, warnings = from_text(request)
+        loaded, warnings = from_text(request, deployed)
     except ComposeError as error:
         return {"problems": error.problems}
     if loaded.ByteSize() > size_bytes:

@@ -5,7 +5,7 @@ Theory of operation
     interpreter's lock, and could not be stopped.  So each file gets a process (`compose_process.py`), whose time and
     memory the kernel limits, and which is killed when its caller goes away.
 
-    What comes back is the request that swarm-cli would have sent.  The variables and files go no further.
+    What comes back is the request that swarm-cli would have sent.  The files go no further.
 """
 
 import asyncio
@@ -13,6 +13,7 @@ import base64
 import contextlib
 import errno
 import json
+import re
 import sys
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
@@ -25,14 +26,17 @@ from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.features import feature_refusal
 from swarm_api.kinds import STACK
 from swarm_api.releases import Release, cluster_version
+from swarm_api.types_pb2 import ErrorDetail, FileRemark
 
 from swarm_manager.control import permitted
+from swarm_manager.control.stack_source import deployed_stack
 from swarm_manager.errors import BadRequestError, RefusedError
 from swarm_manager.rpc.auth import caller_name
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
 
-_MAX_STATUS_BYTES = 3000  # gRPC's clients drop a status whose metadata exceed 8 KiB
+_MAX_STATUS_BYTES = 2500  # sent as text and as data; gRPC's clients drop a status whose metadata exceed 8 KiB
+_PLACE = re.compile(r"(?:\./)?([^:\n]+):([0-9]{1,9})(?::([0-9]{1,9}))?: ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +67,14 @@ class ComposeFileError(BadRequestError):
                 break
             lines.append(problem)
         super().__init__("\n".join(lines))
+        self.detail = ErrorDetail(cause=self.audited, problems=map(remark_of, lines[1:]))
+
+
+def remark_of(sentence: str) -> FileRemark:
+    """Split an error or a warning of the compose loader into its place and its text."""
+    if (place := _PLACE.match(sentence)) is None:
+        return FileRemark(text=sentence)
+    return FileRemark(file=place[1], line=int(place[2]), column=int(place[3] or 0), text=sentence[place.end() :])
 
 
 class ComposeLoader:
@@ -81,8 +93,9 @@ class ComposeLoader:
         view = await self._store.read()
         permitted.require(view, ["update", "create"], STACK.noun, request.name)
         self._check(request)
+        deployed = deployed_stack(view, request.name) if request.compose.keep_deployed else DeployStackRequest()
         async with self._turn():
-            answer = await self._run(request)
+            answer = await self._run(request, deployed)
         if "problems" in answer:
             raise ComposeFileError(answer["problems"])
         loaded = DeployStackRequest.FromString(base64.b64decode(answer["request"]))
@@ -118,16 +131,16 @@ class ComposeLoader:
         finally:
             self._admitted -= Counter([user])
 
-    async def _run(self, request: DeployStackRequest) -> Any:
+    async def _run(self, request: DeployStackRequest, deployed: DeployStackRequest) -> Any:
         limits = self._limits
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-I" if sys.flags.isolated else "-P", "-m", f"{__package__}.compose_process"),
-            *map(str, (limits.cpu_s, limits.memory_bytes, limits.size_bytes)),
+            *map(str, (limits.cpu_s, limits.memory_bytes, limits.size_bytes, request.ByteSize())),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
         )
         try:
-            output, _ = await process.communicate(request.SerializeToString())
+            output, _ = await process.communicate(request.SerializeToString() + deployed.SerializeToString())
         except asyncio.CancelledError:
             with contextlib.suppress(ProcessLookupError):
                 process.kill()

@@ -31,6 +31,7 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 _MAX_IN_REFUSAL = 3  # sentences: the status of a call has little room
 _MAX_IN_REPLY = 100  # sentences of each kind: the reply is part of the commit
 _CONSENT = "if that is intended, add --allow-mount-changes, which deletes no data."
+WOULD_BE_REFUSED = f"This deploy would be refused; {_CONSENT}"
 
 
 class MountReview:
@@ -58,10 +59,12 @@ class MountReview:
         findings.objections += second_writers(self._before, request, members)
         self._record(after, services, changes)
         objections = _distinct(findings.objections)
+        if request.dry_run:
+            response.objections.extend(objections)
         if objections and _needs_consent(request):
             if not request.dry_run:
                 raise _refusal(objections)
-            objections.append(f"This deploy would be refused; {_CONSENT}")
+            objections.append(WOULD_BE_REFUSED)
         response.warnings.extend([*_distinct(findings.warnings), *objections])
         response.notes.extend(_distinct(findings.notes))
 

@@ -209,7 +209,7 @@ def restarted_task(service: Service, task: Task) -> Task:
 
 def rolled_back(service: Service, to_version: int, at: Timestamp) -> Service:
     """The service with its previous spec, or that of a kept version, and a rollback to it started; ends a canary."""
-    return returned_to(service, _kept_spec(service, to_version) if to_version else _previous_spec(service), at)
+    return returned_to(service, _kept_spec(service, to_version) if to_version else previous_spec(service), at)
 
 
 def returned_to(service: Service, spec: ServiceSpec, at: Timestamp) -> Service:
@@ -238,7 +238,7 @@ def _kept_spec(service: Service, version: int) -> ServiceSpec:
     return kept[version]
 
 
-def _previous_spec(service: Service) -> ServiceSpec:
+def previous_spec(service: Service) -> ServiceSpec:
     """The spec from before the update in progress; without one, the previous spec."""
     before = spec_before_update(service) if service.update_status.state in _IN_PROGRESS else None
     if before is not None:

@@ -33,16 +33,18 @@ def revisions_of(view: View, stack: Stack) -> list[StackRevision]:
     """Newest first. Of a stack that is older than revisions, the present state is the first."""
     if stack.history:
         return list(stack.history)
-    first = _recorded(view, name_of(stack), stack.source, ())
+    first = _recorded(view, stack, ())
     first.MergeFrom(StackRevision(number=1, created_at=stack.meta.updated_at))
     return [first]
 
 
-def next_revision(after: View, request: DeployStackRequest, earlier: Sequence[StackRevision]) -> StackRevision:
+def next_revision(
+    after: View, stack: Stack, request: DeployStackRequest, earlier: Sequence[StackRevision]
+) -> StackRevision:
     """The stack in the state `after` the request, which may have named only some of its services."""
     unnumbered = set(request_of(earlier[0]).keep_replicas if earlier else ())
     unnumbered -= {spec.annotations.name for spec in request.services}
-    revision = _recorded(after, request.name, request.source, {*unnumbered, *request.keep_replicas})
+    revision = _recorded(after, stack, {*unnumbered, *request.keep_replicas})
     revision.number = earlier[0].number + 1 if earlier else 1
     return revision
 
@@ -90,19 +92,20 @@ def restoring(view: View, revision: StackRevision) -> DeployStackRequest:
     return request
 
 
-def _recorded(view: View, stack: str, source: str, keep_replicas: Collection[str]) -> StackRevision:
-    services = [one for one in members_of(view.services.values(), stack) if not one.spec.task.one_off]
+def _recorded(view: View, stack: Stack, keep_replicas: Collection[str]) -> StackRevision:
+    services = [one for one in members_of(view.services.values(), name_of(stack)) if not one.spec.task.one_off]
     request = DeployStackRequest(
-        name=stack,
-        source=source,
+        name=name_of(stack),
+        source=stack.source,
+        used_variables=stack.variables,
         prune=True,
-        networks=map(effective, members_of(view.networks.values(), stack)),
+        networks=map(effective, members_of(view.networks.values(), name_of(stack))),
         services=(with_names(view, service.spec) for service in services),
         keep_replicas=(name for name in map(name_of, services) if name in keep_replicas),
     )
     for spec in request.services:
         start(spec)  # as every deploy does
-    data_objects = members_of((*view.secrets.values(), *view.configs.values()), stack)
+    data_objects = members_of((*view.secrets.values(), *view.configs.values()), name_of(stack))
     return StackRevision(
         request=zlib.compress(request.SerializeToString()),
         data_ids=(one.id for one in data_objects if not one.replaced_by),

@@ -6,7 +6,10 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.store_pb2 import ChangeSet
+from swarm_api.syntax.spec_diff import field_diffs
 
+from swarm_manager.control.compose_text import remark_of
+from swarm_manager.control.mounts import WOULD_BE_REFUSED
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.references import with_names
 from swarm_manager.core.forecast import forecast
@@ -24,6 +27,10 @@ def add_details(response: DeployStackResponse, before: Snapshot, change_set: Cha
     after, outcome = apply(before, before.index + 1, change_set)
     if isinstance(outcome, Conflict):
         raise RefusedError(outcome.reason)
+    about_consent = {*response.objections, WOULD_BE_REFUSED}
+    response.remarks.extend(remark_of(warning) for warning in response.warnings if warning not in about_consent)
+    if (stack := before.stacks.get(response.stack_id)) is not None:
+        response.stack_version = stack.meta.version.index
     changed = {change.id for change in change_set.changes if change.kind == SERVICE.number}
     if sum(_new_tasks(after, after.services[one]) for one in changed if one in after.services) > MAX_NEW_TASKS:
         raise RefusedError(
@@ -44,6 +51,7 @@ def add_details(response: DeployStackResponse, before: Snapshot, change_set: Cha
             change.before.CopyFrom(with_names(before, before.services[service_id].spec))
         if change.action in (StackChange.ACTION_CREATED, StackChange.ACTION_UPDATED):
             change.after.CopyFrom(with_names(after, service.spec))
+            change.fields.extend(field_diffs(change.before if change.HasField("before") else None, change.after))
 
 
 def _new_tasks(view: Snapshot, service: Service) -> int:

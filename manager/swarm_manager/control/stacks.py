@@ -45,6 +45,7 @@ from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_part
 from swarm_manager.control.service_updates import restarted, returned_to, run_again_if_due, with_spec
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_plan import add_details
+from swarm_manager.control.stack_source import record_variables, refuse_outdated_plan
 from swarm_manager.control.versions import plan_update
 from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.control.writes import Decide, check_spec, write
@@ -85,6 +86,7 @@ class StackRpcs(PreparingServicer):
         prepared.warnings[:0] = warnings
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
+            refuse_outdated_plan(snapshot, request)
             response = Deployment(snapshot, changes, prepared.request, survey=prepared.mount_survey).run()
             response.warnings.extend(prepared.warnings)
             response.missing_images.extend(prepared.missing_images)
@@ -195,11 +197,12 @@ class Deployment:
         stack = Stack(id=new_id()) if known is None else copy_of(known)
         stack.annotations.name, stack.source = request.name, request.source
         stack.folder = request.folder or stack.folder
+        record_variables(self._before, stack, request)
         # A leader of 0.1 would deploy without adding a revision, and show the others to all who may list stacks.
         keeps_history = cluster_version(self._before.cluster) >= Release(0, 2)
         if keeps_history and (summary := stack_history.summary_of(self._summary)):
             earlier = [] if known is None else stack_history.revisions_of(self._before, known)
-            revision = stack_history.next_revision(self._txn, request, earlier)
+            revision = stack_history.next_revision(self._txn, stack, request, earlier)
             revision.summary = f"rollback to {self._restores}: {summary}" if self._restores else summary
             revision.changed_by = caller_name()
             revision.created_at.CopyFrom(changes.now)

@@ -35,3 +35,5 @@ class TooLargeError(ComposeError):
 
 #: The names of a compose file that needs no naming, the first first. Here, because looking for one must cost nothing.
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+#: The env file in which an editor gets the variables of a stack. Not `.env`, which services may name as an `env_file`.
+DEPLOYED_ENV = "deployed.env"

@@ -124,13 +124,14 @@ class MemoryFiles(FileSource):
         self._files: dict[Path, MemoryFile] = {}
         self._folders: dict[Path, set[str]] = {self._folder: set()}
         for name, file in files.items():
-            self._add(name, file)
+            self.add(name, file)
 
     def _place(self, variable: str, unknown: str) -> Path:
         value = self.environ.get(variable, "")
         return Path(os.path.normpath(value) if value.startswith("/") else unknown)
 
-    def _add(self, name: str, file: MemoryFile) -> None:
+    def add(self, name: str, file: MemoryFile) -> None:
+        """Add a file or a folder.  Raises ComposeError when its path is taken."""
         path, is_folder = self._absolute(self.with_home(name)), name.endswith("/")
         if any(place in self._files for place in (path, *path.parents)) or (path in self._folders and not is_folder):
             raise ComposeError(f"The path {name!r} is given twice, or as both a file and a folder; send it once.")
@@ -140,6 +141,11 @@ class MemoryFiles(FileSource):
             self._files[path] = file
         for inner, outer in zip((path, *path.parents), path.parents, strict=False):
             self._folders.setdefault(outer, set()).add(inner.name)
+
+    def add_mode(self, path: Path, bits: int) -> None:
+        """Give an existing file more permission bits."""
+        file = self._files[self._absolute(path)]
+        self._files[self._absolute(path)] = MemoryFile(file.data, file.mode | bits)
 
     def _absolute(self, path: str | Path) -> Path:
         return Path(os.path.normpath(self._folder / path))

@@ -7,12 +7,13 @@ itself.  A `$` that begins none of these stands for itself.
 import re
 from collections.abc import Callable
 from itertools import product
-from typing import Any
+from typing import Any, NamedTuple
 
 from swarm_api.compose import MAX_PROBLEMS, TooLargeError
 from swarm_api.compose.reader import MAX_CHARACTERS, Document, Override, Position
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_TESTED = re.compile(r"\$\{(\w+):?\+")
 _BRACE = re.compile(r"[{}]")
 _OPERATORS = (":-", ":?", ":+", "-", "?", "+")
 _MAX_DEPTH = 20  # of variables in the defaults of others
@@ -20,6 +21,16 @@ _MAX_VARIABLES = 100_000
 _TOO_MUCH = f"its variables make more than {MAX_CHARACTERS // 2**20} MiB of text"
 
 Lookup = Callable[[str], str | None]
+
+
+class VariableUse(NamedTuple):
+    """A place where a file asks for a variable."""
+
+    name: str
+    value: str | None
+    is_inserted: bool  #: false for `${NAME:+other}`, which only tests it
+    document: Document
+    position: Position
 
 
 class Template:
@@ -107,13 +118,25 @@ def _with_operator(name: str, operator: str, argument: str, lookup: Lookup, on_u
     return Template(argument).substitute(lookup, on_unset)
 
 
-def interpolate(document: Document, lookup: Lookup, on_unset: Callable[[str], None]) -> dict[str, Position]:
-    """Substitute all variables in the document's data.
+def interpolate(
+    document: Document, lookup: Lookup, on_unset: Callable[[str], None], uses: list[VariableUse] | None = None
+) -> dict[str, Position]:
+    """Substitute all variables in the document's data, and add them to `uses`.
 
     Returns a sentence for each value that stays as it is, with its position.  ComposeError for too much text.
     """
     wrong: dict[str, Position] = {}
     made = variables = 0
+
+    def substitute(text: str, position: Position) -> str:
+        asked: dict[str, str | None] = {}
+        result = Template(text).substitute(lambda name: asked.setdefault(name, lookup(name)), on_unset)
+        if uses is not None:
+            tested = set(_TESTED.findall(text))
+            uses.extend(
+                VariableUse(name, value, name not in tested, document, position) for name, value in asked.items()
+            )
+        return result
 
     def walk(value: Any, position: Position) -> Any:
         nonlocal made, variables
@@ -131,7 +154,7 @@ def interpolate(document: Document, lookup: Lookup, on_unset: Callable[[str], No
         try:
             if "$" not in value:
                 return _cast(value, position)
-            substituted = Template(value).substitute(lookup, on_unset)
+            substituted = substitute(value, position)
             made += len(substituted)
             if made > MAX_CHARACTERS:
                 raise ValueError(_TOO_MUCH)

@@ -12,10 +12,10 @@ from swarm_api.compose import DEFAULT_FILES, MAX_PROBLEMS, ComposeError, NoFileE
 from swarm_api.compose.extends import resolve_extends
 from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.include import Inclusion, add_included
-from swarm_api.compose.interpolate import Lookup, Template, interpolate
+from swarm_api.compose.interpolate import Lookup, Template, VariableUse, interpolate
 from swarm_api.compose.merge import in_mergeable_form, merge
 from swarm_api.compose.paths import absolute
-from swarm_api.compose.reader import Document, OtherFiles, Position, parse, read_file, without_tags
+from swarm_api.compose.reader import Document, OtherFiles, Position, parse, read_file, untagged, without_tags
 from swarm_api.compose.validate import (
     Problem,
     aliased_links,
@@ -53,6 +53,8 @@ class Project:
     defined: dict[str, dict[str, Any]] = field(default_factory=dict)  #: all services, whatever their profiles
     env_files: EnvFiles = field(default_factory=EnvFiles, repr=False)
     files: FileSource = field(default=DISK, repr=False)
+    uses: list[VariableUse] = field(default_factory=list, repr=False)
+    bases: set[str] = field(default_factory=set)  #: the services that others extend
 
     @property
     def services(self) -> dict[str, dict[str, Any]]:
@@ -198,6 +200,8 @@ def load(
         defined=defined,
         env_files=EnvFiles(files),
         files=files,
+        uses=reading.uses,
+        bases=reading.bases,
     )
     undefined = reference_problems(merged, data, is_whole=reading.is_whole)
     # An image may be missing only because its key was malformed.
@@ -215,6 +219,8 @@ class _Reading:
     others: OtherFiles
     unset: dict[str, None] = field(default_factory=dict)
     malformed: list[Problem] = field(default_factory=list)
+    uses: list[VariableUse] = field(default_factory=list)
+    bases: set[str] = field(default_factory=set)
     is_whole: bool = True  #: no `include` has failed
 
 
@@ -234,12 +240,13 @@ def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading
         earlier = None if document is merged else merged.data
         if earlier is not None and document.data is None:
             continue
-        malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault)))
+        malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault, reading.uses)))
         document.data = in_mergeable_form(document.data)
         malformed.extend(remove_malformed(document, without_tags(document.data), earlier))
         if failed := add_included(document, folder, read_project, depth, files):
             malformed.extend(map(Problem, failed))
             reading.is_whole = False
+        reading.bases.update(_bases_in(document))
         malformed.extend(map(Problem, resolve_extends(document, _reader_of_others(lookup, reading), files)))
         if earlier is not None:
             merged.data = merge(earlier, document.data)
@@ -253,14 +260,27 @@ def _reader_of_others(lookup: Lookup, reading: _Reading) -> Callable[[Path], Doc
 
     def read(path: Path) -> Document:
         document, *_ = reading.others.read(str(path))
-        malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault)))
+        malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault, reading.uses)))
         document.data = in_mergeable_form(document.data)
         if isinstance(document.data, dict) and isinstance(services := document.data.get("services"), dict):
             services.update({name: {} for name, service in services.items() if service is None})  # a base may be empty
         malformed.extend(remove_malformed(document, without_tags(document.data)))
+        reading.bases.update(_bases_in(document))
         return document
 
     return read
+
+
+def _bases_in(document: Document) -> set[str]:
+    def part(value: Any, key: str) -> Any:
+        mapping = untagged(value)
+        return untagged(mapping.get(key)) if isinstance(mapping, dict) else None
+
+    services = part(document.data, "services")
+    if not isinstance(services, dict):
+        return set()
+    extended = (part(service, "extends") for service in services.values())
+    return {str(part(base, "service") or base) for base in extended if base}
 
 
 def _apply_profiles(data: dict[str, Any], profiles: Sequence[str], enabled: Sequence[str]) -> None:

@@ -9,6 +9,7 @@ from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import is_remote
+from swarm_api.compose.used_variables import used_variables
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
 from swarm_api.naming import name_in_stack
 from swarm_api.project.build_order import build_steps
@@ -44,6 +45,7 @@ def deploy(
         progress(Event("warning", warning))
     request = conversion.request
     request.folder = bytes(project.folder.resolve()).decode(errors="replace")
+    request.used_variables.CopyFrom(used_variables(project))
     request.allow_mount_changes = allow_mount_changes
     for short in [recreate] if isinstance(recreate, str) else recreate:
         if short not in project.services:

@@ -37,6 +37,7 @@ HARMLESS: set[str] = {
     "RollbackStackRequest.allow_mount_changes",
     "UpdateServiceRequest.allow_mount_changes",
     "DeployStackRequest.nested_mounts",  # the volumes stay apart, as in 0.2
+    "DeployStackRequest.used_variables",  # an edit of the stack asks for them
 }
 
 

@@ -174,7 +174,7 @@ async def test_what_one_may_not_see_is_answered_like_what_does_not_exist(ask: As
     for path, rule in RULES.items():
         rpc = path.rpartition("/")[2]
         noun, request_type = (
-            re.sub("^(Get|Update|Remove|Rollback)|History$", "", rpc).lower(),
+            re.sub("^(Get|Update|Remove|Rollback)|(History|Diff|Source)$", "", rpc).lower(),
             cast("Any", rule.request_type),
         )
         if noun not in NAMESPACED or "id" not in request_type.DESCRIPTOR.fields_by_name:
@@ -184,7 +184,7 @@ async def test_what_one_may_not_see_is_answered_like_what_does_not_exist(ask: As
             hidden, missing = [await ask("bob", rpc, request_type(id=text)) for text in (name, other)]
             assert refused(hidden, missing.code).replace(name, other) == str(missing)
         asked.add(rpc)
-    assert len(asked) == 7 + 4 + 6, "get, update and remove what can be"
+    assert len(asked) == 10 + 4 + 6, "get, update and remove what can be"
 
 
 @pytest.mark.parametrize("rpc", sorted(path.rpartition("/")[2] for path in RULES if "Control" in path))
@@ -460,6 +460,17 @@ async def test_a_rollback_needs_the_permissions_of_its_changes(ask: Ask, store: 
             refused(await ask(who, "RollbackStack", api.RollbackStackRequest(id="shop", dry_run=dry_run)))
     done = await ask("bob", "RollbackStack", api.RollbackStackRequest(id="shop"))
     assert store.snapshot.named(SERVICE, "shop_service"), done
+
+
+async def test_edits_and_diffs_of_a_stack_show_nothing_hidden(ask: Ask, store: MemoryStore) -> None:
+    store.put(role("stacks", "get,update stack"), person("sam", "stacks@shop"))
+    for who in ("vera", "sam"):
+        refused(await ask(who, "GetStackSource", api.GetRequest(id="shop")))
+    edit = api.DeployStackRequest(name="shop", source="{}", compose=api.ComposeInput(keep_deployed=True), dry_run=True)
+    refused(await ask("sam", "DeployStack", edit))
+    first = api.GetStackDiffRequest(id="shop", revision=1)
+    assert (await ask("vera", "GetStackDiff", first)).changes
+    assert not (await ask("sam", "GetStackDiff", first)).changes
 
 
 async def test_each_object_of_a_stack_is_checked(ask: Ask, store: MemoryStore) -> None:

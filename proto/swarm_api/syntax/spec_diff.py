@@ -1,0 +1,81 @@
+"""What differs between two versions of a service, in the units that people write."""
+
+import shlex
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+from google.protobuf.duration_pb2 import Duration
+
+from swarm_api.control_pb2 import FieldDiff
+from swarm_api.objects_pb2 import Service, SpecRevision
+from swarm_api.spec.field_diff import differences
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.syntax.field_names import key_of
+from swarm_api.text.plain_data import field_data
+from swarm_api.text.sizes import cpus, size
+
+#: Lists whose items mean nothing alone.
+_COMMANDS = ("task.container.command", "task.container.args", "task.container.healthcheck.test")
+_UNITS: dict[str, Callable[[int], str]] = {"nano_cpus": cpus, "_bytes": size, "mode": "{:04o}".format}
+
+
+class FieldChange(NamedTuple):
+    """A field with both its values; of lists and maps, only the items that differ."""
+
+    field: str
+    old: Any
+    new: Any
+
+
+def revisions(service: Service) -> list[SpecRevision]:
+    """The current spec and the earlier ones, newest first."""
+    present = SpecRevision(version=service.spec_version, spec=service.spec, changed_by=service.spec_changed_by)
+    return [present, *service.history]
+
+
+def field_changes(old: ServiceSpec, new: ServiceSpec) -> Iterator[FieldChange]:
+    """The fields that differ, in the order of the API."""
+    for found in differences(old, new, whole=(Duration,)):
+        before, after = field_data(found.field, found.before), field_data(found.field, found.after)
+        if found.path in _COMMANDS:
+            yield FieldChange(found.path, shlex.join(before), shlex.join(after))
+        elif isinstance(before, dict):
+            keys = {key for key in (*before, *after) if before.get(key) != after.get(key)}
+            yield FieldChange(found.path, *({k: v for k, v in one.items() if k in keys} for one in (before, after)))
+        elif isinstance(before, list):
+            removed, added = [one for one in before if one not in after], [one for one in after if one not in before]
+            is_reordered = not removed and not added
+            yield FieldChange(found.path, *((before, after) if is_reordered else (removed, added)))
+        else:
+            yield FieldChange(found.path, before, after)
+
+
+def value_text(value: Any, field: str) -> str:
+    """A field's value on one line, in the units that people write."""
+    if isinstance(value, list):
+        return ", ".join(value_text(one, field) for one in value)
+    if isinstance(value, dict):
+        given = {key: one for key, one in value.items() if one} or value  # an empty label is a change, too
+        return ", ".join(
+            f"{key}=({value_text(one, key)})" if isinstance(one, dict) else f"{key}={value_text(one, key)}"
+            for key, one in given.items()
+        )
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, int):
+        return next((text for suffix, text in _UNITS.items() if field.endswith(suffix)), str)(value)
+    return "" if value is None else str(value)
+
+
+def field_diffs(old: ServiceSpec | None, new: ServiceSpec) -> Iterator[FieldDiff]:
+    """Yield the fields that differ under their keys in a compose file.  A new service has no `old` spec."""
+    for field, before, after in field_changes(old or ServiceSpec(), new):
+        removed = [] if old is None else _items(before, field)
+        yield FieldDiff(key=key_of(field), removed=removed, added=_items(after, field))
+
+
+def _items(value: Any, field: str) -> list[str]:
+    if isinstance(value, dict):
+        value = [{key: item} for key, item in value.items()]
+    items = value if isinstance(value, list) else [value]
+    return [text for item in items if (text := value_text(item, field))]
