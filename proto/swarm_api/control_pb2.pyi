@@ -1528,6 +1528,112 @@ class GetServiceResponse(_message.Message):
 Global___GetServiceResponse: _TypeAlias = GetServiceResponse  # noqa: Y015
 
 @_typing.final
+class GetServiceHistoryResponse(_message.Message):
+    """The versions of a service."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Entry(_message.Message):
+        """One of them."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        VERSION_FIELD_NUMBER: _builtins.int
+        CREATED_AT_FIELD_NUMBER: _builtins.int
+        CHANGED_BY_FIELD_NUMBER: _builtins.int
+        CHANGED_FIELD_NUMBER: _builtins.int
+        ROLLBACK_FIELD_NUMBER: _builtins.int
+        version: _builtins.int
+        """for `rollback_to`"""
+        changed_by: _builtins.str
+        """a user or a node"""
+        @_builtins.property
+        def created_at(self) -> _timestamp_pb2.Timestamp:
+            """unset: no longer known"""
+
+        @_builtins.property
+        def changed(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldDiff]:
+            """since the version before it; empty for the oldest"""
+
+        @_builtins.property
+        def rollback(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldDiff]:
+            """from the present spec to this one"""
+
+        def __init__(
+            self,
+            *,
+            version: _builtins.int = ...,
+            created_at: _timestamp_pb2.Timestamp | None = ...,
+            changed_by: _builtins.str = ...,
+            changed: _abc.Iterable[Global___FieldDiff] | None = ...,
+            rollback: _abc.Iterable[Global___FieldDiff] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "changed_by", b"changed_by", "created_at", b"created_at", "rollback", b"rollback", "version", b"version"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    VERSIONS_FIELD_NUMBER: _builtins.int
+    ROLLBACK_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def versions(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetServiceHistoryResponse.Entry]:
+        """newest first"""
+
+    @_builtins.property
+    def rollback(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldDiff]:
+        """what a rollback without `rollback_to` would change"""
+
+    def __init__(
+        self,
+        *,
+        versions: _abc.Iterable[Global___GetServiceHistoryResponse.Entry] | None = ...,
+        rollback: _abc.Iterable[Global___FieldDiff] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["rollback", b"rollback", "versions", b"versions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetServiceHistoryResponse: _TypeAlias = GetServiceHistoryResponse  # noqa: Y015
+
+@_typing.final
+class FieldDiff(_message.Message):
+    """A setting that differs, for people. Of lists and maps, only the items that differ."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    ADDED_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    """as in a compose file: "deploy.replicas" """
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the old value, or the items that go"""
+
+    @_builtins.property
+    def added(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the new value, or the items that come"""
+
+    def __init__(
+        self,
+        *,
+        key: _builtins.str = ...,
+        removed: _abc.Iterable[_builtins.str] | None = ...,
+        added: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added", b"added", "key", b"key", "removed", b"removed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FieldDiff: _TypeAlias = FieldDiff  # noqa: Y015
+
+@_typing.final
 class CreateServiceRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -3253,7 +3359,7 @@ Global___ListStacksResponse: _TypeAlias = ListStacksResponse  # noqa: Y015
 @_typing.final
 class ComposeInput(_message.Message):
     """What a compose file finds around it on a user's computer. The manager reads nothing else, and stores only the specs
-    that result.
+    that result, with the variables that went into them.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -3283,6 +3389,11 @@ class ComposeInput(_message.Message):
     PROFILES_FIELD_NUMBER: _builtins.int
     OVERRIDES_FIELD_NUMBER: _builtins.int
     ENV_FILES_FIELD_NUMBER: _builtins.int
+    KEEP_DEPLOYED_FIELD_NUMBER: _builtins.int
+    keep_deployed: _builtins.bool
+    """Treat `source` as an edit of the stack's file. What is unchanged, and needs a file or a build that is not at hand, stays as
+    it is deployed. A variable that may have had a value must be given.
+    """
     @_builtins.property
     def variables(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """as the shell's environment: they win over a file `.env`"""
@@ -3311,10 +3422,11 @@ class ComposeInput(_message.Message):
         profiles: _abc.Iterable[_builtins.str] | None = ...,
         overrides: _abc.Iterable[_builtins.str] | None = ...,
         env_files: _abc.Iterable[_builtins.str] | None = ...,
+        keep_deployed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "overrides", b"overrides", "profiles", b"profiles", "variables", b"variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "keep_deployed", b"keep_deployed", "overrides", b"overrides", "profiles", b"profiles", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3380,6 +3492,8 @@ class DeployStackRequest(_message.Message):
     SKIP_ABSENT_DEPENDENCIES_FIELD_NUMBER: _builtins.int
     AWAIT_IMAGES_FIELD_NUMBER: _builtins.int
     BUILDS_FIELD_NUMBER: _builtins.int
+    USED_VARIABLES_FIELD_NUMBER: _builtins.int
+    STACK_VERSION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -3403,6 +3517,8 @@ class DeployStackRequest(_message.Message):
     """Images are pinned to digests within half of the call's deadline, at most 15 s. Then a service whose registry is slow goes
     without one, with a warning. With this field the answer is `images_pending` instead.
     """
+    stack_version: _builtins.int
+    """that of a dry run's answer; ABORTED if the stack has been deployed or removed since"""
     @_builtins.property
     def compose(self) -> Global___ComposeInput:
         """what the manager needs to load `source`; not together with specs"""
@@ -3441,6 +3557,10 @@ class DeployStackRequest(_message.Message):
     def builds(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceBuild]:
         """the services whose images the caller can build"""
 
+    @_builtins.property
+    def used_variables(self) -> _objects_pb2.StackVariables:
+        """with specs: what went into them, for a later edit of `source`"""
+
     def __init__(
         self,
         *,
@@ -3464,16 +3584,115 @@ class DeployStackRequest(_message.Message):
         skip_absent_dependencies: _builtins.bool = ...,
         await_images: _builtins.bool = ...,
         builds: _abc.Iterable[Global___ServiceBuild] | None = ...,
+        used_variables: _objects_pb2.StackVariables | None = ...,
+        stack_version: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "compose", b"compose", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "await_images", b"await_images", "builds", b"builds", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "prune", b"prune", "recreate", b"recreate", "request_id", b"request_id", "secrets", b"secrets", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "used_variables", b"used_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
+    _WhichOneofReturnType__stack_version: _TypeAlias = _typing.Literal["stack_version"]  # noqa: Y015
+    _WhichOneofArgType__stack_version: _TypeAlias = _typing.Literal["_stack_version", b"_stack_version"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_mount_changes) -> _WhichOneofReturnType__allow_mount_changes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__stack_version) -> _WhichOneofReturnType__stack_version | None: ...
 
 Global___DeployStackRequest: _TypeAlias = DeployStackRequest  # noqa: Y015
+
+@_typing.final
+class GetStackSourceResponse(_message.Message):
+    """What an edit of a stack begins with."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SOURCE_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    FOLDER_FIELD_NUMBER: _builtins.int
+    source: _builtins.str
+    """the compose file, followed by its overrides as further YAML documents"""
+    folder: _builtins.str
+    """where swarm-cli last deployed it from"""
+    @_builtins.property
+    def files(self) -> _containers.RepeatedCompositeFieldContainer[Global___ComposeFile]:
+        """the variables as `deployed.env`: with `keep_deployed` it is read before `.env`"""
+
+    def __init__(
+        self,
+        *,
+        source: _builtins.str = ...,
+        files: _abc.Iterable[Global___ComposeFile] | None = ...,
+        folder: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["files", b"files", "folder", b"folder", "source", b"source"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetStackSourceResponse: _TypeAlias = GetStackSourceResponse  # noqa: Y015
+
+@_typing.final
+class GetStackDiffRequest(_message.Message):
+    """Names a revision of a stack."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    STALE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """or the name of the stack"""
+    revision: _builtins.int
+    """its number"""
+    stale: _builtins.bool
+    """answer from this manager's own state"""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        revision: _builtins.int = ...,
+        stale: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "revision", b"revision", "stale", b"stale"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetStackDiffRequest: _TypeAlias = GetStackDiffRequest  # noqa: Y015
+
+@_typing.final
+class GetStackDiffResponse(_message.Message):
+    """How a revision differs from the one before it. The oldest that is kept is compared with nothing."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHANGES_FIELD_NUMBER: _builtins.int
+    SOURCE_DIFF_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackChange]:
+        """without ids, specs and tasks"""
+
+    @_builtins.property
+    def source_diff(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the lines of a unified diff of the compose file, without its header"""
+
+    def __init__(
+        self,
+        *,
+        changes: _abc.Iterable[Global___StackChange] | None = ...,
+        source_diff: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "source_diff", b"source_diff"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetStackDiffResponse: _TypeAlias = GetStackDiffResponse  # noqa: Y015
 
 @_typing.final
 class RollbackStackRequest(_message.Message):
@@ -3546,6 +3765,7 @@ class RemoveStackRequest(_message.Message):
     REMOVE_ORPHANS_FIELD_NUMBER: _builtins.int
     REMOVE_VOLUMES_FIELD_NUMBER: _builtins.int
     AS_PROJECT_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """id, unique prefix of an id, or name"""
     request_id: _builtins.str
@@ -3555,6 +3775,8 @@ class RemoveStackRequest(_message.Message):
     """also delete the volumes that `docker compose down --volumes` would, as DeleteVolumes does"""
     as_project: _builtins.bool
     """as `down`: `id` is a name, the stack need not exist, and one-off commands count as orphans"""
+    dry_run: _builtins.bool
+    """return the changes without making them"""
     @_builtins.property
     def stop_grace_period(self) -> _duration_pb2.Duration:
         """unset: that of each service"""
@@ -3583,10 +3805,11 @@ class RemoveStackRequest(_message.Message):
         remove_orphans: _builtins.bool = ...,
         remove_volumes: _builtins.bool = ...,
         as_project: _builtins.bool = ...,
+        dry_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["file", b"file", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_project", b"as_project", "file", b"file", "id", b"id", "keep_services", b"keep_services", "remove_orphans", b"remove_orphans", "remove_volumes", b"remove_volumes", "request_id", b"request_id", "services", b"services", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_project", b"as_project", "dry_run", b"dry_run", "file", b"file", "id", b"id", "keep_services", b"keep_services", "remove_orphans", b"remove_orphans", "remove_volumes", b"remove_volumes", "request_id", b"request_id", "services", b"services", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3734,6 +3957,7 @@ class StackChange(_message.Message):
     BEFORE_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     TASKS_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
     kind: _objects_pb2.ObjectKind.ValueType
     id: _builtins.str
     name: _builtins.str
@@ -3748,6 +3972,10 @@ class StackChange(_message.Message):
     def after(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
     def tasks(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskChange]: ...
+    @_builtins.property
+    def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldDiff]:
+        """how `after` differs from `before`"""
+
     def __init__(
         self,
         *,
@@ -3759,10 +3987,11 @@ class StackChange(_message.Message):
         before: _specs_pb2.ServiceSpec | None = ...,
         after: _specs_pb2.ServiceSpec | None = ...,
         tasks: _abc.Iterable[Global___TaskChange] | None = ...,
+        fields: _abc.Iterable[Global___FieldDiff] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "after", b"after", "before", b"before", "changed", b"changed", "id", b"id", "kind", b"kind", "name", b"name", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "after", b"after", "before", b"before", "changed", b"changed", "fields", b"fields", "id", b"id", "kind", b"kind", "name", b"name", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3779,11 +4008,16 @@ class DeployStackResponse(_message.Message):
     NOTES_FIELD_NUMBER: _builtins.int
     IMAGES_PENDING_FIELD_NUMBER: _builtins.int
     MISSING_IMAGES_FIELD_NUMBER: _builtins.int
+    OBJECTIONS_FIELD_NUMBER: _builtins.int
+    REMARKS_FIELD_NUMBER: _builtins.int
+    STACK_VERSION_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
     """set when the stack was last deployed from another folder than the request's"""
     images_pending: _builtins.bool
     """only with `await_images`: nothing was done yet; repeat the request with the same id"""
+    stack_version: _builtins.int
+    """in a dry run: of the stack that it was planned on; 0: there is none"""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackChange]: ...
     @_builtins.property
@@ -3798,6 +4032,14 @@ class DeployStackResponse(_message.Message):
     def missing_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the services in `builds` whose images have to be built; ask with a dry run"""
 
+    @_builtins.property
+    def objections(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """in a dry run: those of the warnings that need `allow_mount_changes`"""
+
+    @_builtins.property
+    def remarks(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.FileRemark]:
+        """in a dry run: the other warnings, with their places"""
+
     def __init__(
         self,
         *,
@@ -3808,10 +4050,13 @@ class DeployStackResponse(_message.Message):
         notes: _abc.Iterable[_builtins.str] | None = ...,
         images_pending: _builtins.bool = ...,
         missing_images: _abc.Iterable[_builtins.str] | None = ...,
+        objections: _abc.Iterable[_builtins.str] | None = ...,
+        remarks: _abc.Iterable[_types_pb2.FileRemark] | None = ...,
+        stack_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "notes", b"notes", "previous_folder", b"previous_folder", "stack_id", b"stack_id", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "images_pending", b"images_pending", "missing_images", b"missing_images", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "stack_id", b"stack_id", "stack_version", b"stack_version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -130,6 +130,11 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.RemoveResponse.FromString,
                 _registered_method=True)
+        self.GetServiceHistory = channel.unary_unary(
+                '/swarm.v1.Control/GetServiceHistory',
+                request_serializer=swarm__api_dot_control__pb2.GetRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.GetServiceHistoryResponse.FromString,
+                _registered_method=True)
         self.ListServicePorts = channel.unary_unary(
                 '/swarm.v1.Control/ListServicePorts',
                 request_serializer=swarm__api_dot_control__pb2.ListServicePortsRequest.SerializeToString,
@@ -370,6 +375,16 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.GetRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.GetStackHistoryResponse.FromString,
                 _registered_method=True)
+        self.GetStackDiff = channel.unary_unary(
+                '/swarm.v1.Control/GetStackDiff',
+                request_serializer=swarm__api_dot_control__pb2.GetStackDiffRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.GetStackDiffResponse.FromString,
+                _registered_method=True)
+        self.GetStackSource = channel.unary_unary(
+                '/swarm.v1.Control/GetStackSource',
+                request_serializer=swarm__api_dot_control__pb2.GetRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.GetStackSourceResponse.FromString,
+                _registered_method=True)
         self.RollbackStack = channel.unary_unary(
                 '/swarm.v1.Control/RollbackStack',
                 request_serializer=swarm__api_dot_control__pb2.RollbackStackRequest.SerializeToString,
@@ -518,6 +533,13 @@ class ControlServicer:
 
     def RemoveService(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetServiceHistory(self, request, context):
+        """The kept versions of a service, with what each one changed and what a rollback to it would change.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -830,6 +852,20 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetStackDiff(self, request, context):
+        """What a revision changed in the objects that the caller may see, and in the compose file.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetStackSource(self, request, context):
+        """A stack's compose file and variables, to be edited and sent to DeployStack.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def RollbackStack(self, request, context):
         """Deploys an earlier revision as a new one, in one commit. It needs the permissions of that deploy.
         """
@@ -966,6 +1002,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveService,
                     request_deserializer=swarm__api_dot_control__pb2.RemoveRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.RemoveResponse.SerializeToString,
+            ),
+            'GetServiceHistory': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetServiceHistory,
+                    request_deserializer=swarm__api_dot_control__pb2.GetRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.GetServiceHistoryResponse.SerializeToString,
             ),
             'ListServicePorts': grpc.unary_unary_rpc_method_handler(
                     servicer.ListServicePorts,
@@ -1206,6 +1247,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.GetStackHistory,
                     request_deserializer=swarm__api_dot_control__pb2.GetRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.GetStackHistoryResponse.SerializeToString,
+            ),
+            'GetStackDiff': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetStackDiff,
+                    request_deserializer=swarm__api_dot_control__pb2.GetStackDiffRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.GetStackDiffResponse.SerializeToString,
+            ),
+            'GetStackSource': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetStackSource,
+                    request_deserializer=swarm__api_dot_control__pb2.GetRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.GetStackSourceResponse.SerializeToString,
             ),
             'RollbackStack': grpc.unary_unary_rpc_method_handler(
                     servicer.RollbackStack,
@@ -1746,6 +1797,33 @@ class Control:
             '/swarm.v1.Control/RemoveService',
             swarm__api_dot_control__pb2.RemoveRequest.SerializeToString,
             swarm__api_dot_control__pb2.RemoveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetServiceHistory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/GetServiceHistory',
+            swarm__api_dot_control__pb2.GetRequest.SerializeToString,
+            swarm__api_dot_control__pb2.GetServiceHistoryResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -3042,6 +3120,60 @@ class Control:
             '/swarm.v1.Control/GetStackHistory',
             swarm__api_dot_control__pb2.GetRequest.SerializeToString,
             swarm__api_dot_control__pb2.GetStackHistoryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetStackDiff(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/GetStackDiff',
+            swarm__api_dot_control__pb2.GetStackDiffRequest.SerializeToString,
+            swarm__api_dot_control__pb2.GetStackDiffResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetStackSource(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/GetStackSource',
+            swarm__api_dot_control__pb2.GetRequest.SerializeToString,
+            swarm__api_dot_control__pb2.GetStackSourceResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -67,6 +67,8 @@ class ControlStub:
     CreateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _control_pb2.CreateServiceResponse]
     UpdateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _control_pb2.UpdateServiceResponse]
     RemoveService: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]
+    GetServiceHistory: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetServiceHistoryResponse]
+    """The kept versions of a service, with what each one changed and what a rollback to it would change."""
     ListServicePorts: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListServicePortsRequest, _control_pb2.ListServicePortsResponse]
     """Says where the published ports of a service answer, on the nodes that the caller may see."""
     ChangeServices: _grpc.UnaryUnaryMultiCallable[_control_pb2.ChangeServicesRequest, _control_pb2.ChangeServicesResponse]
@@ -137,6 +139,10 @@ class ControlStub:
     DeployStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.DeployStackRequest, _control_pb2.DeployStackResponse]
     """Creates or updates the objects of a compose file, in one commit; unchanged objects keep their version."""
     GetStackHistory: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetStackHistoryResponse]
+    GetStackDiff: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetStackDiffRequest, _control_pb2.GetStackDiffResponse]
+    """What a revision changed in the objects that the caller may see, and in the compose file."""
+    GetStackSource: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetStackSourceResponse]
+    """A stack's compose file and variables, to be edited and sent to DeployStack."""
     RollbackStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.RollbackStackRequest, _control_pb2.DeployStackResponse]
     """Deploys an earlier revision as a new one, in one commit. It needs the permissions of that deploy."""
     RemoveStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveStackRequest, _control_pb2.RemoveStackResponse]
@@ -186,6 +192,8 @@ class ControlAsyncStub(ControlStub):
     CreateService: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _control_pb2.CreateServiceResponse]  # type: ignore[assignment]
     UpdateService: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _control_pb2.UpdateServiceResponse]  # type: ignore[assignment]
     RemoveService: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveRequest, _control_pb2.RemoveResponse]  # type: ignore[assignment]
+    GetServiceHistory: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetServiceHistoryResponse]  # type: ignore[assignment]
+    """The kept versions of a service, with what each one changed and what a rollback to it would change."""
     ListServicePorts: _aio.UnaryUnaryMultiCallable[_control_pb2.ListServicePortsRequest, _control_pb2.ListServicePortsResponse]  # type: ignore[assignment]
     """Says where the published ports of a service answer, on the nodes that the caller may see."""
     ChangeServices: _aio.UnaryUnaryMultiCallable[_control_pb2.ChangeServicesRequest, _control_pb2.ChangeServicesResponse]  # type: ignore[assignment]
@@ -256,6 +264,10 @@ class ControlAsyncStub(ControlStub):
     DeployStack: _aio.UnaryUnaryMultiCallable[_control_pb2.DeployStackRequest, _control_pb2.DeployStackResponse]  # type: ignore[assignment]
     """Creates or updates the objects of a compose file, in one commit; unchanged objects keep their version."""
     GetStackHistory: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetStackHistoryResponse]  # type: ignore[assignment]
+    GetStackDiff: _aio.UnaryUnaryMultiCallable[_control_pb2.GetStackDiffRequest, _control_pb2.GetStackDiffResponse]  # type: ignore[assignment]
+    """What a revision changed in the objects that the caller may see, and in the compose file."""
+    GetStackSource: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.GetStackSourceResponse]  # type: ignore[assignment]
+    """A stack's compose file and variables, to be edited and sent to DeployStack."""
     RollbackStack: _aio.UnaryUnaryMultiCallable[_control_pb2.RollbackStackRequest, _control_pb2.DeployStackResponse]  # type: ignore[assignment]
     """Deploys an earlier revision as a new one, in one commit. It needs the permissions of that deploy."""
     RemoveStack: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveStackRequest, _control_pb2.RemoveStackResponse]  # type: ignore[assignment]
@@ -416,6 +428,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RemoveRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveResponse, _abc.Awaitable[_control_pb2.RemoveResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def GetServiceHistory(
+        self,
+        request: _control_pb2.GetRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.GetServiceHistoryResponse, _abc.Awaitable[_control_pb2.GetServiceHistoryResponse]]:
+        """The kept versions of a service, with what each one changed and what a rollback to it would change."""
 
     @_abc_1.abstractmethod
     def ListServicePorts(
@@ -774,6 +794,22 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.GetRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.GetStackHistoryResponse, _abc.Awaitable[_control_pb2.GetStackHistoryResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def GetStackDiff(
+        self,
+        request: _control_pb2.GetStackDiffRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.GetStackDiffResponse, _abc.Awaitable[_control_pb2.GetStackDiffResponse]]:
+        """What a revision changed in the objects that the caller may see, and in the compose file."""
+
+    @_abc_1.abstractmethod
+    def GetStackSource(
+        self,
+        request: _control_pb2.GetRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.GetStackSourceResponse, _abc.Awaitable[_control_pb2.GetStackSourceResponse]]:
+        """A stack's compose file and variables, to be edited and sent to DeployStack."""
 
     @_abc_1.abstractmethod
     def RollbackStack(

@@ -1,0 +1,95 @@
+import {
+  Control,
+  type DeployStackResponse,
+  StackChange_Action,
+  ServiceProgress_Verdict as Verdict,
+  type WaitServicesResponse,
+} from "@proto/control_pb";
+import { ObjectKind } from "@proto/objects_pb";
+import { useRef } from "preact/hooks";
+import { call } from "@/api/calls";
+import { useReading } from "@/api/hooks";
+import { services } from "@/api/overview";
+import { path } from "@/app/router";
+import { Button, Card, Judged, Loaded, Notice, ProblemList, ServiceLink, Table } from "@/ui";
+import { Ports } from "../services/Ports";
+import { taskCount } from "../services/ServiceTable";
+import { UpdateNotice } from "../services/UpdateNotice";
+
+const FAILURES = [Verdict.FAILED, Verdict.UPDATE_PAUSED, Verdict.ROLLED_BACK, Verdict.REMOVED];
+
+interface ProgressProps {
+  stack: string;
+  plan?: DeployStackResponse;
+  result: DeployStackResponse;
+}
+
+/** The services of a deploy on their way to the manager's verdict. */
+export function Progress({ stack, plan, result }: ProgressProps) {
+  const ids = result.changes
+    .filter(({ kind, action }) => kind === ObjectKind.SERVICE && action !== StackChange_Action.REMOVED)
+    .map(({ id }) => id);
+  const rows = ids.flatMap((id) => services.value.get(id) ?? []);
+  const reading = useVerdicts(ids);
+  const newWarnings = result.warnings.filter((warning) => !plan?.warnings.includes(warning));
+  return (
+    <Card title="Progress" actions={<Button href={path("stacks", stack)}>Open the stack</Button>}>
+      <Loaded reading={reading}>{(verdicts) => <Outcome stack={stack} verdicts={verdicts} />}</Loaded>
+      {newWarnings.length > 0 && <Notice tone="warning">{newWarnings.join("\n")}</Notice>}
+      <ProblemList about={(problem) => ids.includes(problem.serviceId)} />
+      {rows.map((row) => (
+        <UpdateNotice key={row.id} row={row} />
+      ))}
+      <Table
+        label="Services"
+        rows={rows}
+        rowKey={(row) => row.id}
+        columns={[
+          { title: "Service", cell: (row) => <ServiceLink name={row.name} /> },
+          {
+            title: "State",
+            cell: (row) => (
+              <>
+                <Judged judgement={row.judgement} />
+                <small>{reading.data?.progress[row.id]?.reason}</small>
+              </>
+            ),
+          },
+          { title: "Tasks", kind: "number", cell: taskCount },
+          { title: "Ports", cell: (row) => <Ports services={[row]} /> },
+        ]}
+      />
+    </Card>
+  );
+}
+
+/** Follow the verdicts. The manager holds each call until it has something new to say. */
+function useVerdicts(ids: string[]) {
+  const since = useRef(0n);
+  return useReading<WaitServicesResponse>(ids.join(), async (signal, show) => {
+    for (let seenDigest = "none"; !signal.aborted; ) {
+      const data = await call(
+        Control.method.waitServices,
+        { services: ids, seenDigest, sinceVersion: since.current },
+        signal,
+      );
+      since.current ||= data.version;
+      seenDigest = data.digest;
+      show({ data });
+    }
+  });
+}
+
+function Outcome({ stack, verdicts }: { stack: string; verdicts: WaitServicesResponse }) {
+  const all = Object.values(verdicts.progress).map(({ verdict }) => verdict);
+  const waiting = all.filter((verdict) => verdict === Verdict.WAITING).length;
+  if (all.some((verdict) => FAILURES.includes(verdict)))
+    return <Notice tone="error" title={`Not all of ${stack} runs as it was deployed`} />;
+  if (waiting > 0)
+    return (
+      <Notice tone="busy" title={`Services to wait for: ${waiting} of ${all.length}`}>
+        The deploy goes on if you leave this page.
+      </Notice>
+    );
+  return <Notice tone="ok" title={`${stack} is deployed`} />;
+}

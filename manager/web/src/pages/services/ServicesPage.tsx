@@ -1,0 +1,13 @@
+import { services } from "@/api/overview";
+import { counted, Page, ProblemList } from "@/ui";
+import { DeployButton } from "../deploy/DeployButton";
+import { ServiceTable } from "./ServiceTable";
+
+export function ServicesPage() {
+  return (
+    <Page title="Services" summary={counted(services.value.size, "service")} actions={<DeployButton />}>
+      <ProblemList about={(problem) => problem.serviceId !== ""} />
+      <ServiceTable rows={[...services.value.values()]} ofAllStacks />
+    </Page>
+  );
+}

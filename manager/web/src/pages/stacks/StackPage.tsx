@@ -1,0 +1,93 @@
+import { Control } from "@proto/control_pb";
+import { ObjectKind, type Stack } from "@proto/objects_pb";
+import type { ServiceRow } from "@proto/overview_pb";
+import { Trash2 } from "lucide-preact";
+import { useQuery } from "@/api/hooks";
+import { may } from "@/api/overview";
+import { path } from "@/app/router";
+import type { PageProps } from "@/app/routes";
+import { LogView } from "@/logs/LogView";
+import { Ago, CodeBlock, counted, DialogButton, Empty, Judged, Loaded, Page, ProblemList, Tabs } from "@/ui";
+import { UsageCharts } from "@/usage/UsageCharts";
+import { EditButton } from "../deploy/DeployButton";
+import { EventList } from "../events/EventList";
+import { RunButtons } from "../services/RunButtons";
+import { ServiceTable } from "../services/ServiceTable";
+import { PresentTasks } from "../services/ServiceTasks";
+import { UpdateNotice } from "../services/UpdateNotice";
+import { runningOf, servicesByStack, worstOf } from "./members";
+import { RemoveStackDialog } from "./RemoveStackDialog";
+import { StackHistory } from "./StackHistory";
+
+const PARENTS: [string, string][] = [["Stacks", "/stacks"]];
+
+export function StackPage({ name, tab }: PageProps) {
+  const reading = useQuery(Control.method.listStacks, { filter: { names: [name] }, stale: true }, [ObjectKind.STACK]);
+  const stack = reading.data?.stacks[0]?.stack;
+  const rows = servicesByStack.value.get(name) ?? [];
+  if (!stack) {
+    return (
+      <Page title={name} parents={PARENTS}>
+        <Loaded reading={reading}>
+          {() => <Empty title="There is no such stack">It may have been removed, or your roles do not show it.</Empty>}
+        </Loaded>
+      </Page>
+    );
+  }
+  return (
+    <Page
+      title={name}
+      parents={PARENTS}
+      status={<Judged judgement={worstOf(rows)} />}
+      summary={
+        <>
+          {counted(rows.length, "service")} · {runningOf(rows)} tasks running · deployed{" "}
+          <Ago at={stack.meta?.updatedAt} />
+        </>
+      }
+      actions={
+        <>
+          <EditButton stack={name} />
+          {may(Control.method.changeServices, name) && <RunButtons stack={name} rows={rows} />}
+          {may(Control.method.removeStack, name) && (
+            <DialogButton label="Remove" icon={Trash2} kind="danger">
+              {(close) => <RemoveStackDialog name={name} onClose={close} />}
+            </DialogButton>
+          )}
+        </>
+      }
+    >
+      <ProblemList about={(problem) => rows.some((row) => row.id === problem.serviceId)} />
+      {rows.map((row) => (
+        <UpdateNotice key={row.id} row={row} />
+      ))}
+      <Tabs
+        base={path("stacks", name)}
+        current={tab}
+        tabs={[
+          ["", "Overview"],
+          may({ name: "ReadLogs" }, name) && ["logs", "Logs"],
+          ["history", "History"],
+          ["events", "Events"],
+          ["file", "Compose file"],
+        ]}
+      />
+      <View name={name} tab={tab} stack={stack} rows={rows} />
+    </Page>
+  );
+}
+
+function View({ name, tab, stack, rows }: PageProps & { stack: Stack; rows: ServiceRow[] }) {
+  if (tab === "logs") return <LogView stack={name} />;
+  if (tab === "history") return <StackHistory name={name} />;
+  if (tab === "events") return <EventList filter={{ stacks: [name] }} />;
+  if (tab === "file")
+    return stack.source ? <CodeBlock text={stack.source} /> : <Empty title="It was deployed without a file" />;
+  return (
+    <>
+      <ServiceTable rows={rows} />
+      <UsageCharts stack={name} />
+      {may(Control.method.listTasks, name) && <PresentTasks services={rows} />}
+    </>
+  );
+}
