@@ -72,7 +72,7 @@ def unpack(folder: Path) -> None:
 @quiet_option
 @wide_option
 def list_() -> None:
-    """List unexpired tokens and contexts."""
+    """List unexpired tokens, contexts and web sessions."""
     users = current().client.users.list()
     table = Table([Column(title) for title in ("ID", "USER", "FOR", "CREATED", "ENDS")])
     for user in users:
@@ -86,7 +86,7 @@ def list_() -> None:
 @token.command("rm")
 @click.argument("ids", nargs=-1, required=True, metavar="ID...")
 def remove(ids: tuple[str, ...]) -> None:
-    """Revoke tokens and contexts immediately."""
+    """Revoke tokens, contexts and web sessions immediately."""
 
     def revoke(fingerprint: str) -> None:
         current().client.revoke_certificate(fingerprint)
