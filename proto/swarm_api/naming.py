@@ -38,24 +38,26 @@ BRIDGE_PREFIX = "sw-"  # no other interfaces begin with it, but for the one of W
 VXLAN_PREFIX = "swx-"
 WIREGUARD_DEVICE = "sw-wireguard"  # carries the encrypted overlay networks
 MTU_OPTION = "com.docker.network.driver.mtu"  # of a network, as in Docker
-VERSION_SEPARATOR = "@"  # old versions of secrets and configs are NAME@VERSION; not allowed in names that users choose
+VERSION_SEPARATOR = "@"  # old versions of secrets and configs are NAME@VERSION; not allowed in their own names
 MAX_NAME_LENGTH = 63
 _KEPT_LENGTH = MAX_NAME_LENGTH - 8  # of a name that is shortened
 
-_OBJECT_NAME = re.compile(r"[a-zA-Z0-9](?:[-_.]*[A-Za-z0-9]+)*")
+_OBJECT_NAME = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]*[a-zA-Z0-9])?")
+_USER_NAME = re.compile(r"[a-zA-Z0-9](?:[-_.@+a-zA-Z0-9]*[a-zA-Z0-9])?")
 
 
 def name_error(name: str, what: str) -> str | None:
     """Why `name` cannot name a `what` (service, network, ...), as one sentence; None when it can.
 
     The rule is SwarmKit's (manager/controlapi/common.go): letters, digits, and `-`, `_`, `.` between them, at most
-    63 characters, because a service's name is a DNS label.
+    63 characters, because a service's name is a DNS label. A user's name may also be an e-mail address.
     """
     if not name:
         return f"A {what} needs a name."
     if len(name) > MAX_NAME_LENGTH:
         return f"The {what} name {name[:20]}... is {len(name)} characters long; at most {MAX_NAME_LENGTH} are allowed."
-    if not _OBJECT_NAME.fullmatch(name):
+    pattern = _USER_NAME if what == "user" else _OBJECT_NAME
+    if not pattern.fullmatch(name):
         return (
             f"{name!r} cannot name a {what}: use letters and digits, with '-', '_' or '.' between them, "
             "and begin and end with a letter or digit."

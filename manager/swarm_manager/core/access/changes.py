@@ -21,7 +21,7 @@ from swarm_api.kinds import (
     unwrap,
 )
 from swarm_api.naming import STACK_LABEL, VERSION_SEPARATOR, node_name
-from swarm_api.objects_pb2 import Cluster, Config, Network, Node, RootCa, Secret, Service, Stack, Task, Volume
+from swarm_api.objects_pb2 import Cluster, Config, Network, Node, RootCa, Secret, Service, Stack, Task, User, Volume
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import TaskSpec
@@ -56,7 +56,7 @@ def permission_name(obj: Any) -> str:
     if isinstance(obj, Node):
         return node_name(obj)
     name: str = obj.annotations.name if isinstance(obj, Stack) else obj.spec.annotations.name
-    return name.partition(VERSION_SEPARATOR)[0]
+    return name if isinstance(obj, User) else name.partition(VERSION_SEPARATOR)[0]
 
 
 def needs(view: View, change_set: ChangeSet, followers: Collection[str] = ()) -> Iterator[Need]:
