@@ -42,6 +42,7 @@ nav:
   - Secure:
       - secure/model.md
       - secure/users.md
+      - secure/sso.md
       - secure/policies.md
       - secure/audit.md
   - Reference:

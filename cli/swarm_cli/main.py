@@ -107,6 +107,7 @@ ENTRIES = {
     "group": Entry(f"{_COMMANDS}.users:group", "Manage groups of users.", "Access"),
     "role": Entry(f"{_COMMANDS}.users:role", "Manage roles.", "Access"),
     "token": Entry(f"{_COMMANDS}.user_tokens:token", "Manage user tokens.", "Access"),
+    "sso": Entry(f"{_COMMANDS}.sso:sso", "Manage single sign-on.", "Access"),
     "auth": Entry(f"{_COMMANDS}.auth:auth", "Inspect your identity and permissions.", "Access"),
     "login": Entry(f"{_COMMANDS}.login:login", "Log in to a cluster with a password.", "Client"),
     "context": Entry(f"{_COMMANDS}.context:context", "Manage contexts.", "Client"),

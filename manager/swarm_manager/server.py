@@ -34,6 +34,7 @@ from swarm_manager.ca.trust import TrustSource
 from swarm_manager.config import Settings, check_listen_address, metrics_endpoint, read_node
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
@@ -254,6 +255,7 @@ class Manager:
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
             "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "Ca": CaRpcs(self._store),
+            "Oidc": OidcRpcs(self._store),
             "RaftMembership": MembershipRpcs(self._store, self._store),
             "Builds": BuildRpcs(self._store, self._tunnels, self._record_calls),
             "Registries": RegistryRpcs(self._store, self._tunnels, self._record_calls),

@@ -471,20 +471,24 @@ class SetPasswordRequest(_message.Message):
     USER_FIELD_NUMBER: _builtins.int
     PASSWORD_HASH_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    PASSWORD_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     password_hash: _builtins.str
-    """as security/password.py makes it; empty: remove the password"""
+    """as security/password.py makes it; with neither this nor `password`, it is removed"""
     request_id: _builtins.str
+    password: _builtins.str
+    """in place of the hash, for clients that cannot make one; only its hash is stored"""
     def __init__(
         self,
         *,
         user: _builtins.str = ...,
         password_hash: _builtins.str = ...,
         request_id: _builtins.str = ...,
+        password: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["password_hash", b"password_hash", "request_id", b"request_id", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["password", b"password", "password_hash", b"password_hash", "request_id", b"request_id", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

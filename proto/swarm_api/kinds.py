@@ -50,7 +50,14 @@ CLUSTER = Kind(
     "cluster",
     "cluster",
     Cluster,
-    confidential=("root_ca.key_pem", "root_ca.join_tokens", "root_ca.rotation", "root_ca.limited_tokens", "unlock_key"),
+    confidential=(
+        "root_ca.key_pem",
+        "root_ca.join_tokens",
+        "root_ca.rotation",
+        "root_ca.limited_tokens",
+        "unlock_key",
+        "oidc",
+    ),
 )
 NODE = Kind(ObjectKind.OBJECT_KIND_NODE, "node", "nodes", Node)
 NETWORK = Kind(ObjectKind.OBJECT_KIND_NETWORK, "network", "networks", Network, unique_names=True)

@@ -35,4 +35,6 @@ def _left(removed: RemoveCompromisedNodeResponse) -> Iterator[tuple[str, str]]:
         yield f"secret {secret.name}", f"Change it where it is from{users}, then run 'swarm-cli secret update'."
     for registry in removed.registries:
         yield f"registry {registry}", "Change the password, if the machine had one for it."
+    if removed.oidc_issuer:
+        yield "single sign-on", f"Turned off: get a new secret from {removed.oidc_issuer}, and run 'swarm-cli sso set'."
     yield "other files", "Change what else was on the machine: contexts, SSH keys, passwords in volumes."

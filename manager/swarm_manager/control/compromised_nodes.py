@@ -48,9 +48,12 @@ class CompromisedNodeRpcs(ServicerBase):
             refuse_losing_quorum(snapshot, raft, node.id, "removed")
             cluster = revoking(cluster_of(snapshot), node, changes.wall_ns)
             cluster.keys_exposed = True
+            answer = _exposed(snapshot, node, was_manager=node.id in raft.members)
+            if answer.was_manager:  # it knew the client secret, and may have named a provider of its own
+                answer.oidc_issuer = cluster.oidc.issuer
+                cluster.ClearField("oidc")
             changes.update(cluster)
             changes.delete(node)
-            answer = _exposed(snapshot, node, was_manager=node.id in raft.members)
             answer.unlock_key_changes = bool(cluster.unlock_key)
             if answer.was_manager:
                 answer.users.extend(_revoke_people(snapshot, changes))

@@ -64,10 +64,20 @@ class PasswordRpcs(UserCertificateRpcs):
                 "the password is not hashed as this version of raftswarm does it:",
                 Remedy(action="Update the client.", cli="update swarm-cli"),
             )
+        hashed = request.password_hash
+        if request.password:
+            hashed = await self._new_hash(request)
+            request = copy_of(request)
+            request.password = password.NO_ONE  # the state keeps a fast digest of the request, which could be guessed
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> SetPasswordResponse:
             user = copy_of(find(snapshot, USER, request.user))
-            user.password_hash = request.password_hash
+            if hashed and user.HasField("oidc"):
+                raise RefusedError(
+                    f"User {user.spec.annotations.name} logs in by single sign-on, which a password would bypass; "
+                    "create another user."
+                )
+            user.password_hash = hashed
             for certificate in user.certificates:
                 if certificate.by_password:
                     user_certificates.revoke(user, certificate, timestamp(changes.wall_ns))
@@ -75,6 +85,15 @@ class PasswordRpcs(UserCertificateRpcs):
             return SetPasswordResponse()
 
         return await write(self._store, request, SetPasswordResponse, decide)
+
+    async def _new_hash(self, request: SetPasswordRequest) -> str:
+        if request.password_hash:
+            raise BadRequestError("The request has both a password and a hash; send one of them.")
+        if len(request.password) < password.MIN_LENGTH:
+            raise BadRequestError(f"The password is too short: it needs at least {password.MIN_LENGTH} characters.")
+        if len(request.password.encode()) > MAX_PASSWORD_BYTES:
+            raise BadRequestError(f"The password is too long: it can have up to {MAX_PASSWORD_BYTES} bytes.")
+        return await asyncio.wrap_future(self._comparer.submit(password.hash_password, request.password))
 
     async def Login(self, request: LoginRequest) -> IssueUserCertificateResponse:
         """Issue a certificate for a day to a guest who knows the user's password."""

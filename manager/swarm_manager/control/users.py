@@ -49,9 +49,15 @@ from swarm_manager.errors import NotFoundError, RefusedError
 from swarm_manager.rpc.auth import LOCAL_ADMIN
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import select
+from swarm_manager.store.managers import cluster_of
 
 M = TypeVar("M", bound=Message)
 _MESSAGES: dict[type[Message], type[Any]] = {UserSpec: User, GroupSpec: Group, RoleSpec: Role}
+_CHANGE_MAPPING = Remedy(
+    action="Change the mapping of the provider's groups.",
+    cli="change the mapping of the provider's groups with 'swarm-cli sso set'",
+    rpc="SetOidc",
+)
 _BUILT_IN = [
     Role(id=name, spec=RoleSpec(annotations=Annotations(name=name), permissions=permissions))
     for name, permissions in BUILT_IN.items()
@@ -141,7 +147,9 @@ class UserRpcs(ResourceServicer):
             refuse_stale(self._store, found, request.version.index, f"The {kind.noun} {name}")
             if request.spec.annotations.name != name:
                 raise RefusedError(f"The {kind.noun} {name} cannot be renamed; create another one and remove this one.")
-            _check(snapshot, request.spec)
+            check_subject(snapshot, request.spec)
+            if kind is USER:
+                _refuse_bypassing_mapping(found, request.spec)
             changed = copy_of(found)
             changed.spec.CopyFrom(request.spec)
             if changed.spec != found.spec:
@@ -153,7 +161,7 @@ class UserRpcs(ResourceServicer):
 
 def _new(view: View, spec: UserSpec | GroupSpec | RoleSpec) -> Subject:
     """The user, group or role of this spec, if it can be created in the present state."""
-    _check(view, spec)
+    check_subject(view, spec)
     made: Subject = _MESSAGES[type(spec)](id=new_id(), spec=spec)
     refuse_taken_name(view, kind_of(made), spec.annotations.name)
     if isinstance(spec, RoleSpec):
@@ -161,7 +169,7 @@ def _new(view: View, spec: UserSpec | GroupSpec | RoleSpec) -> Subject:
     return made
 
 
-def _check(view: View, spec: UserSpec | GroupSpec | RoleSpec) -> None:
+def check_subject(view: View, spec: UserSpec | GroupSpec | RoleSpec) -> None:
     """Raise BadRequestError when the spec is invalid, and NotFoundError for a role or a group that is not there."""
     check_spec(spec)
     if isinstance(spec, RoleSpec):
@@ -191,6 +199,19 @@ def _check(view: View, spec: UserSpec | GroupSpec | RoleSpec) -> None:
             )
 
 
+def _refuse_bypassing_mapping(user: User, spec: UserSpec) -> None:
+    if user.HasField("oidc") and (spec.roles != user.spec.roles or spec.groups != user.spec.groups):
+        raise RefusedError(f"The roles and groups of {spec.annotations.name} come from single sign-on", _CHANGE_MAPPING)
+
+
+def _refuse_mapped(view: View, subject: Group | Role) -> None:
+    name = subject.spec.annotations.name
+    for mapping in cluster_of(view).oidc.mappings:
+        given = mapping.groups if isinstance(subject, Group) else [binding.role for binding in mapping.roles]
+        if name in given:
+            raise RefusedError(f"The {kind_of(subject).noun} {name} is in use by single sign-on", _CHANGE_MAPPING)
+
+
 def _refuse_built_in(name: str) -> None:
     if name in BUILT_IN:
         raise RefusedError(f"Every cluster has the role {name}, and it does not change; create a role of another name.")
@@ -211,6 +232,7 @@ def _remove_user(snapshot: Snapshot, changes: ChangeSetBuilder, user: User) -> N
 
 
 def _remove_unused(snapshot: Snapshot, changes: ChangeSetBuilder, subject: Group | Role) -> None:
+    _refuse_mapped(snapshot, subject)
     refuse_in_use(snapshot, subject, _holders(snapshot, subject), "take it from them first")
     changes.delete(subject)
 

@@ -7,7 +7,7 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, SERVICE_HISTORY_LIMIT
 from swarm_api.events_pb2 import ClusterEvent
-from swarm_api.kinds import SERVICE, TASK, kind_of, wrap
+from swarm_api.kinds import SERVICE, TASK, USER, kind_of, wrap
 from swarm_api.store_pb2 import Change, ChangeSet
 
 from swarm_manager.core.state.codec import SCHEMAS
@@ -76,7 +76,12 @@ def payload_of(change_set: ChangeSet, view: View) -> bytes:
 
 
 def _is_known(change: Change, view: View) -> bool:
-    """Whether the change is of a task or a service that the state has, with the same spec."""
+    """Whether the change is of a task or a service that the state has, with the same spec.
+
+    Users of single sign-on count too: a change of its settings rewrites all of them in one entry.
+    """
+    if change.kind == USER.number and (user := view.users.get(change.id)) is not None:
+        return user.HasField("oidc") and user.spec.annotations == change.object.user.spec.annotations
     if change.kind == SERVICE.number and (old := view.services.get(change.id)) is not None:
         return old.spec == change.object.service.spec
     return change.kind == TASK.number and change.id in view.tasks

@@ -68,7 +68,9 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.events_pb2 import ClusterEvent, EventFilter, ReadEventsRequest
 from swarm_api.ids import new_id
-from swarm_api.objects_pb2 import Cluster, LimitedToken, Service
+from swarm_api.objects_pb2 import Cluster, LimitedToken, OidcConfig, Service
+from swarm_api.oidc_pb2 import GetOidcRequest, GetOidcResponse, SetOidcRequest
+from swarm_api.oidc_pb2_grpc import OidcStub
 from swarm_api.specs_pb2 import ClusterSpec, ContainerSpec, ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import Annotations, NodeRole
 
@@ -107,6 +109,9 @@ def replicated(
     )
     spec.replicated.replicas = replicas
     return spec
+
+
+_PROVIDER_BUDGET_S = 45.0  # leaves room for an attempt that outlasts the leader's wait for an identity provider
 
 
 class Client:
@@ -278,6 +283,17 @@ class Client:
         """Make a one-time link to the web page for yourself. Root on a manager may name any user."""
         request = CreateLoginLinkRequest(user=user)
         return self.connection.call_on(lambda channel: CaStub(channel).CreateLoginLink, request)
+
+    def oidc(self) -> GetOidcResponse:
+        """Return the settings of single sign-on, without the client secret."""
+        return self.connection.call_on(lambda channel: OidcStub(channel).GetOidc, GetOidcRequest())
+
+    def set_oidc(self, config: OidcConfig | None, *, keep_client_secret: bool = False, version: int = 0) -> None:
+        """Replace the settings of single sign-on; None turns it off. `version` is that of the settings as read."""
+        request = SetOidcRequest(
+            config=config, keep_client_secret=keep_client_secret, version=version, request_id=new_id()
+        )
+        self.connection.call_on(lambda channel: OidcStub(channel).SetOidc, request, _PROVIDER_BUDGET_S)
 
     def revoke_certificate(self, fingerprint: str) -> str:
         """Revoke a certificate or token, by its fingerprint or a unique prefix; returns its user's name."""

@@ -1,6 +1,6 @@
 """Users' passwords: the managers keep only an argon2id hash of each.
 
-The client makes the hash, so a new password does not leave its machine.  To log in, the password itself is sent, over
+swarm-cli makes the hash itself; the web page leaves that to the leader.  To log in, the password itself is sent, over
 TLS, and compared by the leader.  All hashes have the same parameters: so each comparison takes the same time and
 memory, also that of a user who does not exist (`NO_ONE`).
 """

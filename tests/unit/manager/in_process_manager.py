@@ -16,6 +16,7 @@ from swarm_manager.audit import confidential_reads
 from swarm_manager.ca import pki
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
 from swarm_manager.core.dispatch import Assignments
@@ -120,6 +121,7 @@ def handlers_of(
         "Transfers": TransferRpcs(store, nodes or tunnels),
         "Images": ImageRpcs(store, nodes or tunnels, record),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),
+        "Oidc": OidcRpcs(store),
         "RaftMembership": MembershipRpcs(store, _Members()),
         "Builds": BuildRpcs(store, nodes or tunnels, record),
         "Registries": RegistryRpcs(store, nodes or tunnels, record),

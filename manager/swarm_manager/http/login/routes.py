@@ -14,6 +14,7 @@ from swarm_manager.errors import BadRequestError, DeniedError
 from swarm_manager.http.gateway.json_messages import read_message
 from swarm_manager.http.login import cookies
 from swarm_manager.http.login.callers import Callers
+from swarm_manager.http.login.oidc import OidcRoutes
 from swarm_manager.rpc.budget import LARGEST
 
 _START, _END = "/swarm.v1.Ca/StartWebSession", "/swarm.v1.Ca/EndWebSession"
@@ -28,6 +29,7 @@ class WebLogins(Callers):
             web.get("/auth/session", self._describe),
             web.post("/auth/login", self._log_in),
             web.post("/auth/logout", self._log_out),
+            *OidcRoutes(self).routes(),
         ]
 
     async def _describe(self, request: web.Request) -> web.Response:
@@ -37,7 +39,8 @@ class WebLogins(Callers):
             name = (await self._session_user(request)).id
         view = self._store.snapshot
         has_passwords = any(user.password_hash and not user.spec.disabled for user in view.users.values())
-        return web.json_response({"user": name, "password": has_passwords, "oidc": ""})
+        provider = "" if view.cluster is None else view.cluster.oidc.label
+        return web.json_response({"user": name, "password": has_passwords, "oidc": provider})
 
     async def _log_in(self, request: web.Request) -> web.Response:
         """Start a session for `{"link"}` or `{"user", "password"}`."""
