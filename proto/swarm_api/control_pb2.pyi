@@ -924,10 +924,13 @@ class RemoveCompromisedNodeResponse(_message.Message):
     REGISTRIES_FIELD_NUMBER: _builtins.int
     USERS_FIELD_NUMBER: _builtins.int
     UNLOCK_KEY_CHANGES_FIELD_NUMBER: _builtins.int
+    OIDC_ISSUER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     was_manager: _builtins.bool
     unlock_key_changes: _builtins.bool
+    oidc_issuer: _builtins.str
+    """single sign-on with this provider was turned off"""
     @_builtins.property
     def secrets(self) -> _containers.RepeatedCompositeFieldContainer[Global___ExposedSecret]:
         """a manager could read all, a worker those of its tasks, as far as the state remembers them"""
@@ -950,10 +953,11 @@ class RemoveCompromisedNodeResponse(_message.Message):
         registries: _abc.Iterable[_builtins.str] | None = ...,
         users: _abc.Iterable[_builtins.str] | None = ...,
         unlock_key_changes: _builtins.bool = ...,
+        oidc_issuer: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "registries", b"registries", "secrets", b"secrets", "unlock_key_changes", b"unlock_key_changes", "users", b"users", "was_manager", b"was_manager"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "oidc_issuer", b"oidc_issuer", "registries", b"registries", "secrets", b"secrets", "unlock_key_changes", b"unlock_key_changes", "users", b"users", "was_manager", b"was_manager"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1807,6 +1807,7 @@ class User(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     CERTIFICATES_FIELD_NUMBER: _builtins.int
     PASSWORD_HASH_FIELD_NUMBER: _builtins.int
+    OIDC_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     password_hash: _builtins.str
     """argon2id (security/password.py); never in a reply. Empty: the user cannot log in with a password"""
@@ -1818,6 +1819,10 @@ class User(_message.Message):
     def certificates(self) -> _containers.RepeatedCompositeFieldContainer[Global___UserCertificate]:
         """oldest first; those that ended are dropped"""
 
+    @_builtins.property
+    def oidc(self) -> Global___OidcIdentity:
+        """set for users of single sign-on, whose roles and groups follow from OidcConfig.mappings"""
+
     def __init__(
         self,
         *,
@@ -1826,14 +1831,139 @@ class User(_message.Message):
         spec: _specs_pb2.UserSpec | None = ...,
         certificates: _abc.Iterable[Global___UserCertificate] | None = ...,
         password_hash: _builtins.str = ...,
+        oidc: Global___OidcIdentity | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "oidc", b"oidc", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "id", b"id", "meta", b"meta", "password_hash", b"password_hash", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "id", b"id", "meta", b"meta", "oidc", b"oidc", "password_hash", b"password_hash", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___User: _TypeAlias = User  # noqa: Y015
+
+@_typing.final
+class OidcIdentity(_message.Message):
+    """Who a user is to the identity provider."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ISSUER_FIELD_NUMBER: _builtins.int
+    SUBJECT_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    issuer: _builtins.str
+    """of the provider"""
+    subject: _builtins.str
+    """the provider's id of the person"""
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the provider's groups at the latest login, as far as they are mapped"""
+
+    def __init__(
+        self,
+        *,
+        issuer: _builtins.str = ...,
+        subject: _builtins.str = ...,
+        groups: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "issuer", b"issuer", "subject", b"subject"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OidcIdentity: _TypeAlias = OidcIdentity  # noqa: Y015
+
+@_typing.final
+class OidcConfig(_message.Message):
+    """The settings of single sign-on."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ISSUER_FIELD_NUMBER: _builtins.int
+    CLIENT_ID_FIELD_NUMBER: _builtins.int
+    CLIENT_SECRET_FIELD_NUMBER: _builtins.int
+    CA_PEM_FIELD_NUMBER: _builtins.int
+    SCOPES_FIELD_NUMBER: _builtins.int
+    NAME_CLAIM_FIELD_NUMBER: _builtins.int
+    GROUPS_CLAIM_FIELD_NUMBER: _builtins.int
+    LABEL_FIELD_NUMBER: _builtins.int
+    MAPPINGS_FIELD_NUMBER: _builtins.int
+    issuer: _builtins.str
+    """the provider's HTTPS URL, exactly as its tokens have it"""
+    client_id: _builtins.str
+    """under which the provider knows the cluster"""
+    client_secret: _builtins.str
+    """never in a reply; empty for a public client"""
+    ca_pem: _builtins.str
+    """what signs the provider's certificate; empty: the system's CAs"""
+    name_claim: _builtins.str
+    """empty: preferred_username, email, or else the subject"""
+    groups_claim: _builtins.str
+    """default groups; dots lead into objects"""
+    label: _builtins.str
+    """the provider's name on the login page"""
+    @_builtins.property
+    def scopes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """besides openid; none: profile, email, and groups if the provider lists it"""
+
+    @_builtins.property
+    def mappings(self) -> _containers.RepeatedCompositeFieldContainer[Global___OidcMapping]:
+        """only members of these groups may log in"""
+
+    def __init__(
+        self,
+        *,
+        issuer: _builtins.str = ...,
+        client_id: _builtins.str = ...,
+        client_secret: _builtins.str = ...,
+        ca_pem: _builtins.str = ...,
+        scopes: _abc.Iterable[_builtins.str] | None = ...,
+        name_claim: _builtins.str = ...,
+        groups_claim: _builtins.str = ...,
+        label: _builtins.str = ...,
+        mappings: _abc.Iterable[Global___OidcMapping] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pem", b"ca_pem", "client_id", b"client_id", "client_secret", b"client_secret", "groups_claim", b"groups_claim", "issuer", b"issuer", "label", b"label", "mappings", b"mappings", "name_claim", b"name_claim", "scopes", b"scopes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OidcConfig: _TypeAlias = OidcConfig  # noqa: Y015
+
+@_typing.final
+class OidcMapping(_message.Message):
+    """What the members of one of the provider's groups get."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROVIDER_GROUP_FIELD_NUMBER: _builtins.int
+    ROLES_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    provider_group: _builtins.str
+    """as the claim has it"""
+    @_builtins.property
+    def roles(self) -> _containers.RepeatedCompositeFieldContainer[_specs_pb2.RoleBinding]:
+        """roles of the cluster"""
+
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """names of groups of the cluster"""
+
+    def __init__(
+        self,
+        *,
+        provider_group: _builtins.str = ...,
+        roles: _abc.Iterable[_specs_pb2.RoleBinding] | None = ...,
+        groups: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "provider_group", b"provider_group", "roles", b"roles"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OidcMapping: _TypeAlias = OidcMapping  # noqa: Y015
 
 @_typing.final
 class Volume(_message.Message):
@@ -2481,6 +2611,7 @@ class Cluster(_message.Message):
     KEYS_EXPOSED_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     MANAGER_KEYS_FIELD_NUMBER: _builtins.int
+    OIDC_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.str
     """With autolock: the key that encrypts the managers' data keys on disk. Only GetUnlockKey returns it."""
@@ -2506,6 +2637,10 @@ class Cluster(_message.Message):
     def manager_keys(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
         """Node id -> the public half of its manager's identity key. While the CA is replaced, only these keys make a manager."""
 
+    @_builtins.property
+    def oidc(self) -> Global___OidcConfig:
+        """set while single sign-on is on; only GetOidc returns it"""
+
     def __init__(
         self,
         *,
@@ -2519,10 +2654,11 @@ class Cluster(_message.Message):
         keys_exposed: _builtins.bool = ...,
         version: _builtins.str = ...,
         manager_keys: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
+        oidc: Global___OidcConfig | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "restoration", b"restoration", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "keys_exposed", b"keys_exposed", "manager_keys", b"manager_keys", "meta", b"meta", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "keys_exposed", b"keys_exposed", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
