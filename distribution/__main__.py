@@ -8,6 +8,7 @@ from pathlib import Path
 
 from distribution import deb, image
 from distribution.environment import PROCESSORS, Wheel
+from distribution.page import PageError
 from testbed.errors import TestbedError
 from testbed.layout import CHECKOUT
 from testbed.process import run
@@ -52,5 +53,5 @@ def _options() -> argparse.Namespace:
 
 try:
     main()
-except (TestbedError, OSError) as error:
+except (PageError, TestbedError, OSError) as error:
     sys.exit(f"package: {error}")

@@ -52,7 +52,7 @@ def _add_help(wheel: Wheel, share: Path) -> None:
     for name, source in (("README.md", "README.md"), ("CHANGELOG.md", "CHANGELOG.md"), ("copyright", "LICENSE")):
         write(doc / name, (CHECKOUT / source).read_text())
     for name in ("docs", "examples"):
-        shutil.copytree(CHECKOUT / name, doc / name, ignore=shutil.ignore_patterns("__pycache__"))
+        shutil.copytree(CHECKOUT / name, doc / name, ignore=shutil.ignore_patterns("__pycache__", "node_modules"))
     run(["chmod", "-R", "u=rwX,go=rX", doc])
 
 

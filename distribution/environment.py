@@ -9,15 +9,18 @@ import re
 import sys
 import tempfile
 import tomllib
+import zipfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from distribution import page
 from testbed.process import run
 
 PROCESSORS = {"amd64": "x86_64", "arm64": "aarch64"}  # Debian's name: the wheels'
 OLDEST_LIBC = "2.36"  # Debian 12's
+_PAGE = "swarm_manager/http/page"
 _HOME = "usr/lib/raftswarm"
 _WHEELS_ONLY = ("--only-binary", ":all:", "--no-binary", "pysyncobj")  # it has no wheel, and is plain Python
 _NOT_RUN = (".c", ".cc", ".cpp", ".h", ".pxd", ".pxi", ".pyx", ".pyi")
@@ -40,8 +43,16 @@ class Wheel:
 
     @classmethod
     def build(cls, source: Path, folder: Path) -> Self:
+        """Build it into `folder`. Raises PageError if it would lack the web page."""
+        needs_page = (source / page.SOURCES).exists()  # releases before 0.3 have none
+        if needs_page:
+            page.build(source)
         _uv("build", "--wheel", "--build-constraints", source / "requirements-dev.lock", "--out-dir", folder, source)
-        return cls(next(folder.glob("*.whl")), source)
+        file = next(folder.glob("*.whl"))
+        with zipfile.ZipFile(file) as wheel:
+            if needs_page and f"{_PAGE}/index.html" not in wheel.namelist():
+                raise page.PageError(f"{file.name} lacks the web page; check the build hook in pyproject.toml")
+        return cls(file, source)
 
     @property
     def version(self) -> str:

@@ -12,7 +12,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 GLOSSARY = "docs/reference/glossary.md"
 HEADING = "## Words to avoid"
-CHECKED = ("*.py", "*.proto", "*.md", "*.toml", "scripts/*")
+CHECKED = ("*.py", "*.proto", "*.md", "*.toml", "*.ts", "*.tsx", "scripts/*")
 EXEMPT = (GLOSSARY, "*_pb2*", "*/compat.py")
 #: A word in quotes, in a path or with a dot between it and another is a name: the user "nobody".
 NAME_BEFORE, NAME_AFTER = r"""(?<!["'`./\\])|(?<=\"\"\")""", r"""(?!['`/\\]|"(?!"")|\.\w)"""

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 from testbed.images.catalogue import cache_folder, locked, prune
@@ -13,8 +15,9 @@ from testbed.machine import Machine
 from testbed.process import run
 from testbed.roots import RELEASES
 
-_PROGRAMS = ("pyproject.toml", "requirements.lock", "proto/**/*", "manager/**/*", "worker/**/*", "cli/**/*")
-_PACKAGING = ("distribution/**/*", "examples/**/*")
+_PROGRAMS = ("pyproject.toml", "requirements.lock", "proto", "manager", "worker", "cli")
+_PACKAGING = ("distribution", "examples")
+_GENERATED = ("/__pycache__", "/node_modules", "/web/src/gen", "/http/page")
 _KEPT = 12
 _TIMEOUT_S = 900
 
@@ -48,9 +51,17 @@ def _dependencies(python: str) -> Path:
 
 
 def _built(kind: str, source: Path) -> Path:
-    found = [*(source.glob(pattern) for pattern in _PROGRAMS), *(CHECKOUT.glob(pattern) for pattern in _PACKAGING)]
-    files = [file for some in found for file in sorted(some) if file.is_file() and "__pycache__" not in file.parts]
+    tops = [*(source / name for name in _PROGRAMS), *(CHECKOUT / name for name in _PACKAGING)]
+    files = [file for top in tops for file in sorted(_source_files(top))]
     return next(_cached(kind, files, [CHECKOUT / "scripts/package", kind, "--source", source, "--output"]).iterdir())
+
+
+def _source_files(top: Path) -> Iterator[Path]:
+    if top.is_file():
+        yield top
+    for folder, folders, names in os.walk(top):
+        folders[:] = [name for name in folders if not f"{folder}/{name}".endswith(_GENERATED)]
+        yield from (Path(folder, name) for name in names)
 
 
 def _cached(kind: str, inputs: list[Path], command: list[str | Path]) -> Path:

@@ -20,7 +20,7 @@ from testbed.layout import CHECKOUT
 from testbed.process import run
 
 PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.2.0", "fdb8e1dfe5d6d35213f37d6d499f9a2875d37b2d"
-_SOURCES = ("pyproject.toml", "README.md", "LICENSE", "proto", "manager", "worker", "cli")
+_SOURCES = ("pyproject.toml", "README.md", "LICENSE", "proto", "manager", "worker", "cli", "distribution")
 _GIT = ("git", "-C", str(CHECKOUT))
 
 
@@ -67,7 +67,10 @@ def of_commit(commit: str, folder: Path) -> Build:
 
 def relabelled(version: str, folder: Path) -> Build:
     """Build the checkout as this version, in an empty folder."""
-    run(["cp", "-r", *(str(CHECKOUT / name) for name in _SOURCES), str(folder)])
+    archive = folder / "source.tar"  # with the built page, so that npm need not run again
+    run(["tar", "-cf", archive, "--exclude=node_modules", "-C", CHECKOUT, *_SOURCES])
+    run(["tar", "-xf", archive, "-C", folder])
+    archive.unlink()
     for file in (folder / "pyproject.toml", folder / "proto/swarm_api/releases.py"):
         file.write_text(re.sub(r'(?im)^(version = )".*"', rf'\1"{version}"', file.read_text()))
     return _built(version, folder)
