@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import re
-import secrets
-
 from testbed.cluster import Testbed
-from testbed.errors import CommandFailed
 from testbed.forward import LOOPBACK
 from testbed.host import Host
 from testbed.swarm import Swarm
@@ -31,16 +27,8 @@ class Site:
 
     def link(self, user: str | None = None, host: Host | None = None) -> str:
         """Make a one-time login link to a manager's page, by default for the admin."""
-        return self.origin(host) + self.login_path(user)
+        return self.link_to(self.origin(host), user)
 
-    def login_path(self, user: str | None = None) -> str:
-        """Make a one-time login link, and return it without its origin."""
-        as_user = []
-        if user:
-            context = f"web-{secrets.token_hex(4)}"
-            self._swarm.cli("context", "create", context, "--user", user)
-            as_user = ["--context", context]
-        printed = self._swarm.cli(*as_user, "web", "--no-open").stdout
-        if not (link := re.search(r"https://[^/\s]+(/\S*)", printed)):
-            raise CommandFailed(f"swarm-cli web printed no link but: {printed[:200]!r}")
-        return link[1]
+    def link_to(self, origin: str, user: str | None = None) -> str:
+        as_user = ["--user", user] if user else []
+        return self._swarm.cli("web", "--no-open", "--url", origin, *as_user).stdout.strip()

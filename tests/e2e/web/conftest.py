@@ -57,7 +57,7 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture(scope="package")
 def session_of(browser: Browser, site: Site, swarm: Swarm) -> SessionOf:
-    """Gives the cookies of a user who has a role in a namespace, or everywhere. Each user logs in once."""
+    """Gives the session of a user who has a role in a namespace, or everywhere. Each user logs in once."""
 
     @functools.cache
     def log_in(role: str, namespace: str) -> StorageState:
@@ -70,7 +70,11 @@ def session_of(browser: Browser, site: Site, swarm: Swarm) -> SessionOf:
             page = context.new_page()
             page.goto(site.link(user))
             page.get_by_role("navigation").first.wait_for()
-            return StorageState(cookies=context.cookies(), origins=[])
+            session = context.storage_state()
+        # Cookies hold for every port, but local storage only for one.
+        stored = session["origins"][0]["localStorage"]
+        session["origins"] = [{"origin": site.origin(host), "localStorage": stored} for host in swarm.managers]
+        return session
 
     return log_in
 
