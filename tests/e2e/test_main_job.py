@@ -94,14 +94,19 @@ def test_deploying_the_same_file_again_restarts_nothing(rnn: Swarm) -> None:
     assert {task["id"] for task in rnn.tasks("rnn")} == before
 
 
+def worker_slots(rnn: Swarm) -> list[int]:
+    return sorted(int(task["slot"]) for task in rnn.tasks("rnn") if task["service_annotations"]["name"] == "rnn_worker")
+
+
 def test_a_container_that_dies_is_replaced_in_its_slot(rnn: Swarm) -> None:
+    slots = worker_slots(rnn)  # not always 1 to 5: scaling up skips the slots whose tasks are still stopping
+    assert len(set(slots)) == 5
     host, container = some_container(rnn, "rnn_worker")
     before = {task["id"] for task in rnn.tasks("rnn")}
     host.run(["docker", "kill", container])
     rnn.wait(lambda: bool(before - {task["id"] for task in rnn.tasks("rnn")}), "the loss to be seen", 60)
     rnn.wait_running("rnn", 8)
-    slots = sorted(task.get("slot") for task in rnn.tasks("rnn") if task["service_annotations"]["name"] == "rnn_worker")
-    assert [int(slot) for slot in slots] == [1, 2, 3, 4, 5]
+    assert worker_slots(rnn) == slots
 
 
 def test_removing_the_stack_removes_every_container_and_network(rnn: Swarm) -> None:
