@@ -37,6 +37,7 @@ nav:
       - upgrading.md
       - operate/backup.md
       - operate/monitoring.md
+      - operate/web.md
       - operate/node-network.md
       - operate/certificates.md
   - Secure:
@@ -49,6 +50,7 @@ nav:
       - reference/command-line.md
       - reference/python.md
       - reference/grpc.md
+      - reference/http.md
       - reference/performance.md
       - reference/glossary.md
   - Internals:

@@ -181,6 +181,7 @@ class ClusterFacts(_message.Message):
     SUBNETS_FIELD_NUMBER: _builtins.int
     DATA_PATH_ADDRESS_FIELD_NUMBER: _builtins.int
     CLUSTER_VERSION_FIELD_NUMBER: _builtins.int
+    WEB_PORT_FIELD_NUMBER: _builtins.int
     version: _builtins.str
     """of the manager that answers"""
     vxlan_port: _builtins.int
@@ -192,6 +193,8 @@ class ClusterFacts(_message.Message):
     """of the manager that answers"""
     cluster_version: _builtins.str
     """the release whose formats the cluster uses"""
+    web_port: _builtins.int
+    """of the managers' web page; 0: it is off"""
     @_builtins.property
     def subnets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of overlay networks"""
@@ -206,10 +209,11 @@ class ClusterFacts(_message.Message):
         subnets: _abc.Iterable[_builtins.str] | None = ...,
         data_path_address: _builtins.str = ...,
         cluster_version: _builtins.str = ...,
+        web_port: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "data_path_address", b"data_path_address", "subnets", b"subnets", "uses_vxlan_port", b"uses_vxlan_port", "uses_wireguard_port", b"uses_wireguard_port", "version", b"version", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "data_path_address", b"data_path_address", "subnets", b"subnets", "uses_vxlan_port", b"uses_vxlan_port", "uses_wireguard_port", b"uses_wireguard_port", "version", b"version", "vxlan_port", b"vxlan_port", "web_port", b"web_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3,6 +3,7 @@
 import sys
 
 import pytest
+from swarm_api.defaults import WEB_PORT
 from swarm_api.releases import RELEASE
 
 from testbed.cluster import Testbed
@@ -71,8 +72,11 @@ def assert_is_whole(sample: Sample, release: str, *expected: str) -> None:
 
 
 def assert_works(sample: Sample) -> None:
-    """A task runs with its secret, the upgrade ends, and the context outlives a new user."""
+    """A task runs with its secret, the upgrade ends, the context outlives a new user, and the page is opt-in."""
     sample.swarm.wait(lambda: sample.run("exec api cat /run/secrets/token") == SECRET, "a task of api", 120)
     assert str(RELEASE) in sample.run("cluster finalize --yes")
     sample.run("user create bob")
     sample.run("--context laptop network create another")
+    assert f":{WEB_PORT} " not in sample.host.run(["ss", "-ltn"]).stdout
+    sample.run("cluster update --web on")
+    sample.swarm.wait(lambda: f":{WEB_PORT} " in sample.host.run(["ss", "-ltn"]).stdout, "the web page's port", 60)

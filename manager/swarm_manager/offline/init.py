@@ -26,8 +26,11 @@ from swarm_manager.ca.issue import manager_credentials, remember
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address
+from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.allocate.allocator import new_ingress_network
+from swarm_manager.core.allocate.port_ledger import FOR_WEB_PAGE, cluster_ports
 from swarm_manager.core.state.codec import schema_of
+from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import StartError
 from swarm_manager.membership.members_file import save_members
 from swarm_manager.raft.config import Member
@@ -61,6 +64,7 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
     node = Node(id=ids.new_id(), role=NodeRole.NODE_ROLE_MANAGER, manager_address=address)
     node.spec.role = NodeRole.NODE_ROLE_MANAGER
     node.spec.availability = request.availability
+    _check_web_port(cluster, node)
     file = NodeFile(node.id, cluster.id, ROLE_MANAGER, address, listen_address, (address,), request.data_path_address)
     credentials = sole_manager_credentials(file, cluster)
     remember(node, credentials.certificate_pem)
@@ -130,6 +134,14 @@ def _set_spec(cluster: Cluster, request: InitRequest) -> None:
         for field, flag in _FLAGS.items():
             text = text.replace(field, flag)
         raise StartError(text)
+
+
+def _check_web_port(cluster: Cluster, node: Node) -> None:
+    """Raise StartError when the port that was chosen for the web page is another of the cluster's."""
+    if cluster.spec.web.enabled and (port := cluster.spec.web.port):
+        first_state = state_after(Snapshot(), _bootstrap_entry(cluster, node, ipv6=False))
+        if (use := cluster_ports(first_state)[f"tcp/{port}"]) != FOR_WEB_PAGE:
+            raise StartError(f"Port {port} is {use}; choose another for the web page with --web-port")
 
 
 def _bootstrap_entry(cluster: Cluster, node: Node, *, ipv6: bool) -> ChangeSet:

@@ -32,6 +32,7 @@ from swarm_api.runtime.background_tasks import BackgroundTasks
 from swarm_api.security.identity import JOINER_MANAGER
 from swarm_api.spec.networks import is_macvlan
 from swarm_api.spec.validation_network import is_encrypted
+from swarm_api.spec.web import web_port
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.ca import limited_tokens
@@ -177,6 +178,7 @@ class DoctorRpcs:
             version=VERSION,
             cluster_version=str(cluster_version(cluster)),
             vxlan_port=vxlan_port(view),
+            web_port=web_port(cluster.spec.web),
             uses_vxlan_port=not cluster.spec.encrypted_overlays,
             uses_wireguard_port=cluster.spec.encrypted_overlays or any(is_encrypted(cluster, one) for one in overlays),
             subnets=sorted(subnet for one in overlays for subnet in (one.subnet, one.ipv6_subnet) if subnet),

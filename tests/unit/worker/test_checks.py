@@ -3,6 +3,7 @@
 import json
 import os
 import platform
+import socket
 import subprocess
 import threading
 import time
@@ -26,7 +27,7 @@ from swarm_worker.doctor import system
 from swarm_worker.doctor.catalogue import examine
 from swarm_worker.doctor.engine import engine_findings
 from swarm_worker.doctor.findings import Machine, Port
-from swarm_worker.doctor.network import about_holder
+from swarm_worker.doctor.network import about_holder, ports
 from swarm_worker.doctor.system import clock_difference
 from swarm_worker.errors import JoinError
 from swarm_worker.net.kernel import commands
@@ -36,6 +37,7 @@ from swarm_worker.node.checkup import about_certificate, check_this_machine
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.storage import NodeStore
 
+from tests.ports import free_ports
 from tests.unit.worker.fake_ca import CLUSTER, FakeCa
 
 OK, WARNING, FAILURE = Check.RESULT_OK, Check.RESULT_WARNING, Check.RESULT_FAILURE
@@ -246,3 +248,12 @@ async def test_a_damaged_certificate_fails(tmp_path: Path) -> None:
     (node_of_age(tmp_path, 0).node_dir / "node.crt").write_text("damaged")
     checks = (await check_this_machine(Config(state_dir=tmp_path), JoinRequest())).checks
     assert [one.result for one in checks if one.subject == Check.SUBJECT_CERTIFICATE] == [FAILURE]
+
+
+def test_a_taken_web_port_keeps_no_manager_out() -> None:
+    api_port, _, web_port = free_ports(3)
+    machine = Machine(Config(), True, listen_address=f"127.0.0.1:{api_port}", cluster=ClusterFacts(web_port=web_port))
+    with socket.create_server(("127.0.0.1", web_port)):
+        (taken,) = [check for check in ports(machine) if f"{web_port}/tcp is taken" in check.finding]
+    assert taken.result == WARNING
+    assert "--web-port" in taken.finding

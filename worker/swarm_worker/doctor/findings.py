@@ -19,7 +19,7 @@ class Port(NamedTuple):
 
     number: int
     protocol: str
-    is_needed: bool = True  # else only when the cluster's settings change
+    is_needed: bool = True  # else the node works without it
 
     def __str__(self) -> str:
         return f"{self.number}/{self.protocol}"
@@ -68,6 +68,12 @@ class Machine:
         return Port(WIREGUARD_PORT, "udp", self.cluster.uses_wireguard_port)
 
     @property
+    def web_port(self) -> Port | None:
+        """The port of the web page, if this machine serves it."""
+        number = self.cluster.web_port
+        return Port(number, "tcp", is_needed=False) if self.is_manager and number else None
+
+    @property
     def tunnel_ports(self) -> list[Port]:
         """The ports that carry the cluster's networks between nodes."""
         used = {self.vxlan_port: self.cluster.uses_vxlan_port, self.wireguard_port: self.cluster.uses_wireguard_port}
@@ -75,8 +81,9 @@ class Machine:
 
     @property
     def ports(self) -> list[Port]:
-        """All ports that other nodes use."""
-        return [*(Port(number, "tcp") for _, number in self.manager_listens_at), self.vxlan_port, self.wireguard_port]
+        """All ports that other machines use."""
+        of_manager = [Port(number, "tcp") for _, number in self.manager_listens_at]
+        return [*of_manager, self.vxlan_port, self.wireguard_port, *filter(None, [self.web_port])]
 
 
 Findings = Iterator[Check]

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from swarm_api.naming import BRIDGE_PREFIX, WIREGUARD_DEVICE, bridge_name
 
-from swarm_worker.doctor.findings import Findings, Machine, Port, failure, listed, ok
+from swarm_worker.doctor.findings import Findings, Machine, Port, failure, listed, ok, warning
 from swarm_worker.doctor.input_filter import InputChain, Packet, input_chains
 from swarm_worker.net.families import FAMILIES, IPV4, family_of
 from swarm_worker.net.kernel.host import interface_addresses
@@ -29,7 +29,12 @@ def firewall(machine: Machine) -> Findings:
     for family in FAMILIES:
         wanted = {packet: port for one, port, packet in packets if one is family}
         for chain in input_chains(family) if wanted else ():
-            if dropped := list(filter(chain.drops, wanted)):
+            closed = list(filter(chain.drops, wanted))
+            web = [packet for packet in closed if wanted[packet] == machine.web_port]
+            if web:  # a finding of its own, because the port may be closed on purpose
+                finding = f"The firewall ({_owner(chain)}) drops {machine.web_port}, the web page's port."
+                yield warning(finding, " && ".join(_commands(chain, web)))
+            if dropped := [packet for packet in closed if packet not in web]:
                 what = listed("the DNS queries of containers" if one == _LOOKUP else wanted[one] for one in dropped)
                 owner = _owner(chain)
                 lasting = "" if owner in (_UFW, _FIREWALLD) else "; also add the remedy's rules to its configuration"

@@ -81,6 +81,8 @@ def subnets(machine: Machine) -> Findings:
 def ports(machine: Machine) -> Findings:
     """Whether another program has one of the cluster's ports."""
     wanted = [(host, Port(number, "tcp")) for host, number in machine.manager_listens_at]
+    if machine.web_port:
+        wanted.append((machine.manager_listens_at[0][0], machine.web_port))
     if not has_overlay_devices():  # else they may have them; the node reports a device that it cannot make
         anywhere = "::" if is_ipv6(machine.overlay_address) else ""
         wanted += [(anywhere, machine.vxlan_port), (anywhere, machine.wireguard_port)]
@@ -94,6 +96,8 @@ def ports(machine: Machine) -> Findings:
         other = (
             ", or give 'init' or 'join' another with --advertise-address HOST:PORT" if port.protocol == "tcp" else ""
         )
+        if port == machine.web_port:
+            other = ", or move the web page with 'swarm-cli cluster update --web-port PORT'"
         yield failure(f"Port {port} is taken by {who}: stop it{other}.", remedy, only_if=port.is_needed)
     yield ok(f"No other program has {listed(machine.ports)}.")
 

@@ -10,6 +10,7 @@ from swarm_api.doctor_pb2 import ClusterFacts, PrepareJoinRequest
 from swarm_api.doctor_pb2_grpc import DoctorStub
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, JoinRequest, OverlayEncryption
+from swarm_api.spec.web import web_port
 
 from swarm_worker.config import Config
 from swarm_worker.doctor.catalogue import Subject
@@ -30,6 +31,7 @@ def first_manager(config: Config, request: InitRequest) -> Machine:
     """This machine in the cluster that the request makes."""
     encrypts = request.overlay_encryption == OverlayEncryption.OVERLAY_ENCRYPTION_ON
     cluster = ClusterFacts(vxlan_port=request.vxlan_port, uses_vxlan_port=not encrypts, uses_wireguard_port=encrypts)
+    cluster.web_port = web_port(request.web)
     return replace(machine_at(config, request, is_manager=True), cluster=cluster)
 
 

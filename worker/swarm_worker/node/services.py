@@ -84,6 +84,7 @@ class NodeServices:
             provide_by_pull=self._images.provide_by_pull,
             pin_copy=self._images.pin_copy,
             identify_images=self._images.identify,
+            web_problem=self._web_problem,
         )
         self._readings = NodeReadings(
             node.node_id, lambda: self.agent.records, lambda: self.agent.description.disk.folder
@@ -108,6 +109,13 @@ class NodeServices:
         self._session_task: asyncio.Task[None] | None = None
         self._supervising: asyncio.Task[None] | None = None
         self._removing_manager = False  # it is being stopped, and its data removed
+
+    def _web_problem(self) -> str:
+        """Return why this node's manager cannot open the web page's port, if it cannot."""
+        try:
+            return self._config.web_problem_file.read_text() if self.supervisor else ""
+        except OSError:
+            return ""
 
     @property
     def manager_state(self) -> str:

@@ -56,6 +56,7 @@ class Agent:
         provide_by_pull: ProvideImage = only_pull,
         pin_copy: PinCopy = no_copy,
         identify_images: Callable[[Iterable[ReportedImage]], None] = lambda _: None,
+        web_problem: Callable[[], str] = str,
     ) -> None:
         self.assignments = AssignmentSet()
         self.reports = PendingReports()
@@ -71,6 +72,7 @@ class Agent:
         self._node_id = node_id
         self._clock = clock
         self._identify_images = identify_images
+        self._web_problem = web_problem
         self._network = network
         self._reconciler = NetworkReconciler(network, self.assignments, self._on_networks)
         self._executor = TaskExecutor(
@@ -335,6 +337,7 @@ class Agent:
         self._network_condition = self._network.condition
         description.MergeFrom(self._network_condition)
         description.network_problems.extend(_without_engine_error(description.engine_error, self._network_problems))
+        description.web_problem = self._web_problem()
         if _is_about_the_same(description.disk, self.description.disk):
             description.disk.CopyFrom(self.description.disk)
         if description != self.description:

@@ -115,6 +115,7 @@ def _of_nodes(view: View, members: Iterable[Health], now_ns: int, clocks: Clocks
             ("clock", _about_clock(clocks.nodes_ahead_s.get(node.id, 0.0))),
             ("encryption", encryption_error(node) if encrypts else ""),
             *(("network", text) for text in node.description.network_problems if is_ready),
+            ("web_port", node.description.web_problem if is_ready and node.manager_address else ""),
             ("manager_unreachable", _about_silence(silent[node.id]) if node.id in silent else ""),
         ]
         for kind, text in texts:

@@ -44,6 +44,7 @@ WORDING = {
     "port": ("{name} publishes a port that is in use", "Publish another port."),
     "quorum": ("The quorum is at risk", "Promote a third manager, or demote one."),
     "upgrade": ("The upgrade is not finalized", "Finalize it once you are sure that you will not go back."),
+    "web_port": ("Manager {name} does not serve the web page", "Run the doctor on the node, and free the port."),
 }
 #: The other warnings end with a colon and advice for the command line.
 _WITHOUT_ADVICE = frozenset({"encryption", "manager_dead", "network"})

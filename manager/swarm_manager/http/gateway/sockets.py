@@ -1,4 +1,8 @@
-"""The WebSockets of open pages. Each lasts as long as its session."""
+"""The WebSockets of open pages. Each lasts as long as its session.
+
+A manager that has just started cannot tell whose a session is. It gives the page a socket with a stranger's limits, on
+which calls only learn why they fail, and closes that socket once it can tell.
+"""
 
 import asyncio
 import contextlib
@@ -9,10 +13,11 @@ from aiohttp import WSCloseCode, WSMsgType, web
 from google.protobuf.message import DecodeError
 from swarm_api.web_socket_pb2 import RequestFrame, ResponseFrame
 
-from swarm_manager.errors import BadRequestError, ManagerError, TooOldError
+from swarm_manager.errors import BadRequestError, ManagerError, TooOldError, UnavailableError
 from swarm_manager.http.gateway.logins import Logins
 from swarm_manager.http.gateway.socket_calls import SocketCalls
 from swarm_manager.pace import until_next
+from swarm_manager.rpc.auth import Caller
 from swarm_manager.rpc.door import Door
 from swarm_manager.rpc.open_streams import concerns_callers
 from swarm_manager.rpc.status import StatusError
@@ -24,6 +29,7 @@ _MAX_FRAME_BYTES = 16 * 2**20  # as a message of gRPC
 _MAX_STRANGERS_FRAME_BYTES = 256 * 1024
 _MAX_REASON_BYTES = 123  # RFC 6455
 _HEARTBEAT_S = 2.0
+_RECONNECT = "This manager has just become ready; connect again."
 
 
 class _CloseError(Exception):
@@ -68,12 +74,18 @@ class Sockets:
             await socket.prepare(request)
             sender = _Sender(socket)
             async with asyncio.TaskGroup() as group:
-                calls = SocketCalls(self._door, lambda: self._logins.caller(request), sender.send, group)
+                calls = SocketCalls(self._door, lambda: self._caller(request, user), sender.send, group)
                 group.create_task(_read(socket, calls))
                 group.create_task(sender.send_heartbeats())
-                group.create_task(self._watch_session(request))
+                group.create_task(self._watch_session(request, user))
         finally:
             self._count_of -= Counter([user])
+
+    async def _caller(self, request: web.Request, user: str) -> Caller:
+        caller = await self._logins.caller(request)
+        if not user:
+            raise UnavailableError(_RECONNECT)
+        return caller
 
     async def _user(self, request: web.Request) -> str:
         """Return the session's user, or no name while this manager cannot tell. Close when the session has ended."""
@@ -84,11 +96,12 @@ class Sockets:
                 raise _CloseError(SESSION_ENDED, str(error)) from error
             return ""
 
-    async def _watch_session(self, request: web.Request) -> None:
+    async def _watch_session(self, request: web.Request, user: str) -> None:
         """Check the session after each commit that may revoke it, and now and then because it expires."""
         while True:
             index = self._store.snapshot.index
-            await self._user(request)
+            if await self._user(request) and not user:
+                raise _CloseError(WSCloseCode.SERVICE_RESTART, _RECONNECT)
             with contextlib.suppress(TimeoutError, TooOldError):
                 async with asyncio.timeout(until_next(_HEARTBEAT_S)):
                     async for batches in self._store.follow(index):

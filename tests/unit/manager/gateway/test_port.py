@@ -4,18 +4,25 @@ import asyncio
 import base64
 import socket
 import ssl
+import subprocess
+import sys
 from contextlib import ExitStack, closing
+from pathlib import Path
 from typing import Any
 
 import pytest
 from swarm_api.naming import MANAGER_SERVER_NAME, NODE_SERVER_NAME
+from swarm_api.node_pb2 import InitRequest
 from swarm_api.objects_pb2 import User
 from swarm_api.security.identity import CertificateError, identify, load_certificate, new_key, utc_now
 from swarm_api.spec.web import web_urls
 from swarm_api.specs_pb2 import WebConfig
 from swarm_manager.ca import pki, rotation, web_certificate
+from swarm_manager.config import Settings
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.errors import StartError
 from swarm_manager.http.gateway.connections import MAX_CONNECTIONS_OF_SOURCE
+from swarm_manager.offline.init import init
 from swarm_manager.rpc.auth import USER, Caller
 
 from tests.ports import free_ports
@@ -66,6 +73,13 @@ def test_urls() -> None:
     assert web_urls(config, ["10.0.0.1:2377", "fd00::1", "[fd00::1]:2377", ""]) == expected
     config.enabled = False
     assert web_urls(config, ["10.0.0.1"]) == []
+
+
+def test_init_refuses_a_port_of_the_cluster(tmp_path: Path) -> None:
+    request = InitRequest(advertise_address="127.0.0.1:4000", web=WebConfig(enabled=True, port=4001))
+    with pytest.raises(StartError, match="Port 4001 is for Raft"):
+        init(Settings(state_dir=tmp_path), request)
+    assert not list(tmp_path.iterdir())
 
 
 async def test_turning_it_off_closes_the_port_and_open_pages(gateway: Gateway) -> None:
@@ -178,3 +192,8 @@ async def test_an_operator_gets_at_neither_the_settings_nor_the_key(gateway: Gat
     assert "polic" in await refusal(gateway, "UpdateSecret", {"id": "tls", **secret(own_certificate("b.example.com"))})
     assert "polic" in await refusal(gateway, "CreateService", service(secrets=[{"secret_name": "tls"}]))
     assert await refusal(gateway, "CreateService", service(secrets=[{"secret_name": "password"}])) == ""
+
+
+def test_a_manager_starts_without_the_http_server() -> None:
+    script = "import sys, swarm_manager.server; sys.exit('aiohttp' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", script], check=False).returncode == 0

@@ -175,7 +175,12 @@ async def test_a_socket_outlasts_a_missing_quorum_but_not_its_session(gateway: G
     gateway.logins.error = UnavailableError("no quorum")
     gateway.configure(trusted_proxies=["10.0.0.9"])  # a commit that has sessions checked
     assert await page.status_of(LIST_NODES) == "UNAVAILABLE"
-    assert await (await connect(gateway)).status_of(LIST_NODES) == "UNAVAILABLE"
+    stranger = await connect(gateway)
+    assert await stranger.status_of(LIST_NODES) == "UNAVAILABLE"
+    gateway.logins.error = None
+    gateway.configure()
+    assert (await stranger.closed())[0] == 1012
+    assert await page.status_of(LIST_NODES) == "OK"
     gateway.logins.error = StatusError(grpc.StatusCode.UNAUTHENTICATED, "é" * 100)  # expired: there is no commit
     assert await page.closed() == (4401, "é" * 61)
     assert not servicer.running
