@@ -15,7 +15,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.stack_parts import StackRemoval
 
-from swarm_manager.control.permitted import check, described, find, require, visible
+from swarm_manager.control.permitted import described, find, require, visible
 from swarm_manager.control.references import members_of, users_of
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_updates import with_grace
@@ -33,14 +33,13 @@ class RemovalRpcs(ServicerBase):
 
     async def RemoveStack(self, request: RemoveStackRequest) -> RemoveStackResponse:
         """Remove a stack or some of its services, with the objects that no other service uses."""
+
+        def decide(view: View, changes: ChangeSetBuilder) -> RemoveStackResponse:
+            return _remove_stack(view, changes, request)
+
         if request.dry_run:
-            snapshot, unmade = await self._store.read(), ChangeSetBuilder(now=self._store.clock.read().now)
-            planned = _remove_stack(snapshot, unmade, request)
-            check(snapshot, unmade)
-            return planned
-        return await write(
-            self._store, request, RemoveStackResponse, lambda view, changes: _remove_stack(view, changes, request)
-        )
+            return await rehearse(self._store, decide)
+        return await write(self._store, request, RemoveStackResponse, decide)
 
     async def DeleteVolumes(self, request: DeleteVolumesRequest) -> DeleteVolumesResponse:
         """Begin to delete all of these volumes, or none."""

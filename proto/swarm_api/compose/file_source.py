@@ -142,6 +142,12 @@ class MemoryFiles(FileSource):
         for inner, outer in zip((path, *path.parents), path.parents, strict=False):
             self._folders.setdefault(outer, set()).add(inner.name)
 
+    def discard(self, name: str) -> None:
+        """Take a file away, if there is one."""
+        path = self._absolute(name)
+        if self._files.pop(path, None) is not None:
+            self._folders[path.parent].remove(path.name)
+
     def add_mode(self, path: Path, bits: int) -> None:
         """Give an existing file more permission bits."""
         file = self._files[self._absolute(path)]

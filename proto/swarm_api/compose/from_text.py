@@ -27,6 +27,9 @@ def from_text(
     deployed = deployed or DeployStackRequest()
     try:
         project = _load(request, files, deployed, request.compose.overrides)
+        if request.compose.keep_deployed:  # a service that mounts the project's folder must not get the editor's files
+            files.discard(_SOURCE)
+            files.discard(DEPLOYED_ENV)
         require_variables(project, deployed)
         edit = Edit(project, files, _earlier_project(request, deployed), deployed)
         edit.stand_in_for_files()

@@ -9,12 +9,15 @@ from swarm_api.compose.load import load
 from swarm_api.compose.selection import selected
 from swarm_api.compose.used_variables import used_variables
 from swarm_api.kinds import SERVICE, STACK
+from swarm_api.objects_pb2 import Stack
+from swarm_manager.audit.records import of_write
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.compose_text import ComposeFileError
 from swarm_manager.control.stack_source import deployed_stack
 from swarm_manager.errors import VersionConflictError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 from swarm_manager.rpc.status import status_of
+from swarm_manager.store.change_sets import ChangeSetBuilder
 
 from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import ServedCluster
@@ -119,6 +122,13 @@ async def test_only_variables_of_the_specs_are_kept_and_no_listing_has_them(shop
     assert not (await shop.rpcs.ListStacks(api.ListRequest())).stacks[0].stack.HasField("variables")
 
 
+def test_the_audit_log_has_no_value_of_a_variable(shop):
+    changes = ChangeSetBuilder()
+    changes.create(Stack(id="s", annotations={"name": "shop"}, variables={"values": {"PASSWORD": "hunter2"}}))
+    record = of_write(LOCAL_ADMIN, "DeployStack", changes.change_set, shop.cluster.snapshot, "m1")
+    assert (b"variables" in record, b"hunter2" in record) == (True, False)
+
+
 async def test_no_variable_is_kept_while_an_old_manager_may_lead(shop):
     set_cluster_version(shop.cluster)
     await shop.up()
@@ -130,6 +140,13 @@ async def test_a_password_does_not_fall_back_to_its_default(shop, records, said)
     await shop.up(records=records)
     with pytest.raises(ComposeError, match=f"compose.yaml:5: The variable PASSWORD is not set, {said}"):
         await shop.plan(files={"deployed.env": ""})
+
+
+async def test_a_mounted_project_folder_does_not_get_the_variables(shop):
+    (shop.folder / "large/film").unlink()
+    (shop.folder / "compose.yaml").write_text("services: {web: {image: web:$TAG, volumes: ['.:/www:ro']}}")
+    await shop.up()
+    assert changed(await shop.plan()) == {}
 
 
 async def test_a_new_variable_may_take_its_default(shop):
