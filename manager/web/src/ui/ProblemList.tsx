@@ -44,6 +44,8 @@ function ProblemNotice({ problem }: { problem: Problem }) {
       )}
     </>
   );
+  // What helps a service can be done on its page.
+  const command = problem.serviceId ? "" : problem.remedy?.cli;
   const actions = linksOf(problem)
     .filter(([, href]) => href !== address.value.pathname)
     .map(([text, href]) => (
@@ -56,7 +58,7 @@ function ProblemNotice({ problem }: { problem: Problem }) {
       <p>{problem.reason}</p>
       <p class="muted">
         {problem.remedy?.action}
-        {problem.remedy?.cli && ` On the command line: ${problem.remedy.cli}.`}
+        {command && ` On the command line: ${command}.`}
       </p>
     </Notice>
   );

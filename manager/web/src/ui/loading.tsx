@@ -9,7 +9,10 @@ import { ErrorNotice, errorText, Notice } from "./notices";
 /** The nonce for libraries that add style elements. */
 export const cspNonce = document.querySelector<HTMLMetaElement>("meta[property=csp-nonce]")?.nonce ?? "";
 
-export function Spinner({ label = "Loading" }: { label?: string }) {
+/** The components that Lazy has fetched, by their `load`. */
+const fetched = new WeakMap<object, unknown>();
+
+export function Spinner({ label = connected.value ? "Loading" : "Waiting for the connection" }: { label?: string }) {
   return (
     <div class="spinner" role="status">
       {label}…
@@ -20,8 +23,7 @@ export function Spinner({ label = "Loading" }: { label?: string }) {
 /** The data of a reading as `children` renders them, below its error if it has one. */
 export function Loaded<T>({ reading, children }: { reading: Reading<T>; children: (data: T) => ComponentChildren }) {
   const { data, error } = reading;
-  if (data === undefined && !error)
-    return <Spinner label={connected.value ? "Loading" : "Waiting for the connection"} />;
+  if (data === undefined && !error) return <Spinner />;
   return (
     <>
       <ErrorNotice error={error} />
@@ -38,15 +40,21 @@ export function Lazy<Props extends object>({
   load: () => Promise<ComponentType<Props>>;
   props: Props;
 }) {
-  const [{ Component, hasFailed }, setCode] = useState<{ Component?: ComponentType<Props>; hasFailed?: boolean }>({});
-  const [bug] = useErrorBoundary(reportError);
+  const [outcome, setOutcome] = useState<"fetched" | "failed">();
+  const [bug] = useErrorBoundary((error) => reportError(error));
+  const Component = fetched.get(load) as ComponentType<Props> | undefined;
+  // A browser does not try a failed import again, so none is begun while the manager is away.
+  const shouldFetch = !Component && connected.value;
   useLayoutEffect(() => {
-    load().then(
-      (loaded) => setCode({ Component: loaded }),
-      () => setCode({ hasFailed: true }),
-    );
-  }, [load]);
-  if (hasFailed || bug) {
+    if (!shouldFetch) return;
+    load()
+      .then((component) => fetched.set(load, component))
+      .then(
+        () => setOutcome("fetched"),
+        () => setOutcome("failed"),
+      );
+  }, [load, shouldFetch]);
+  if (outcome === "failed" || bug) {
     return (
       <Notice
         tone="error"
