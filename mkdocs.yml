@@ -21,6 +21,7 @@ nav:
   - Use:
       - use/compose.md
       - use/stacks.md
+      - use/web.md
       - use/web-deploy.md
       - use/images.md
       - use/volumes.md
