@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 from typing import TypeVar
 
@@ -17,12 +18,16 @@ M = TypeVar("M", bound=Message)
 
 _BODY_TIMEOUT_S = 30.0
 _SMALL_BYTES = 16 * 1024  # converting so much does not hold up the event loop
+# A large request can take seconds and fifty times its size. So they take turns, and leave the shared threads free.
+_PARSER = ThreadPoolExecutor(1, "json")
 
 
 async def read_message(request: web.Request, kind: type[M], limit_bytes: int) -> M:
     """Return the request's body as a message. An empty body is an empty message."""
     body = await _read_body(request, limit_bytes)
-    return _parse(body, kind) if len(body) <= _SMALL_BYTES else await asyncio.to_thread(_parse, body, kind)
+    if len(body) <= _SMALL_BYTES:
+        return _parse(body, kind)
+    return await asyncio.wrap_future(_PARSER.submit(_parse, body, kind))
 
 
 async def _read_body(request: web.Request, limit_bytes: int) -> bytes:

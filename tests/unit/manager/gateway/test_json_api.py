@@ -3,6 +3,7 @@
 import asyncio
 import io
 import json
+import threading
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -11,6 +12,7 @@ from swarm_api.containers_pb2 import LogChunk, LogEnd, LogSource, LogSources, Re
 from swarm_api.control_pb2 import CreateConfigRequest, CreateServiceRequest, ListNodesResponse, UpdateClusterRequest
 from swarm_api.text.plain_data import to_data
 from swarm_manager.errors import BadRequestError, UnavailableError
+from swarm_manager.http.gateway import json_messages
 from swarm_manager.http.gateway.json_api import MAX_REQUEST_BYTES
 from swarm_manager.http.gateway.json_messages import json_line
 from swarm_manager.http.gateway.request_data import from_data
@@ -73,6 +75,18 @@ async def test_a_write_in_any_encoding(gateway: Gateway, encoding: str) -> None:
 def test_a_wrong_field_is_named(kind: Any, spec: object, refusal: str) -> None:
     with pytest.raises(BadRequestError, match=refusal):
         from_data({"spec": spec}, kind)
+
+
+async def test_large_requests_share_one_thread_of_their_own(gateway: Gateway, monkeypatch: pytest.MonkeyPatch) -> None:
+    threads = []
+
+    def convert(data: object, kind: Any) -> Any:
+        threads.append(threading.current_thread().name)
+        return from_data(data, kind)
+
+    monkeypatch.setattr(json_messages, "from_data", convert)
+    await asyncio.gather(*(gateway.call("Control/GetCluster", data=b"{}".ljust(100_000)) for _ in range(4)))
+    assert threads == ["json_0"] * 4
 
 
 async def test_each_refusal_has_its_status(gateway: Gateway) -> None:
