@@ -13,6 +13,7 @@ import socket
 import sys
 import threading
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 from testbed.host import Host
@@ -22,6 +23,7 @@ from testbed.switch import Switch
 
 LOOPBACK = "127.0.0.1"
 _CLONE_NEWNET = 0x40000000
+_POLL_INTERVAL_S = 0.5
 _CHUNK_BYTES = 2**16
 
 
@@ -56,14 +58,14 @@ def _listen(preferred_port: int) -> socket.socket:
         return socket.create_server((LOOPBACK, 0))
 
 
-def _connect(hosts: Sequence[Host], port: int) -> socket.socket | None:
-    """Connect to the first host that accepts. The calling thread stays in that host's network."""
+def _connect(hosts: Sequence[Host], port: int) -> tuple[socket.socket, ProcessRef] | None:
+    """Connect to the first host that accepts, and also return its init. The calling thread stays in its network."""
     for host in hosts:
         if (init := host.init()) is None or host.cgroup.frozen():
             continue
         with contextlib.suppress(OSError), open(f"/proc/{init.pid}/ns/net") as namespace:
             if ctypes.CDLL(None).setns(namespace.fileno(), _CLONE_NEWNET) == 0:
-                return socket.create_connection((host.address, port))
+                return socket.create_connection((host.address, port)), init
     return None
 
 
@@ -77,13 +79,19 @@ def _copy(source: socket.socket, target: socket.socket) -> None:
 
 
 def _serve(client: socket.socket, hosts: Sequence[Host], port: int) -> None:
-    with client:
-        if server := _connect(hosts, port):
-            with server:
-                upload = threading.Thread(target=_copy, args=(client, server))
-                upload.start()
-                _copy(server, client)
-                upload.join()
+    if (connected := _connect(hosts, port)) is None:
+        client.close()
+        return
+    server, init = connected
+    with client, server, ThreadPoolExecutor(2) as pool:
+        copies = [pool.submit(_copy, client, server), pool.submit(_copy, server, client)]
+        while init.alive():
+            if not wait(copies, timeout=_POLL_INTERVAL_S).not_done:
+                return
+        # A host that loses its power closes nothing, and a browser would go on using its idle connections.
+        for connection in (client, server):
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
 
 
 def _main(name: str, root: str, folder: str, local_port: str, port: str, *host_names: str) -> None:
