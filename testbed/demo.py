@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 import subprocess
 import sys
 import time
@@ -27,12 +28,14 @@ from testbed.host import Host
 from testbed.images.catalogue import EXAMPLE_IMAGES, build
 from testbed.layout import CHECKOUT, default_name
 from testbed.process import wait_until
+from testbed.site import Session, Site
 from testbed.swarm import Swarm
 
 DESCRIPTION = """\
 Runs the main job on this machine: four hosts, three of them managers, and the compose file examples/rnn on them.
 
   scripts/demo           bring it up (or find it running), show that it works, leave it running
+  scripts/demo link      print another login link to its web page
   scripts/demo down      remove every trace of it
   scripts/demo --check   do all of it on hosts of its own, assert every step, kill the leading manager in between,
                          clean up; exit code 0, or 1 and what failed
@@ -79,6 +82,8 @@ def main(argv: list[str] | None = None) -> int:
     try:
         if options.action == "down":
             _down(Testbed(options.name))
+        elif options.action == "link":
+            print(_login_link(Testbed(options.name)))
         elif options.check:
             _check(Testbed(f"{options.name}-check"), options.engine)
         else:
@@ -92,13 +97,14 @@ def main(argv: list[str] | None = None) -> int:
     return 0
 
 
-# -- the three ways to run it
+# -- the ways to run it
 
 
 def _show(testbed: Testbed, engine: str | None) -> None:
     swarm = _bring_up(testbed, engine)
     _ask_everywhere(testbed, swarm)
     _print_what_next(testbed, swarm)
+    _print_link(testbed)
 
 
 def _check(testbed: Testbed, engine: str | None) -> None:
@@ -106,7 +112,9 @@ def _check(testbed: Testbed, engine: str | None) -> None:
     try:
         swarm = _bring_up(testbed, engine)
         before = _ask_everywhere(testbed, swarm)
+        session = _open_the_page(testbed)
         _kill_the_leader(swarm)
+        wait_until(lambda: session.user() == "admin", "the return of the page's session", timeout_s=60, period_s=0.5)
         after = _ask_everywhere(testbed, swarm)
         _expect(after[0].visits > before[-1].visits, "the count continued after the leader's death")
         _scale(swarm, REPLICAS["worker"] + 2)
@@ -118,6 +126,7 @@ def _check(testbed: Testbed, engine: str | None) -> None:
     finally:
         _down(testbed)
     _expect_no_trace(testbed)
+    _expect(not session.user(), "the web page is gone")
     print("demo: all checks passed")
 
 
@@ -190,6 +199,23 @@ def _wait_for_first_answer(hosts: Sequence[Host]) -> None:
         return all("visits" in reply for host in hosts for reply in _replies(host, hosts))
 
     wait_until(answered, "an answer through every host", timeout_s=30, period_s=0.2)
+
+
+def _login_link(testbed: Testbed) -> str:
+    requirements.check_machine()
+    if not testbed.hosts:
+        raise DemoFailed("the demo is not running: start it with scripts/demo")
+    site = Site(testbed, Swarm(testbed.hosts))
+    return site.link_to(site.failover_origin())
+
+
+def _open_the_page(testbed: Testbed) -> Session:
+    with _step("opening the web page with a login link"):
+        session = Session(_login_link(testbed))
+        scripts = re.findall(r'src="(/assets/[^"]+)"', session.fetch("/"))
+        _expect(bool(scripts) and all(map(session.fetch, scripts)), "the page comes with its scripts")
+        _expect(session.user() == "admin", "the link logs in as admin")
+    return session
 
 
 def _kill_the_leader(swarm: Swarm) -> None:
@@ -289,7 +315,7 @@ def _print_answers(answers: Sequence[Answer], places: dict[str, str]) -> None:
 def _print_what_next(testbed: Testbed, swarm: Swarm) -> None:
     name = testbed.layout.name
     on = f"scripts/testbed --name {name}"
-    down = "scripts/demo down" if name == default_name(DEFAULT_NAME) else f"scripts/demo down --name {name}"
+    down = _command(testbed, "down")
     print(f"""
 It is running. Try:
 
@@ -305,6 +331,21 @@ It is running. Try:
 """)
 
 
+def _print_link(testbed: Testbed) -> None:
+    print(f"""\
+Watch it in a browser on this machine:
+
+    {_login_link(testbed)}
+
+The browser warns about the certificate, because the cluster's own CA signed it. The link works once, within ten
+minutes; `{_command(testbed, "link")}` prints another.""")
+
+
+def _command(testbed: Testbed, action: str) -> str:
+    name = testbed.layout.name
+    return f"scripts/demo {action}" if name == default_name(DEFAULT_NAME) else f"scripts/demo {action} --name {name}"
+
+
 @contextmanager
 def _step(what: str) -> Iterator[None]:
     print(f"==> {what} ...", flush=True)
@@ -317,7 +358,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="scripts/demo", description=DESCRIPTION, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("action", nargs="?", choices=["up", "down"], default="up", help="up (the default) or down")
+    parser.add_argument("action", nargs="?", choices=["up", "link", "down"], default="up", help="default: up")
     parser.add_argument("--check", action="store_true", help="assert every step, with a fault in between, and clean up")
     parser.add_argument(
         "--name",

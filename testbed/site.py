@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import json
+import secrets
+import ssl
+import urllib.request
+
 from testbed.cluster import Testbed
 from testbed.forward import LOOPBACK
 from testbed.host import Host
@@ -32,3 +37,34 @@ class Site:
     def link_to(self, origin: str, user: str | None = None) -> str:
         as_user = ["--user", user] if user else []
         return self._swarm.cli("web", "--no-open", "--url", origin, *as_user).stdout.strip()
+
+
+class Session:
+    """Logs in with a link as the page does, without a browser. Requests raise OSError when they fail."""
+
+    def __init__(self, link: str) -> None:
+        self._origin, _, secret = link.partition("/login#")
+        self._headers = {
+            "Origin": self._origin,
+            "Content-Type": "application/json",
+            "X-Session-Key": secrets.token_hex(32),
+        }
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # the forward leads only to our own hosts
+        self._opener = urllib.request.build_opener(
+            urllib.request.ProxyHandler({}),
+            urllib.request.HTTPSHandler(context=tls),
+            urllib.request.HTTPCookieProcessor(),
+        )
+        self.fetch("/auth/login", json.dumps({"link": secret}).encode())
+
+    def fetch(self, path: str, body: bytes | None = None) -> str:
+        with self._opener.open(urllib.request.Request(self._origin + path, body, self._headers), timeout=60) as answer:
+            return str(answer.read().decode())
+
+    def user(self) -> str:
+        """Return who is logged in; nothing while no manager can tell."""
+        try:
+            return str(json.loads(self.fetch("/auth/session"))["user"])
+        except OSError:
+            return ""
