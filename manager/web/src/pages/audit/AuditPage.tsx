@@ -29,12 +29,13 @@ const TONES = { done: "ok", denied: "error", failed: "warning" } as const;
 const COLUMNS: Column<AuditRecord>[] = [
   { title: "Time", cell: (record) => <ExactTime at={new Date(record.at)} /> },
   { title: "User", cell: (record) => record.user || <span class="muted">{record.role ?? "unknown"}</span> },
-  { title: "Action", cell: actionOf },
+  { title: "Action", cell: (record) => <span class="nowrap">{actionOf(record)}</span> },
   {
     title: "Details",
     cell: (record) => (
       <>
-        {objectsOf(record)} <span class="muted">{record.reason ?? record.ended ?? changesOf(record)}</span>
+        {objectsOf(record)} {record.program && <code>{record.program} </code>}
+        <span class="muted">{record.reason ?? record.ended ?? changesOf(record)}</span>
       </>
     ),
   },

@@ -26,6 +26,8 @@ export interface AuditRecord {
 }
 
 const SHOWN_OBJECTS = 3;
+const SHOWN_CHANGES = 3;
+const PART_OF_TIME = /(?<=_at)\.(seconds|nanos)$/;
 const decoder = new TextDecoder();
 
 export function parseRecord(line: Uint8Array): AuditRecord {
@@ -33,9 +35,8 @@ export function parseRecord(line: Uint8Array): AuditRecord {
 }
 
 /** Return the call in words: "Update service". */
-export function actionOf({ method, program }: AuditRecord): string {
-  const words = method.replace(/\B[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
-  return program ? `${words} (${program})` : words;
+export function actionOf({ method }: AuditRecord): string {
+  return method.replace(/\B[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
 }
 
 /** Name the first objects of a record, and count the others. */
@@ -49,6 +50,9 @@ export function objectsOf({ objects = [] }: AuditRecord): string {
 export function changesOf({ objects = [] }: AuditRecord): string {
   const updated = objects.slice(0, SHOWN_OBJECTS).filter((object) => object.verb === "update");
   const fields = updated.flatMap((object) => Object.entries(object.changed ?? {}));
-  const changes = fields.map(([field, values]) => (values.length ? `${field}: ${values.join(" → ")}` : field));
-  return [...new Set(changes)].join(", ");
+  const changes = fields.map(([field, values]) =>
+    values.length && !PART_OF_TIME.test(field) ? `${field}: ${values.join(" → ")}` : field.replace(PART_OF_TIME, ""),
+  );
+  const distinct = [...new Set(changes)];
+  return distinct.slice(0, SHOWN_CHANGES).join(", ") + (distinct.length > SHOWN_CHANGES ? ", …" : "");
 }

@@ -47,7 +47,9 @@ export function HistoryControls({ times }: { times: Date[] }) {
   return (
     <>
       <span class="grow" />
-      {oldest && <Button onClick={() => showUntil(oldest === newest ? oldest - 1 : oldest + 1)}>Older</Button>}
+      {oldest && (
+        <Button onClick={() => showUntil(oldest === newest ? oldest - 1 : oldest + 1)}>Previous {TAIL}</Button>
+      )}
       {isPaused && (
         <Button icon={Play} kind="primary" onClick={() => showUntil()}>
           Follow live
