@@ -82,4 +82,6 @@ def test_the_providers_groups_decide_who_gets_in(visit: Visit, swarm: Swarm) -> 
     expect(page.get_by_role("link", name="Nodes")).to_be_visible()
     swarm.cli("sso", "off", "--yes")
     expect(page.get_by_role("heading", name="Log in to Raftswarm")).to_be_visible()
+    page.goto("/auth/oidc/start")
+    expect(page.get_by_role("alert")).to_contain_text("Single sign-on is off")
     expect(page.get_by_role("button", name="Log in with Example")).to_have_count(0)

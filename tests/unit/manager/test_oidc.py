@@ -10,6 +10,7 @@ from joserfc import jwt
 from joserfc.jwk import ECKey, OctKey
 from swarm_api.ca_pb2 import SetPasswordRequest
 from swarm_api.control_pb2 import GetClusterRequest, RemoveCompromisedNodeRequest, RemoveRequest, UpdateUserRequest
+from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES
 from swarm_api.kinds import USER
 from swarm_api.naming import name_error
 from swarm_api.objects_pb2 import Group, OidcConfig, User
@@ -20,9 +21,12 @@ from swarm_manager.ca.user_certificates import new_admin
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.access.oidc import remapped_users
 from swarm_manager.core.state import codec
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import DeniedError, ManagerError, RefusedError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, Caller, set_caller
+from swarm_manager.store.change_sets import ChangeSetBuilder, payload_of
 from swarm_manager.store.managers import cluster_of
 
 from tests.identity_provider import CLIENT_ID, FakeProvider
@@ -236,3 +240,15 @@ async def test_a_compromised_manager_ends_single_sign_on(sso: SignOn) -> None:
     assert answer.oidc_issuer == sso.provider.issuer
     assert not cluster_of(sso.store.snapshot).HasField("oidc")
     assert sso.access()[1] == 0
+
+
+async def test_it_can_be_turned_off_with_more_users_than_a_request_may_add(sso: SignOn) -> None:
+    ann = await sso.log_in()
+    entry = ChangeSetBuilder()
+    users = [copy_of(ann) for _ in range(2500)]
+    for number, user in enumerate(users):
+        user.id = user.spec.annotations.name = f"user{number}"
+    sso.store.put(*users)
+    for user in remapped_users(sso.store.snapshot, OidcConfig(), entry.now):
+        entry.update(user)
+    assert len(payload_of(entry.change_set, sso.store.snapshot)) > MAX_OBJECT_SIZE_BYTES * 1.1
