@@ -1,8 +1,10 @@
 """The RPCs of oidc.proto."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 from swarm_api.ids import new_id
@@ -64,7 +66,7 @@ class OidcRpcs(ServicerBase):
     async def GetOidc(self, _: GetOidcRequest) -> GetOidcResponse:
         """Return the settings without the client secret."""
         cluster = cluster_of(await self._view())
-        urls = web_urls(cluster.spec.web, (peer.address for peer in peers(self._store.raft)))
+        urls = web_urls(cluster.spec.web, sorted(peer.address for peer in peers(self._store.raft)))
         answer = GetOidcResponse(
             has_client_secret=bool(cluster.oidc.client_secret),
             redirect_urls=[url + CALLBACK_PATH for url in urls],
@@ -104,6 +106,7 @@ class OidcRpcs(ServicerBase):
         """Return the provider's login page for this attempt."""
         config = _active_settings(await self._view())
         _check_attempt(request)
+        await _load_libraries()
         from swarm_manager.control.oidc import code_flow
 
         async with self._provider(config) as provider:
@@ -113,6 +116,7 @@ class OidcRpcs(ServicerBase):
         """Redeem the provider's code for a login link."""
         config = _active_settings(await self._view())
         _check_attempt(request.attempt)
+        await _load_libraries()
         from swarm_manager.control.oidc import code_flow
 
         code = code_flow.code_in(request.parameters, request.attempt, config)
@@ -148,6 +152,7 @@ class OidcRpcs(ServicerBase):
 
     @asynccontextmanager
     async def _provider(self, config: OidcConfig) -> AsyncIterator["Provider"]:
+        await _load_libraries()
         from swarm_manager.control.oidc.provider import discovered
 
         if self._exchanges >= _MAX_EXCHANGES:
@@ -158,6 +163,11 @@ class OidcRpcs(ServicerBase):
                 yield provider
         finally:
             self._exchanges -= 1
+
+
+async def _load_libraries() -> None:
+    """Import aiohttp and joserfc on a thread, because that would hold up the leader for a noticeable time."""
+    await asyncio.to_thread(import_module, "swarm_manager.control.oidc.code_flow")
 
 
 def _settings(view: View, request: SetOidcRequest) -> OidcConfig | None:
