@@ -31,7 +31,7 @@ const COLOURS = HighlightStyle.define([
 ]);
 const THEME = EditorView.theme({
   "&": { height: "100%", fontSize: "0.8rem" },
-  "&.cm-focused": { outline: "2px solid var(--accent)", outlineOffset: "-1px" },
+  "&.cm-focused": { outline: "1px solid var(--accent)" },
   ".cm-scroller": { fontFamily: "var(--mono)", lineHeight: "1.6" },
   ".cm-content": { caretColor: "var(--text)", padding: "8px 0" },
   ".cm-gutters": { background: "var(--canvas)", color: "var(--muted)", borderColor: "var(--line)" },
@@ -67,7 +67,10 @@ export function Editor({ label, text, hint, isYaml, remarks, severity, place, on
       extensions: [
         EditorView.cspNonce.of(cspNonce),
         EditorView.contentAttributes.of({ "aria-label": label, tabindex: "0" }),
-        EditorView.domEventHandlers({ drop: (event) => Boolean(event.dataTransfer?.files.length) }),
+        EditorView.domEventHandlers({
+          beforeinput: typeOverSelection,
+          drop: (event) => Boolean(event.dataTransfer?.files.length),
+        }),
         EditorView.updateListener.of(({ docChanged, state, transactions }) => {
           if (docChanged && !transactions[0]?.annotation(FROM_PROPS)) latestOnChange.current(state.doc.toString());
         }),
@@ -99,6 +102,13 @@ export function Editor({ label, text, hint, isYaml, remarks, severity, place, on
     view.current.focus();
   }, [place]);
   return <div ref={parent} />;
+}
+
+/** Replace selected text without the browser, which would add a style attribute that the CSP refuses. */
+function typeOverSelection({ inputType, data }: InputEvent, view: EditorView): boolean {
+  if (inputType !== "insertText" || !data || view.state.selection.main.empty) return false;
+  view.dispatch(view.state.replaceSelection(data), { userEvent: "input.type", scrollIntoView: true });
+  return true;
 }
 
 function rangeOf(document: Text, remark: FileRemark): { from: number; to: number } {

@@ -55,7 +55,7 @@ export function Progress({ stack, plan, result }: ProgressProps) {
               </>
             ),
           },
-          { title: "Tasks", kind: "number", cell: taskCount },
+          { title: "Tasks", cell: taskCount },
           { title: "Ports", cell: (row) => <Ports services={[row]} /> },
         ]}
       />

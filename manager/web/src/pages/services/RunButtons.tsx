@@ -1,6 +1,6 @@
 import { ChangeServicesRequest_Action as Action, Control, ServiceProgress_Verdict } from "@proto/control_pb";
 import type { ServiceRow } from "@proto/overview_pb";
-import { Play, RotateCw, Square } from "lucide-preact";
+import { CircleStop, Play, RotateCw } from "lucide-preact";
 import { call } from "@/api/calls";
 import { ActionDialog, Button, counted, DialogButton } from "@/ui";
 
@@ -41,7 +41,7 @@ export function RunButtons({ rows, stack }: { rows: ServiceRow[]; stack?: string
               </ActionDialog>
             )}
           </DialogButton>
-          <DialogButton label="Stop" icon={Square}>
+          <DialogButton label="Stop" icon={CircleStop}>
             {(close) => (
               <ActionDialog
                 title={`Stop ${stack ?? names}`}

@@ -6,6 +6,9 @@ import { Button, byName, Empty, Judged, ServiceLink, Table } from "@/ui";
 import { Ports } from "./Ports";
 import { ScaleButton } from "./ScaleButton";
 
+/** One long name must not squeeze the other columns. */
+const NARROW = { maxWidth: "max(200px, 16vw)" };
+
 /** Return the rows that need a person first, and the others by name. */
 export function problemsFirst<Row extends { name: string; judgement?: Judgement }>(rows: Iterable<Row>): Row[] {
   const rank = (row: Row) => Math.max(row.judgement?.severity ?? Severity.NONE, Severity.BUSY);
@@ -31,7 +34,7 @@ export function ServiceTable({ rows, ofAllStacks = false }: { rows: ServiceRow[]
           title: "Service",
           value: (row) => row.name,
           cell: (row) => (
-            <span class="truncate">
+            <span class="truncate" style={NARROW} title={row.name}>
               <ServiceLink name={row.name} />
             </span>
           ),
@@ -41,14 +44,22 @@ export function ServiceTable({ rows, ofAllStacks = false }: { rows: ServiceRow[]
           value: (row) => row.judgement?.state ?? "",
           cell: (row) => <Judged judgement={row.judgement} />,
         },
-        { title: "Tasks", kind: "number", value: taskCount },
+        { title: "Tasks", value: taskCount },
         ofAllStacks && {
           title: "Stack",
           value: (row) => row.stack,
           cell: (row) => row.stack && <a href={path("stacks", row.stack)}>{row.stack}</a>,
         },
         { title: "Mode", value: (row) => row.mode },
-        { title: "Image", value: (row) => row.image, cell: (row) => <code>{row.image}</code> },
+        {
+          title: "Image",
+          value: (row) => row.image,
+          cell: (row) => (
+            <code class="truncate" style={NARROW} title={row.image}>
+              {row.image}
+            </code>
+          ),
+        },
         { title: "Ports", cell: (row) => <Ports services={[row]} /> },
         {
           title: "Actions",

@@ -47,7 +47,8 @@ export function UpdateNotice({ row }: { row: ServiceRow }) {
   );
   return (
     <Notice tone={phase.tone} title={title} actions={actions}>
-      <p>{update.message}</p>
+      {/* Why it is paused is among the problems above. */}
+      {phase.command !== Command.RESUME && <p>{update.message}</p>}
       {update.state !== State.CANARY && progress.wanted > 0 && (
         <Meter
           label="Tasks up to date"

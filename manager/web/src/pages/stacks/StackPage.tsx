@@ -69,7 +69,7 @@ export function StackPage({ name, tab }: PageProps) {
           may({ name: "ReadLogs" }, name) && ["logs", "Logs"],
           ["history", "History"],
           ["events", "Events"],
-          ["file", "Compose file"],
+          ["file", "File"],
         ]}
       />
       <View name={name} tab={tab} stack={stack} rows={rows} />

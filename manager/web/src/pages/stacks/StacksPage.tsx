@@ -43,8 +43,8 @@ function StackTable({ stacks }: { stacks: StackSummary[] }) {
           value: (row) => row.judgement?.state ?? "",
           cell: (row) => <Judged judgement={row.judgement} />,
         },
-        { title: "Services", kind: "number", value: (row) => row.members.length },
-        { title: "Tasks", kind: "number", value: (row) => runningOf(row.members) },
+        { title: "Services", value: (row) => row.members.length },
+        { title: "Tasks", value: (row) => runningOf(row.members) },
         { title: "Ports", cell: (row) => <Ports services={row.members} /> },
         {
           title: "Deployed",

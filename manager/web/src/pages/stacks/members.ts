@@ -1,7 +1,7 @@
 import { computed } from "@preact/signals";
-import type { Judgement, ServiceRow } from "@proto/overview_pb";
+import { type Judgement, type ServiceRow, Severity } from "@proto/overview_pb";
 import { services } from "@/api/overview";
-import { byName } from "@/ui";
+import { byName, counted } from "@/ui";
 
 /** Services by the name of their stack. */
 export const servicesByStack = computed(() => {
@@ -13,10 +13,13 @@ export const servicesByStack = computed(() => {
   return groups;
 });
 
-/** Return the judgement of the service that needs the most attention. Among equals, a job comes last. */
+/** Sum up the judgements of services by the gravest one. Among equals, a job comes last. */
 export function worstOf(rows: ServiceRow[]): Judgement | undefined {
   const rank = (row: ServiceRow) => 2 * (row.judgement?.severity ?? 0) - Number(row.job);
-  return [...rows].sort((left, right) => rank(right) - rank(left))[0]?.judgement;
+  const worst = [...rows].sort((left, right) => rank(right) - rank(left))[0]?.judgement;
+  const troubled = rows.filter((row) => (row.judgement?.severity ?? 0) >= Severity.WARNING);
+  if (!worst || troubled.length === 0) return worst;
+  return { ...worst, state: `${counted(troubled.length, "service needs", "services need")} attention` };
 }
 
 /** Return how many of the wanted tasks run, without those of jobs. */
