@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
-from difflib import unified_diff
 from itertools import zip_longest
 from typing import Any
 
@@ -20,6 +19,7 @@ from swarm_api.kinds import NETWORK, SERVICE, STACK, Kind, kind_of
 from swarm_api.objects_pb2 import StackRevision
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.spec_diff import field_diffs, revisions
+from swarm_api.text.line_diff import line_diff
 
 from swarm_manager.control.permitted import find
 from swarm_manager.control.references import with_names
@@ -30,8 +30,6 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.servicers import ServicerBase
-
-_MAX_COMPARED_LINES = 1000  # the time of a comparison grows faster than their square
 
 #: The specs of services and networks, and the ids of secrets and configs, by their kinds and names.
 _Members = dict[tuple[Kind[Any], str], Any]
@@ -69,7 +67,7 @@ class DiffRpcs(ServicerBase):
         newer = find_revision(view, stack, request.revision)
         older = next((kept for kept in revisions_of(view, stack) if kept.number < newer.number), StackRevision())
         (old_source, old), (new_source, new) = _contents(view, older), _contents(view, newer)
-        return GetStackDiffResponse(changes=_changes(view, old, new), source_diff=_text_diff(old_source, new_source))
+        return GetStackDiffResponse(changes=_changes(view, old, new), source_diff=line_diff(old_source, new_source))
 
 
 def _contents(view: View, revision: StackRevision) -> tuple[str, _Members]:
@@ -94,12 +92,3 @@ def _changes(view: View, old: _Members, new: _Members) -> Iterator[StackChange]:
         if isinstance(after, ServiceSpec):
             change.fields.extend(field_diffs(before, after))
         yield change
-
-
-def _text_diff(old: str, new: str) -> list[str]:
-    before, after = old.splitlines(), new.splitlines()
-    if before == after:
-        return []
-    if max(len(before), len(after)) > _MAX_COMPARED_LINES:
-        return [f"@@ Files of more than {_MAX_COMPARED_LINES} lines are not compared. @@"]
-    return list(unified_diff(before, after, lineterm=""))[2:]

@@ -15,7 +15,7 @@ from swarm_api.compose.convert_deploy import apply_deploy, warn_of_stop_first
 from swarm_api.compose.convert_files import config_references, secret_references
 from swarm_api.compose.convert_mounts import add_mounts
 from swarm_api.compose.convert_networks import attachments, reachable_ports
-from swarm_api.compose.interpolate import Lookup
+from swarm_api.compose.interpolate import Lookup, VariableUse
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
 from swarm_api.compose.reader import Position
@@ -196,7 +196,8 @@ def environment(project: Project, section: Section) -> dict[str, str | None]:
     written = filled(pairs(section.take("environment")), outer)
     if "" in written:
         raise section.error("a variable has no name", (*section.position, "environment"))
-    lookup = with_fallback(outer, written)
+    asked: dict[str, str | None] = {}
+    lookup = with_fallback(lambda name: asked.setdefault(name, outer(name)), written)
     found: dict[str, str | None] = {}
     for item, position in section.items("env_file"):
         entry = Section({"path": item} if isinstance(item, str) else item, position, section.warnings)
@@ -204,7 +205,17 @@ def environment(project: Project, section: Section) -> dict[str, str | None]:
         entry.finish()
         if is_required is not False or project.files.exists(project.absolute(path)):
             found.update(_read(project, section, position, path, lookup, found, is_raw=form == "raw"))
-    return found | written
+    variables = found | written
+    project.uses.extend(_env_file_uses(project, section, asked, variables))
+    return variables
+
+
+def _env_file_uses(project: Project, section: Section, asked: Variables, variables: Variables) -> Iterator[VariableUse]:
+    """Yield the variables that a service's env files asked the project for, except those that they set themselves."""
+    values = "\0".join(filter(None, variables.values())) if asked else ""
+    for name, value in asked.items():
+        if value is not None or variables.get(name) is None:
+            yield VariableUse(name, value, (value or "") in values, project.document, (*section.position, "env_file"))
 
 
 def _entries(variables: dict[str, str | None]) -> list[str]:

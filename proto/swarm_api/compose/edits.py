@@ -21,6 +21,7 @@ from swarm_api.compose.section import Section, Warnings, pairs
 from swarm_api.compose.volumes import Volume, long_volumes
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.naming import name_in_stack
+from swarm_api.objects_pb2 import StackVariables
 from swarm_api.spec.host_paths import is_below
 from swarm_api.spec.project_folders import path_digest
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
@@ -74,6 +75,14 @@ class Edit:
                 spec.task.container.env[:] = list(in_order)
             if lost := [name for name, entry in old.items() if _has_value(entry) and not _has_value(new.get(name, ""))]:
                 self._warnings.add(("services", short), f"no longer has a value for {', '.join(lost)}.")
+
+    def with_kept_variables(self, used: StackVariables) -> StackVariables:
+        """Add the stack's other variables, if env files that were not sent may use them."""
+        if not self._kept_entries:
+            return used
+        recorded = self._deployed.used_variables
+        values = {**recorded.values, **used.values}
+        return StackVariables(values=values, unset=sorted({*recorded.unset, *used.unset} - values.keys()))
 
     def keeps_image(self, build: Build) -> bool:
         """Say whether the service already runs the image of this build."""

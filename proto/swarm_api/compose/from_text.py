@@ -34,6 +34,7 @@ def from_text(
         edit = Edit(project, files, _earlier_project(request, deployed), deployed)
         edit.stand_in_for_files()
         conversion = convert(project, request.name, prune=request.prune)
+        require_variables(project, deployed)  # now also those in env files
         edit.restore_environments(conversion.request.services)
         kept_builds = {build.service for build in conversion.builds if edit.keeps_image(build)}
         warnings = [*edit.warnings, *conversion.warnings, *_check_builds(project, conversion, kept_builds)]
@@ -43,7 +44,7 @@ def from_text(
     loaded.CopyFrom(request)
     loaded.ClearField("compose")
     loaded.MergeFrom(conversion.request)
-    loaded.used_variables.CopyFrom(used_variables(project))
+    loaded.used_variables.CopyFrom(edit.with_kept_variables(used_variables(project)))
     loaded.allow_mount_changes = request.allow_mount_changes  # unset would mean a client that cannot consent
     for build in conversion.builds:  # so that the service keeps an image that was built for it earlier
         loaded.builds.add(service=build.service, may_pull=build.is_named and not build.is_forced)

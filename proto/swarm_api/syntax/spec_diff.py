@@ -43,11 +43,16 @@ def field_changes(old: ServiceSpec, new: ServiceSpec) -> Iterator[FieldChange]:
             keys = {key for key in (*before, *after) if before.get(key) != after.get(key)}
             yield FieldChange(found.path, *({k: v for k, v in one.items() if k in keys} for one in (before, after)))
         elif isinstance(before, list):
-            removed, added = [one for one in before if one not in after], [one for one in after if one not in before]
+            removed, added = _missing(before, after), _missing(after, before)
             is_reordered = not removed and not added
             yield FieldChange(found.path, *((before, after) if is_reordered else (removed, added)))
         else:
             yield FieldChange(found.path, before, after)
+
+
+def _missing(items: list[Any], others: list[Any]) -> list[Any]:
+    present = set(map(repr, others))  # a search of the list for each of thousands of items would stall a manager
+    return [item for item in items if repr(item) not in present]
 
 
 def value_text(value: Any, field: str) -> str:

@@ -10,6 +10,7 @@ from swarm_api.compose.selection import selected
 from swarm_api.compose.used_variables import used_variables
 from swarm_api.kinds import SERVICE, STACK
 from swarm_api.objects_pb2 import Stack
+from swarm_api.text.line_diff import line_diff
 from swarm_manager.audit.records import of_write
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.control.compose_text import ComposeFileError
@@ -149,6 +150,16 @@ async def test_a_mounted_project_folder_does_not_get_the_variables(shop):
     assert changed(await shop.plan()) == {}
 
 
+async def test_the_variables_of_an_env_file_outlast_an_edit_without_it(shop):
+    sent = {".env": "TAG=1\nDB=${DB_PASSWORD:-changeme}\n"}
+    (shop.folder / ".env").write_text(sent[".env"])
+    await shop.up(shell=SHELL | {"DB_PASSWORD": "real"})
+    await shop.rpcs.DeployStack(from_text(await shop.edited(), deployed_stack(shop.cluster.snapshot, "shop"))[0])
+    assert changed(await shop.plan(files=sent)) == {}
+    with pytest.raises(ComposeError, match="4: The variable DB_PASSWORD is not set"):
+        await shop.plan(files=sent | {"deployed.env": "PASSWORD=a\nPASSED=b"})
+
+
 async def test_a_new_variable_may_take_its_default(shop):
     await shop.up()
     assert list(changed(await shop.plan("image: debug", 'image: "debug:${NEW:-2}"'))) == ["shop_debug"]
@@ -242,6 +253,12 @@ async def test_histories_say_what_changed(shop):
     history = await shop.rpcs.GetServiceHistory(api.GetRequest(id="shop_debug"))
     assert lines(history.versions[0].changed) == image
     assert lines(history.rollback) == lines(history.versions[1].rollback) == [("image", ["debug:2"], ["debug"])]
+
+
+def test_a_costly_diff_is_coarser_but_still_right():
+    signs = [line[0] for line in line_diff("#\n\n" * 500, "#\n" * 199)]
+    assert signs.count("+") > 0
+    assert signs.count("-") - signs.count("+") == 1000 - 199
 
 
 async def test_the_preview_of_a_removal_removes_nothing(shop):
