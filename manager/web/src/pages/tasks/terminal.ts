@@ -10,6 +10,7 @@ const INPUT_CHUNK_BYTES = 16 * 1024;
 
 /** Open a terminal that fills this element and has its font and colours, until `signal` aborts. */
 export function openTerminal(element: HTMLElement, signal: AbortSignal): Terminal {
+  adaptStyles(signal);
   const { fontFamily, color, backgroundColor } = getComputedStyle(element);
   const terminal = new Terminal({
     fontFamily,
@@ -18,7 +19,6 @@ export function openTerminal(element: HTMLElement, signal: AbortSignal): Termina
     scrollback: 5000,
     minimumContrastRatio: 4.5,
     theme: { foreground: color, background: backgroundColor },
-    documentOverride: documentWithinPolicy(),
   });
   const fitter = new FitAddon();
   const sizes = new ResizeObserver(() => fitter.fit());
@@ -66,19 +66,18 @@ function isForBrowser({ key, shiftKey, ctrlKey }: KeyboardEvent, terminal: Termi
   return (shiftKey && key === "Tab") || (ctrlKey && key === "c" && terminal.hasSelection());
 }
 
-/** xterm.js makes style elements and style attributes, which the content security policy forbids, and takes no nonce. */
-function documentWithinPolicy(): Document {
-  return new Proxy(document, {
-    get(target, name) {
-      if (name === "createElement") return createElement;
-      const value = Reflect.get(target, name);
-      return typeof value === "function" ? value.bind(target) : value;
-    },
-  });
+/**
+ * Make the styles of xterm.js fit the content security policy, for as long as a terminal is open.
+ *
+ * It creates style elements and sets style attributes. It takes no nonce, and parts of it ignore `documentOverride`.
+ */
+function adaptStyles(signal: AbortSignal): void {
+  document.createElement = createElement;
+  signal.addEventListener("abort", () => Reflect.deleteProperty(document, "createElement"));
 }
 
 function createElement(tag: string): HTMLElement {
-  const element = document.createElement(tag);
+  const element = Document.prototype.createElement.call(document, tag);
   if (tag === "style") element.nonce = cspNonce;
   if (tag === "span") element.setAttribute = setAttribute;
   return element;
