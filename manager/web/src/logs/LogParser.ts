@@ -22,6 +22,12 @@ export interface LogLine {
   text: string;
 }
 
+/** The time of a stream's last frame, and the number of its frames of that very time. */
+interface Position {
+  at: string;
+  count: number;
+}
+
 export function byOrder(a: LogLine, b: LogLine): number {
   if (a.order === b.order) return a.key - b.key;
   return a.order < b.order ? -1 : 1;
@@ -35,8 +41,8 @@ export function sourceName({ service, slot, node }: LogSource): string {
 /**
  * Turns the chunks of one log into lines, and remembers how far it is.
  *
- * A position is the time of the last frame with the number of frames of that very time. The log is read again from
- * that time on, and so many frames are dropped.
+ * The log is read again from the time of its last frame, and the frames that come a second time are dropped. They are
+ * counted for each stream, because Docker can store a line of stderr before an earlier one of stdout.
  */
 export class LogParser {
   /** The lines that no one has taken yet. */
@@ -45,8 +51,9 @@ export class LogParser {
   engineMessage = "";
   private at = "";
   private order = "";
-  private count = 0;
-  private repeated = 0;
+  private positions = new Map<number, Position>();
+  /** Up to where the present read repeats each stream. */
+  private repeated = new Map<number, Position>();
   /** False while the frames are of the time at which a tail began: earlier ones of that time were not counted. */
   private countedAll = true;
   private rest: Uint8Array = new Uint8Array();
@@ -62,7 +69,7 @@ export class LogParser {
       this.countedAll = tail === undefined;
       return { tail };
     }
-    this.repeated = this.countedAll ? this.count : 0;
+    this.repeated = structuredClone(this.positions);
     const nanos = Number(this.at.slice(20, 29)) + (this.countedAll ? 0 : 1);
     const seconds = Date.parse(`${this.at.slice(0, 19)}Z`) / 1000 + Math.floor(nanos / 1e9);
     return { since: { seconds: BigInt(seconds || 0), nanos: nanos % 1e9 || 0 } };
@@ -94,17 +101,20 @@ export class LogParser {
       return;
     }
     const at = utf8.decode(content.subarray(0, TIME_BYTES));
-    if (at !== this.at) {
-      this.countedAll ||= this.at !== "";
-      this.at = at;
-      this.count = this.repeated = 0;
-    }
-    if (this.repeated) {
-      this.repeated--;
-    } else {
-      this.count++;
-      this.takeText(stream, content.subarray(TIME_BYTES + 1));
-    }
+    if (this.dropIfRepeated(stream, at)) return;
+    const before = this.positions.get(stream);
+    this.positions.set(stream, { at, count: before?.at === at ? before.count + 1 : 1 });
+    this.countedAll ||= this.at !== "" && this.at !== at;
+    this.at = at;
+    this.takeText(stream, content.subarray(TIME_BYTES + 1));
+  }
+
+  private dropIfRepeated(stream: number, at: string): boolean {
+    const known = this.repeated.get(stream);
+    if (!known) return false;
+    if (at === known.at) known.count--;
+    if (at > known.at || known.count === 0) this.repeated.delete(stream);
+    return at <= known.at;
   }
 
   private takeText(stream: number, bytes: Uint8Array): void {

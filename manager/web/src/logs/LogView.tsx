@@ -35,7 +35,7 @@ export function LogView({ stack, service, slot, task, node, fallback }: Subject 
   const lines = matching(log.lines, search);
   const fileName = [stack, service, slot, task, node, "log"].filter(Boolean).join(".");
   return (
-    <div class="column">
+    <div class="logs column">
       {connected.value && <ErrorNotice error={log.error} />}
       <Missing problems={log.problems} />
       <div class="log-view">
