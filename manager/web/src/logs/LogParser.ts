@@ -5,6 +5,8 @@ const HEADER_BYTES = 8;
 const TIME_BYTES = 30;
 const STDERR = 2;
 const ENGINE = 3;
+const SECOND_NS = 1_000_000_000n;
+const OVERLAP_NS = SECOND_NS / 10n;
 /** A longer line continues as another one. */
 const MAX_LINE_LENGTH = 1 << 20;
 
@@ -41,8 +43,8 @@ export function sourceName({ service, slot, node }: LogSource): string {
 /**
  * Turns the chunks of one log into lines, and remembers how far it is.
  *
- * The log is read again from the time of its last frame, and the frames that come a second time are dropped. They are
- * counted for each stream, because Docker can store a line of stderr before an earlier one of stdout.
+ * Docker can store a line of stderr before an earlier one of stdout. So the log is read again from shortly before its
+ * last frame, and the frames that come a second time are counted and dropped for each stream.
  */
 export class LogParser {
   /** The lines that no one has taken yet. */
@@ -54,8 +56,9 @@ export class LogParser {
   private positions = new Map<number, Position>();
   /** Up to where the present read repeats each stream. */
   private repeated = new Map<number, Position>();
-  /** False while the frames are of the time at which a tail began: earlier ones of that time were not counted. */
-  private countedAll = true;
+  private isTail = false;
+  /** No read begins before this: a tail may lack frames of the time at which it begins. */
+  private earliestNs = 0n;
   private rest: Uint8Array = new Uint8Array();
   /** Lines that continue in a later frame, by stream. Docker may cut them within a character. */
   private unfinished = new Map<number, { text: string; decoder: TextDecoder }>();
@@ -66,13 +69,13 @@ export class LogParser {
   rewind(tail?: bigint): { tail?: bigint; since?: { seconds: bigint; nanos: number } } {
     this.rest = new Uint8Array();
     if (!this.at) {
-      this.countedAll = tail === undefined;
+      this.isTail = tail !== undefined;
       return { tail };
     }
     this.repeated = structuredClone(this.positions);
-    const nanos = Number(this.at.slice(20, 29)) + (this.countedAll ? 0 : 1);
-    const seconds = Date.parse(`${this.at.slice(0, 19)}Z`) / 1000 + Math.floor(nanos / 1e9);
-    return { since: { seconds: BigInt(seconds || 0), nanos: nanos % 1e9 || 0 } };
+    const overlappingNs = nanoseconds(this.at) - OVERLAP_NS;
+    const sinceNs = overlappingNs > this.earliestNs ? overlappingNs : this.earliestNs;
+    return { since: { seconds: sinceNs / SECOND_NS, nanos: Number(sinceNs % SECOND_NS) } };
   }
 
   take(frames: Uint8Array): void {
@@ -104,7 +107,7 @@ export class LogParser {
     if (this.dropIfRepeated(stream, at)) return;
     const before = this.positions.get(stream);
     this.positions.set(stream, { at, count: before?.at === at ? before.count + 1 : 1 });
-    this.countedAll ||= this.at !== "" && this.at !== at;
+    if (this.isTail && !this.at) this.earliestNs = nanoseconds(at) + 1n;
     this.at = at;
     this.takeText(stream, content.subarray(TIME_BYTES + 1));
   }
@@ -132,4 +135,9 @@ export class LogParser {
     const text = plainText(raw.replace(/\r?\n$/, ""));
     this.lines.push({ key: nextKey++, at, order, source, isStderr: stream === STDERR, text });
   }
+}
+
+function nanoseconds(at: string): bigint {
+  const seconds = Date.parse(`${at.slice(0, 19)}Z`) / 1000;
+  return BigInt(seconds || 0) * SECOND_NS + BigInt(Number(at.slice(20, 29)) || 0);
 }
