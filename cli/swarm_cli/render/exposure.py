@@ -37,4 +37,6 @@ def _left(removed: RemoveCompromisedNodeResponse) -> Iterator[tuple[str, str]]:
         yield f"registry {registry}", "Change the password, if the machine had one for it."
     if removed.oidc_issuer:
         yield "single sign-on", f"Turned off: get a new secret from {removed.oidc_issuer}, and run 'swarm-cli sso set'."
+    if removed.was_manager:
+        yield "web page", "Check its URLs, proxies and certificate in 'swarm-cli cluster inspect' before you log in."
     yield "other files", "Change what else was on the machine: contexts, SSH keys, passwords in volumes."
