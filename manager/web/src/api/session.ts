@@ -47,6 +47,13 @@ export async function loadSession(): Promise<void> {
 export function endSession(reason: string): void {
   sessionProblem.value = reason;
   if (session.value) session.value = { ...session.value, user: "" };
+  if (reason) refreshWaysToLogIn().catch(() => {}); // without an answer, the known ones stay
+}
+
+/** Ask again for passwords and the identity provider, which may have changed during the session. */
+async function refreshWaysToLogIn(): Promise<void> {
+  const { password, oidc }: Session = await (await ask("GET", "/auth/session")).json();
+  if (session.value) session.value = { ...session.value, password, oidc };
 }
 
 /** Start a session for all tabs of this origin. */
