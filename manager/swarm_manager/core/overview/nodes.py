@@ -14,6 +14,7 @@ from swarm_api.overview_pb2 import (
     NodeRow,
     Problem,
 )
+from swarm_api.spec.web import web_url
 from swarm_api.states import has_left, is_rebooting, is_restarting
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
@@ -27,6 +28,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.overview.managers import Managers
 from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
+from swarm_manager.core.state.snapshot import View
 
 _AT_REST = {
     NODE_AVAILABILITY_PAUSE: ("paused", "It keeps its tasks, and gets no new ones."),
@@ -42,7 +44,7 @@ _STATE_OF_PROBLEM = {
 }
 
 
-def node_row(node: Node, managers: Managers, warning: str) -> NodeRow:
+def node_row(view: View, node: Node, managers: Managers, warning: str) -> NodeRow:
     """Describe a node, about which there may be a warning."""
     return NodeRow(
         id=node.id,
@@ -54,6 +56,7 @@ def node_row(node: Node, managers: Managers, warning: str) -> NodeRow:
         availability=node.spec.availability,
         address=node.status.address,
         resources=usable_resources(node),
+        web_url="" if view.cluster is None else web_url(view.cluster.spec.web, node.manager_address),
     )
 
 

@@ -152,7 +152,7 @@ def _nodes(before: Picture, moment: Moment, warnings: Sequence[Finding]) -> Mapp
 
 
 def _node_part(moment: Moment, node: Node, warning: str) -> Part:
-    row = moment.encoded(OverviewChange(nodes=[node_row(node, moment.managers, warning)]))
+    row = moment.encoded(OverviewChange(nodes=[node_row(moment.view, node, moment.managers, warning)]))
     return Part(node_name(node), {NODE.noun: {node.id: row}}, node_problems(node))
 
 
