@@ -51,8 +51,8 @@ def written_keys(swarm: Swarm) -> str:
 def test_a_viewer_on_a_phone_sees_who_uses_what_and_no_action(visit: Visit) -> None:
     page = visit("viewer", viewport=PHONE)
     for section, name in (("volumes", "depot_data"), ("networks", "depot_net"), ("images", "busybox:local")):
-        page.goto(f"/{section}")
-        row(page, "depot_db").get_by_role("link", name=name).click()
+        page.goto(f"/{section}?filter=depot_db")
+        page.get_by_role("link", name=name).click()
         expect(page.get_by_role("definition").get_by_role("link", name="depot_db")).to_be_visible()
         expect(page.get_by_role("button", name=re.compile("Remove|Delete|Move"))).to_have_count(0)
         assert_fits(page)
@@ -85,6 +85,7 @@ def test_an_edit_of_a_config_keeps_its_byte_order_mark_and_line_ends(page: Page,
     assert base64.b64decode(config["spec"]["data"]).decode() == f"\ufeff{MARKUP}\r\nsize = 2\r\n"
 
 
+@pytest.mark.soak
 def test_a_config_is_made_of_a_binary_file_and_removed(page: Page) -> None:
     page.goto("/configs")
     dialog = open_dialog(page, "New config")

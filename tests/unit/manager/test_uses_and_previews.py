@@ -6,6 +6,7 @@ from swarm_api.control_pb2 import DeleteVolumesRequest, ListUsesRequest
 from swarm_api.images_pb2 import ListImagesRequest, RemoveImagesRequest
 from swarm_api.objects_pb2 import Volume
 from swarm_api.types_pb2 import NODE_STATE_DOWN, Mount
+from swarm_manager.core.allocate.allocator import new_ingress_network
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 
@@ -29,12 +30,13 @@ def mount(store: MemoryStore, service_id: str, source: str) -> None:
 
 
 async def test_uses_name_only_what_the_caller_may_see(store: MemoryStore, ask: Ask) -> None:
-    store.put(volume("shop_data-1"))
+    store.put(volume("shop_data-1"), new_ingress_network("ingress"))
     mount(store, "service-shop", "shop_data-{{.Task.Slot}}")
     mount(store, "service-shop", "blog_volume")
     mount(store, "service-blog", "shop_data-1")
     everything, own = [(await ask(user, "ListUses", ListUsesRequest())).uses for user in ("alice", "vera")]
     assert everything["id-of-shop_data-1"].services == ["blog_service", "shop_service"]
+    assert everything["ingress"].services == ["blog_service", "shop_service"]
     assert set(own) == {"network-shop", "secret-shop", "id-of-shop_data-1"}
     assert all(use.services == ["shop_service"] for use in own.values())
 

@@ -37,6 +37,7 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.dispatcher_pb2 import SessionRequest, UpdateTaskStatusRequest
 from swarm_api.raft_pb2 import RaftJoinRequest
+from swarm_api.readings_pb2 import WatchUsageHistoryRequest
 from swarm_api.security import identity
 
 CSR = identity.new_key_and_csr()[1]
@@ -169,6 +170,7 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         "Rebalance": [RebalanceRequest(all=True), RebalanceRequest(services=["web"], dry_run=True)],
         "ListServices": [ParseDict({"filter": filters}, ListRequest())],
         "ListTasks": [ParseDict({"filter": filters, "desiredStates": ["TASK_STATE_RUNNING"]}, ListTasksRequest())],
+        "WatchUsageHistory": [WatchUsageHistoryRequest(service="web"), WatchUsageHistoryRequest(node="w1")],
         "Watch": [ParseDict({"filter": filters, "kinds": ["OBJECT_KIND_SERVICE"]}, WatchRequest())],
         "Session": [ParseDict({"description": DESCRIPTION, "address": "10.0.0.2", "bootId": 7}, SessionRequest())],
         "UpdateTaskStatus": [

@@ -29,7 +29,7 @@ export function RemoveButton({ noun, method, object, services = [], children }: 
     navigate(path(`${noun}s`), { replace: true });
   }
   return (
-    <DialogButton label="Remove" icon={Trash2}>
+    <DialogButton label="Remove" kind="danger" icon={Trash2}>
       {(close) => (
         <ActionDialog danger title={`Remove ${name}`} action={`Remove ${noun}`} onSubmit={remove} onClose={close}>
           <p>{children}</p>

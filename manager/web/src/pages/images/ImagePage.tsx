@@ -36,7 +36,7 @@ export function ImagePage({ name }: PageProps) {
   const { reading } = useImages();
   const rows = rowsOf(reading.data ?? []).filter((row) => row.name === name);
   const actions = rows.length > 0 && may(Images.method.removeImages) && (
-    <DialogButton label="Remove" icon={Trash2}>
+    <DialogButton label="Remove" kind="danger" icon={Trash2}>
       {(close) => <RemoveDialog name={name} onRemoved={() => navigate("/images", { replace: true })} onClose={close} />}
     </DialogButton>
   );

@@ -53,7 +53,7 @@ export function ImagesPage() {
         Refresh
       </Button>
       {may(Images.method.removeImages) && (
-        <DialogButton label="Prune" icon={Trash2}>
+        <DialogButton label="Prune" kind="danger" icon={Trash2}>
           {(close) => <PruneDialog onRemoved={refresh} onClose={close} />}
         </DialogButton>
       )}

@@ -20,7 +20,7 @@ export interface Copy {
 
 const FEW = 4;
 
-/** Ask all nodes for their images. Engines announce no changes of them, so `refresh` asks again. */
+/** Ask all nodes for their images. That is too much work for every change, so only `refresh` asks again. */
 export function useImages() {
   const [round, setRound] = useState(0);
   return { reading: useAnswers(Images.method.listImages, {}, round), refresh: () => setRound((last) => last + 1) };

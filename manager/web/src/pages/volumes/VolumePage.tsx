@@ -60,7 +60,7 @@ function Actions({ volume, services }: { volume: Volume; services?: string[] }) 
         </DialogButton>
       )}
       {may(Control.method.deleteVolumes, ownerName(volume)) && (
-        <DialogButton label="Delete" icon={Trash2}>
+        <DialogButton label="Delete" kind="danger" icon={Trash2}>
           {(close) => <DeleteDialog volume={volume} onClose={close} />}
         </DialogButton>
       )}
