@@ -171,3 +171,9 @@ async def test_a_full_queue_refuses_and_a_cancelled_call_frees_its_place(cluster
     first.cancel()
     await asyncio.wait([first])
     assert (await loader.load(request))[0].services
+
+
+def test_an_error_names_the_unset_variable_on_its_line(stacks):
+    with pytest.raises(RequestError, match=r"compose\.yaml:3: The variable TAG is not set") as refused:
+        stacks.deploy_compose("shop", "services:\n  web:\n    image: web:${TAG}\n    user: ${OTHER}\n")
+    assert "OTHER" not in str(refused.value)
