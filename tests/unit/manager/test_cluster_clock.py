@@ -36,6 +36,7 @@ WALL_TIMES = {
     "ScheduleStatus.next_run_at",
     "ScheduleStatus.used_until",
     "UserCertificate.ends_at",
+    "UserCertificate.session_ends_at",
     "UserCertificate.issued_at",
     "UserCertificate.revoked_at",
 }
