@@ -9,6 +9,7 @@ import pytest
 
 from testbed.cluster import Testbed
 from testbed.roots import ENGINE_AND_DEPENDENCIES
+from testbed.site import Session, Site
 from testbed.swarm import Swarm
 from tests.e2e.checkup import doctor, failures
 from tests.e2e.installing import Node, documented, run_the_example
@@ -73,6 +74,14 @@ def await_answers(swarm: Swarm) -> None:
 
 def test_the_example_answers_across_all_nodes(swarm: Swarm) -> None:
     await_answers(swarm)
+
+
+def test_each_form_serves_the_web_page(testbed: Testbed, swarm: Swarm) -> None:
+    for manager in swarm.managers:
+        session = Session(Site(testbed, swarm).link(host=manager))
+        swarm.wait(lambda session=session: session.user() == "admin", "the login", WAIT_S)
+        assert "<script" in session.fetch("/")
+        assert "preact" in session.fetch("/licenses.txt")
 
 
 def test_each_form_can_make_all_checks(swarm: Swarm) -> None:
