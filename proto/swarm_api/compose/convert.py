@@ -19,6 +19,7 @@ from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, built_image, names_of
 from swarm_api.compose.section import Section, Warnings
+from swarm_api.compose.used_variables import unset_near
 from swarm_api.compose.validate import says_what_to_run, sentences
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES
@@ -98,7 +99,7 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
     request.external_volumes.extend(sorted(external & mounted))
     warnings.attempt(lambda: check_volumes(project, warnings))
     if warnings.problems:
-        raise ComposeError(*dict.fromkeys(warnings.problems))
+        raise ComposeError(*dict.fromkeys([*warnings.problems, *unset_near(project, warnings.problems)]))
     top = Section(project.data, (), warnings)
     for key in ("version", "name", "services", "networks", "volumes", "secrets", "configs"):
         top.take(key)

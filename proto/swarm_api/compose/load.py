@@ -55,6 +55,7 @@ class Project:
     files: FileSource = field(default=DISK, repr=False)
     uses: list[VariableUse] = field(default_factory=list, repr=False)
     bases: set[str] = field(default_factory=set)  #: the services that others extend
+    unset: frozenset[str] = frozenset()  #: the variables that an empty string stands in for
 
     @property
     def services(self) -> dict[str, dict[str, Any]]:
@@ -202,6 +203,7 @@ def load(
         files=files,
         uses=reading.uses,
         bases=reading.bases,
+        unset=frozenset(unset),
     )
     undefined = reference_problems(merged, data, is_whole=reading.is_whole)
     # An image may be missing only because its key was malformed.

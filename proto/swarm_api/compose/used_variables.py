@@ -5,7 +5,7 @@ values of secrets, of builds and of services that are not deployed are left out.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from swarm_api.compose import ComposeError
 from swarm_api.compose.interpolate import VariableUse
@@ -56,6 +56,15 @@ def require_variables(project: Project, deployed: DeployStackRequest) -> None:
             )
     if problems:
         raise ComposeError(*problems.values())
+
+
+def unset_near(project: Project, problems: Iterable[str]) -> Iterator[str]:
+    """Name the unset variables on the lines of these problems, which they have probably caused."""
+    places = {problem.partition(": ")[0] for problem in problems}
+    for use in project.uses:
+        is_empty = use.value is None and use.name in project.unset
+        if is_empty and (place := use.document.where(use.position)) in places:
+            yield f"{place}: The variable {use.name} is not set; set it in .env."
 
 
 def _deployed_uses(project: Project) -> Iterator[VariableUse]:
