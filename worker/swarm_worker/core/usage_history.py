@@ -39,7 +39,8 @@ class UsageHistory:
             return
         self.last_step = step
         for series_id, point in points.items():
-            series = self._series[series_id] = self._series.pop(series_id, None) or _Series(step - 1)
+            known = self._series.pop(series_id, None)
+            series = self._series[series_id] = known or _Series(step - 1)
             series.append(step, point)
         for series_id, series in list(self._series.items()):
             if series.last_step > step - USAGE_POINTS and len(self._series) <= MAX_SERIES:

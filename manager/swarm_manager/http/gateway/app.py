@@ -76,7 +76,7 @@ def _admission(config: Callable[[], WebConfig]) -> Middleware:
 
 def _http_refusal(error: web.HTTPError) -> web.Response:
     """Give an error of HTTP itself the same form as all others."""
-    status = CallStatus(code="INVALID_ARGUMENT", message=error.text)
+    status = CallStatus(code="INVALID_ARGUMENT", message=error.text or error.reason)
     if isinstance(error, web.HTTPNotFound | web.HTTPMethodNotAllowed):
         status = CallStatus(code="UNIMPLEMENTED", message="There is no such route; use POST /api/v1/SERVICE/METHOD.")
     response = json_response(status, error.status)
