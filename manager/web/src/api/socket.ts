@@ -10,7 +10,11 @@ const SILENCE_MS = 8000;
 const FIRST_RETRY_MS = 250;
 const LONGEST_RETRY_MS = 3000;
 const BROKEN = create(ResponseFrameSchema, {
-  status: { code: "UNAVAILABLE", message: "The connection to the manager was lost before it answered." },
+  status: {
+    code: "UNAVAILABLE",
+    message:
+      "The connection to the manager was lost before it answered. Check whether this took effect; if not, try again.",
+  },
 });
 
 /** Whether calls can be made. */
