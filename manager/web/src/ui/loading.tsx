@@ -2,6 +2,7 @@
 import type { ComponentChildren, ComponentType } from "preact";
 import { useErrorBoundary, useLayoutEffect, useState } from "preact/hooks";
 import type { Reading } from "@/api/hooks";
+import { cluster } from "@/api/overview";
 import { connected } from "@/api/socket";
 import { Button } from "./buttons";
 import { ErrorNotice, errorText, Notice } from "./notices";
@@ -26,7 +27,13 @@ export function Loaded<T>({ reading, children }: { reading: Reading<T>; children
   if (data === undefined && !error) return <Spinner />;
   return (
     <>
-      <ErrorNotice error={error} />
+      {error?.isTransient && cluster.value?.staleSince ? (
+        <Notice>
+          These details need the quorum. The <a href="/">cluster page</a> shows what was last known.
+        </Notice>
+      ) : (
+        <ErrorNotice error={error} />
+      )}
       {data !== undefined && children(data)}
     </>
   );
