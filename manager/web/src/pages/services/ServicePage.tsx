@@ -57,6 +57,7 @@ export function ServicePage({ name, tab }: PageProps) {
         ]}
       />
       <Loaded reading={reading}>{() => service && <View tab={tab} row={row} service={service} />}</Loaded>
+      {!service && !tab && reading.error?.isTransient && <PresentTasks services={[row]} />}
     </Page>
   );
 }
