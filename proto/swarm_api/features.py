@@ -20,6 +20,8 @@ NEW_FEATURES: dict[str, str] = {
     "RemoveImagesRequest": "Removing images from all nodes at once",
     "UpdateServiceRequest.refresh_image": "Having the managers pin an image again",
     "ChangeServicesRequest": "Changing several services at once",
+    "ClusterSpec.routing": "Routing by host name",
+    "ServiceSpec.routes": "Routing by host name",
     "ClusterSpec.web": "The web page",
     "CreateLoginLinkRequest": "Logging in to the web page",
     "EndWebSessionRequest": "Logging out of the web page",
