@@ -82,6 +82,7 @@ if TYPE_CHECKING:
     from swarm_api.client.log_merge import LogOptions
     from swarm_api.client.log_stream import LogStream
     from swarm_api.client.registries import Registries
+    from swarm_api.client.routes import Routes
     from swarm_api.client.upgrade import Upgrade
     from swarm_api.client.volumes import Volumes
     from swarm_api.client.waiting import Convergence
@@ -151,6 +152,13 @@ class Client:
         from swarm_api.client.registries import Registries
 
         return Registries(self.connection)
+
+    @cached_property
+    def routes(self) -> "Routes":
+        """Requests about HTTP routes."""
+        from swarm_api.client.routes import Routes
+
+        return Routes(self.connection)
 
     @cached_property
     def images(self) -> "Images":
