@@ -10,7 +10,8 @@
     swarm.py    a cluster on the hosts             fork_server.py  fast starts of programs
     cli.py      scripts/testbed                    engine_versions.py  its Docker
     site.py     a cluster's web page               forward.py  a host's port on this machine's loopback
-    browser.py  Chromium
+    browser.py  Chromium                           outside.py  a name server and an ACME CA
+    echo.py     an application behind routes       visitor.py  its clients
 
 Standard library only, except for browser.py, so that it runs before anything is installed.
 """

@@ -17,6 +17,7 @@ from testbed.engine import DEFAULT_OPTIONS
 from testbed.errors import TestbedError
 from testbed.images.catalogue import ALL_IMAGES, build
 from testbed.layout import default_name
+from testbed.outside import Outside
 
 DESCRIPTION = """\
 Hosts on one machine: each has namespaces, an address, a disk and a Docker engine of its own, and all are joined by a
@@ -61,6 +62,18 @@ def _engine_options(options: argparse.Namespace) -> list[str] | None:
     if options.swarm_mode:
         return []
     return [*DEFAULT_OPTIONS, *options.engine_option] if options.engine_option else None
+
+
+def _outside(testbed: Testbed, options: argparse.Namespace) -> None:
+    outside = Outside.of(testbed)
+    for name, address in options.point:
+        outside.point(name, address)
+    on = f"scripts/testbed --name {testbed.layout.name} exec"
+    print(f"""\
+{outside.host.name} runs Pebble and the name server of all hosts. Names lead to n1, unless --point says otherwise.
+
+    {on} n1 swarm-cli {" ".join(outside.acme_command)}
+    {on} {outside.host.name} curl --cacert {outside.roots_file} https://shop.example.com/""")
 
 
 def _images(_: Testbed, __: argparse.Namespace) -> None:
@@ -209,6 +222,10 @@ def _add_life_cycle(commands: argparse._SubParsersAction[argparse.ArgumentParser
     up.add_argument("--engine", metavar="VERSION", help="Docker 26 or 28 instead of the machine's (see scripts/engine)")
     up.add_argument("--swarm-mode", action="store_true", help="start engines as Docker's own swarm mode needs them")
     _command(commands, "images", _images, "make the test images, from Debian's packages, and list them")
+    outside = _command(commands, "outside", _outside, "add a host with a name server and an ACME CA, to try routes")
+    outside.add_argument(
+        "--point", nargs=2, action="append", default=[], metavar=("NAME", "IP"), help="set a name's address"
+    )
     down = _command(commands, "down", _down, "remove every trace, also after a crash")
     down.add_argument("--all", action="store_true", help="of every testbed on this machine")
     status = _command(commands, "status", _status, "show every host", needs_root=False)

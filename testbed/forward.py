@@ -51,6 +51,25 @@ def end_all(layout: Layout) -> None:
     wait_until(lambda: not any(process.alive() for process in processes), "the end of the forwards", timeout_s=20)
 
 
+def socket_in(host: Host, family: socket.AddressFamily) -> socket.socket:
+    """Return a new TCP socket that belongs to a host's network, whichever thread uses it."""
+
+    def enter_and_open() -> socket.socket:
+        if (init := host.init()) is None:
+            raise OSError(f"{host.name} is not powered on")
+        _enter_network(init)
+        return socket.socket(family)
+
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(enter_and_open).result()
+
+
+def _enter_network(init: ProcessRef) -> None:
+    with open(f"/proc/{init.pid}/ns/net") as namespace:
+        if ctypes.CDLL(None).setns(namespace.fileno(), _CLONE_NEWNET) != 0:
+            raise OSError(f"cannot enter {namespace.name}")
+
+
 def _listen(preferred_port: int) -> socket.socket:
     try:
         return socket.create_server((LOOPBACK, preferred_port))
@@ -63,9 +82,9 @@ def _connect(hosts: Sequence[Host], port: int) -> tuple[socket.socket, ProcessRe
     for host in hosts:
         if (init := host.init()) is None or host.cgroup.frozen():
             continue
-        with contextlib.suppress(OSError), open(f"/proc/{init.pid}/ns/net") as namespace:
-            if ctypes.CDLL(None).setns(namespace.fileno(), _CLONE_NEWNET) == 0:
-                return socket.create_connection((host.address, port)), init
+        with contextlib.suppress(OSError):
+            _enter_network(init)
+            return socket.create_connection((host.address, port)), init
     return None
 
 

@@ -19,7 +19,7 @@ from xdist.scheduler import LoadFileScheduling
 
 FOLDER_MARKS = ("integration", "e2e")
 E2E_TIMEOUT_S = 300  # with the time to boot hosts and form a cluster, on a machine that has other work
-WEB_FOLDER = "tests/e2e/web/"  # its files share a cluster and a browser
+SHARING_FOLDERS = ("tests/e2e/web/", "tests/e2e/routes/")  # the files of each share a cluster
 #: The longest end-to-end files. They start first, so that no process is still at one when the others have finished.
 LONGEST_FILES = (
     "test_network_faults", "test_over_ssh", "test_faults", "test_updates_and_jobs", "test_certificates",
@@ -70,23 +70,27 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     session.items.sort(key=_rank)
 
 
-def _rank(item: pytest.Item) -> tuple[int, int]:
+def _rank(item: pytest.Item) -> tuple[int, ...]:
     name = item.path.stem
     if not item.get_closest_marker("e2e"):
         return 0, 0
-    if item.nodeid.startswith(WEB_FOLDER):
-        return 1, "faults" in name
+    if folder := _sharing_folder(item.nodeid):
+        return 1, SHARING_FOLDERS.index(folder), "faults" in name
     return 2, LONGEST_FILES.index(name) if name in LONGEST_FILES else len(LONGEST_FILES)
 
 
-class _WebFolderAsOneFile(LoadFileScheduling):
+def _sharing_folder(nodeid: str) -> str | None:
+    return next((folder for folder in SHARING_FOLDERS if nodeid.startswith(folder)), None)
+
+
+class _SharingFolderAsOneFile(LoadFileScheduling):
     def _split_scope(self, nodeid: str) -> str:
-        return WEB_FOLDER if nodeid.startswith(WEB_FOLDER) else super()._split_scope(nodeid)
+        return _sharing_folder(nodeid) or super()._split_scope(nodeid)
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadFileScheduling | None:
-    return _WebFolderAsOneFile(config, log) if config.getvalue("dist") == "loadfile" else None
+    return _SharingFolderAsOneFile(config, log) if config.getvalue("dist") == "loadfile" else None
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
