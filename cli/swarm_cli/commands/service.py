@@ -34,6 +34,7 @@ from swarm_cli.flags.container import create_list_options, update_list_options
 from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import PAIR, Number
+from swarm_cli.flags.routes import route_option, route_rm_option
 from swarm_cli.flags.service_spec import apply_flags
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo, warn
@@ -63,6 +64,7 @@ def service() -> None:
 @click.option("--name", metavar="NAME", help="Service name. Default: the image's name.")
 @click.option("--mode", type=click.Choice(MODES), default="replicated", show_default=True, help="Service mode.")
 @click.option("--publish", "-p", "publish_add", multiple=True, type=flags.PUBLISH, metavar=_PORT, help=_PUBLISH_HELP)
+@route_option("--route", "route_add")
 @click.option("--env", "-e", "env_add", multiple=True, metavar="NAME=VALUE", help="Set an environment variable.")
 @click.option(
     "--env-file", multiple=True, type=click.Path(dir_okay=False), help="Read environment variables from a file."
@@ -183,6 +185,8 @@ def scale(targets: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float)
 @click.option(
     "--publish-rm", multiple=True, type=flags.PUBLISH, metavar="TARGET[/PROTO]", help="Remove a published port."
 )
+@route_option("--route-add")
+@route_rm_option
 @click.option("--env-add", multiple=True, metavar="NAME=VALUE", help="Add or update an environment variable.")
 @click.option("--env-rm", multiple=True, metavar="NAME", help="Remove an environment variable.")
 @click.option("--network-add", multiple=True, type=flags.NETWORK, metavar="NAME", help=_NETWORK_HELP)

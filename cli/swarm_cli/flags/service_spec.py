@@ -24,6 +24,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_cli.flags.container import apply_container_flags, change_items, change_pairs, warn_of_absent
+from swarm_cli.flags.routes import apply_routes
 from swarm_cli.flags.schedule import apply_schedule
 from swarm_cli.render.output import warn
 
@@ -42,6 +43,7 @@ def apply_flags(spec: ServiceSpec, flags: Flags) -> None:
         _apply_restart,
         _apply_placement,
         _apply_endpoint,
+        apply_routes,
     ):
         apply(spec, flags)
     _apply_update(spec.update, "update", flags, spec)

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 from swarm_api.objects_pb2 import ContainerStatus, Stack
+from swarm_api.routing_pb2 import BasicAuth, Route
 from swarm_api.specs_pb2 import ContainerSpec, DeviceRequest, Hook, NetworkSpec, VolumeSpec
 from swarm_api.types_pb2 import Driver, HealthConfig, Mount
 
@@ -23,6 +24,7 @@ _MIN_KNOWN = 6  # shorter values are found in too many other words
 _HIDDEN = {
     kind.DESCRIPTOR.fields_by_name[name]
     for kind, names in (
+        (BasicAuth, ("users",)),
         (ContainerSpec, ("env", "command", "args", "storage_opt", "annotations")),
         (ContainerStatus, ("health", "last_output")),
         (DeviceRequest, ("options",)),
@@ -31,6 +33,7 @@ _HIDDEN = {
         (Hook, ("command", "env")),
         (Mount, ("volume_driver_opts",)),
         (NetworkSpec, ("driver_opts",)),
+        (Route, ("request_headers",)),
         (Stack, ("source",)),
         (VolumeSpec, ("driver_opts",)),
     )

@@ -72,6 +72,7 @@ from swarm_api.objects_pb2 import Cluster, LimitedToken, OidcConfig, Service
 from swarm_api.oidc_pb2 import GetOidcRequest, GetOidcResponse, SetOidcRequest
 from swarm_api.oidc_pb2_grpc import OidcStub
 from swarm_api.specs_pb2 import ClusterSpec, ContainerSpec, ServiceSpec, TaskSpec
+from swarm_api.syntax.routes import parse_route
 from swarm_api.types_pb2 import Annotations, NodeRole
 
 __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "replicated"]
@@ -97,9 +98,15 @@ else:
 
 
 def replicated(
-    name: str, image: str, *, replicas: int = 1, args: Sequence[str] = (), env: Mapping[str, str] | None = None
+    name: str,
+    image: str,
+    *,
+    replicas: int = 1,
+    args: Sequence[str] = (),
+    env: Mapping[str, str] | None = None,
+    routes: Sequence[str] = (),
 ) -> ServiceSpec:
-    """The spec of a replicated service; set further fields as needed."""
+    """The spec of a replicated service; set further fields as needed. `routes` are written as for `--route`."""
     spec = ServiceSpec(
         annotations=Annotations(name=name),
         task=TaskSpec(
@@ -109,6 +116,7 @@ def replicated(
         ),
     )
     spec.replicated.replicas = replicas
+    spec.routes.extend(map(parse_route, routes))
     return spec
 
 

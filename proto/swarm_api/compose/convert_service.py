@@ -15,6 +15,7 @@ from swarm_api.compose.convert_deploy import apply_deploy, warn_of_stop_first
 from swarm_api.compose.convert_files import config_references, secret_references
 from swarm_api.compose.convert_mounts import add_mounts
 from swarm_api.compose.convert_networks import attachments, reachable_ports
+from swarm_api.compose.convert_routes import add_routes, warn_of_misplaced_routes
 from swarm_api.compose.interpolate import Lookup, VariableUse
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
@@ -79,6 +80,7 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
         raise section.error(reason)
     container = spec.task.container
     steps: tuple[Callable[[], object], ...] = (
+        lambda: warn_of_misplaced_routes(section),
         lambda: apply_deploy(spec, section),
         lambda: _identity(container, project, section, names.stack),
         lambda: _commands(container, section),
@@ -98,6 +100,7 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
         lambda: container.configs.extend(config_references(names, section)),
         lambda: spec.task.networks.extend(attachments(project, names, short, section)),
         lambda: spec.endpoint.ports.extend(reachable_ports(spec.task.networks, ports(section), section)),
+        lambda: add_routes(spec, names, section),
     )
     for step in steps:
         section.warnings.attempt(step)

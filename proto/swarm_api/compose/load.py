@@ -16,6 +16,7 @@ from swarm_api.compose.interpolate import Lookup, Template, VariableUse, interpo
 from swarm_api.compose.merge import in_mergeable_form, merge
 from swarm_api.compose.paths import absolute
 from swarm_api.compose.reader import Document, OtherFiles, Position, parse, read_file, untagged, without_tags
+from swarm_api.compose.route_entries import route_secrets
 from swarm_api.compose.validate import (
     Problem,
     aliased_links,
@@ -107,9 +108,11 @@ class Project:
         return {key: value or {} for key, value in (self.data.get(name) or {}).items()}
 
     def used(self, name: str, *, by_builds: bool = False) -> dict[str, dict[str, Any]]:
-        """The `secrets` or `configs` that containers use; compose does not read the others."""
+        """The `secrets` or `configs` that containers and routes use; compose does not read the others."""
         users = [*self.services.values(), *(one.get("build") for one in self.services.values() if by_builds)]
         sources = {source for user in users if isinstance(user, dict) for source in file_sources(user, name)}
+        if name == "secrets":
+            sources.update(secret for service in self.services.values() for secret in route_secrets(service))
         return {key: value for key, value in self.section(name).items() if key in sources}
 
 

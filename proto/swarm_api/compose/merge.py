@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from swarm_api.compose.reader import Override, Position, Reset, without_tags
+from swarm_api.compose.route_entries import ROUTES_KEY, entry_identity
 from swarm_api.compose.section import host_entries, pairs
 from swarm_api.defaults import SECRETS_FOLDER
 
@@ -18,7 +19,7 @@ _COMMANDS = frozenset({"command", "entrypoint"})
 _REPLACED = _COMMANDS | {"test"}
 _PAIRS = frozenset({"environment", "labels", "sysctls", "annotations", "driver_opts", "args"})
 _NAMES = frozenset({"networks", "depends_on"})
-_ONE_OR_MANY = frozenset({"env_file", "label_file", "dns", "dns_search", "tmpfs"})
+_ONE_OR_MANY = frozenset({"env_file", "label_file", "dns", "dns_search", "tmpfs", ROUTES_KEY})
 
 
 def in_mergeable_form(data: Any) -> Any:
@@ -108,4 +109,5 @@ _IDENTITIES: dict[str, Callable[[Any], str]] = {
     "configs": partial(_file, "/"),
     "config": lambda item: str(item.get("subnet", item) if isinstance(item, dict) else item),  # of `ipam`
     "ports": _port,
+    ROUTES_KEY: entry_identity,
 }

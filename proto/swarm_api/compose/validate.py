@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from swarm_api.compose import MAX_PROBLEMS, ComposeError
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.reader import Document, Position
+from swarm_api.compose.route_entries import ROUTES_KEY, route_secrets
 from swarm_api.compose.schema import kind_of, lacks, violations
 from swarm_api.spec.validation_common import find_cycle
 from swarm_api.syntax.mounts import parse_short_volume
@@ -168,6 +169,7 @@ def _references(service: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
     yield from (("volumes", "volumes", volume) for volume in named_volumes(service))
     for key in ("secrets", "configs"):
         yield from ((key, key, source) for source in file_sources(service, key))
+    yield from ((ROUTES_KEY, "secrets", secret) for secret in route_secrets(service))
 
 
 def file_sources(service: Mapping[str, Any], key: str) -> list[str]:

@@ -29,8 +29,10 @@ from swarm_api.defaults import (
 from swarm_api.images.image_names import is_registry
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS, MAX_NAME_LENGTH, STACK_LABEL, name_error
 from swarm_api.objects_pb2 import NodeDescription
+from swarm_api.routing.validation import routes_problems
 from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.spec.message_checks import fields_with_nul
+from swarm_api.spec.modes import is_job
 from swarm_api.spec.permissions import permission_problems
 from swarm_api.spec.templates import data_template_problems
 from swarm_api.spec.validation_common import (
@@ -112,6 +114,9 @@ def _service(spec: ServiceSpec) -> Iterator[str]:
     yield from _service_networks(spec)
     yield from engine_network_problems(spec)
     yield from _ports(spec)
+    yield from routes_problems(spec.routes)
+    if spec.routes and is_job(spec):
+        yield "A job cannot have routes, because its tasks end; use the mode replicated or global."
     yield from _update("update", spec.update)
     yield from _update("rollback", spec.rollback)
     yield from _dependencies(spec)

@@ -79,6 +79,7 @@ _KEYS = {
     "global.stopped": "stopped",
     "rebalance": "deploy.x-rebalance",
     "replicated.stopped_replicas": "stopped replicas",
+    "routes": "x-routes",
     "schedule.suspended": "stopped",
     "task.container.cgroupns_mode": "cgroup",
     "task.container.clear_args": "empty command",

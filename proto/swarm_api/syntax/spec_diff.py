@@ -8,9 +8,11 @@ from google.protobuf.duration_pb2 import Duration
 
 from swarm_api.control_pb2 import FieldDiff
 from swarm_api.objects_pb2 import Service, SpecRevision
+from swarm_api.routing.passwords import hide_hashes
 from swarm_api.spec.field_diff import differences
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.field_names import key_of
+from swarm_api.syntax.routes import route_text
 from swarm_api.text.plain_data import field_data
 from swarm_api.text.sizes import cpus, size
 
@@ -39,6 +41,10 @@ def field_changes(old: ServiceSpec, new: ServiceSpec) -> Iterator[FieldChange]:
         before, after = field_data(found.field, found.before), field_data(found.field, found.after)
         if found.path in _COMMANDS:
             yield FieldChange(found.path, shlex.join(before), shlex.join(after))
+        elif found.path == "routes":
+            changed = (_missing(found.before, found.after), _missing(found.after, found.before))
+            shown = changed if any(changed) else (found.before, found.after)
+            yield FieldChange(found.path, *(list(map(route_text, routes)) for routes in shown))
         elif isinstance(before, dict):
             keys = {key for key in (*before, *after) if before.get(key) != after.get(key)}
             yield FieldChange(found.path, *({k: v for k, v in one.items() if k in keys} for one in (before, after)))
@@ -69,7 +75,7 @@ def value_text(value: Any, field: str) -> str:
         return str(value).lower()
     if isinstance(value, int):
         return next((text for suffix, text in _UNITS.items() if field.endswith(suffix)), str)(value)
-    return "" if value is None else str(value)
+    return "" if value is None else hide_hashes(str(value))
 
 
 def field_diffs(old: ServiceSpec | None, new: ServiceSpec) -> Iterator[FieldDiff]:

@@ -1,0 +1,67 @@
+"""The lines of htpasswd files, with the hashes that the proxy's crypt(3) can check."""
+
+import codecs
+import re
+from collections.abc import Sequence
+
+MAX_USERS = 100
+# The proxy computes the hash for every request, so a costly one would hold up all routes.
+_MAX_BCRYPT_COST = 12
+_MAX_SHA_ROUNDS = 100_000
+
+_NAME = re.compile(r"[A-Za-z0-9._@+-]{1,64}")
+_BASE64 = "[./A-Za-z0-9]"
+_HASH = re.compile(
+    rf"\$2[aby]\$(?P<cost>0[4-9]|[1-3][0-9])\${_BASE64}{{53}}"
+    rf"|\$(?:5|(?P<long>6))\$(?:rounds=(?P<rounds>[1-9][0-9]{{3,8}})\$)?{_BASE64}{{1,16}}\$"
+    rf"(?(long){_BASE64}{{86}}|{_BASE64}{{43}})"
+    rf"|\$1\${_BASE64}{{1,8}}\${_BASE64}{{22}}"
+)
+_HASH_IN_TEXT = re.compile(r"(?:\$\$?(?:2[abxy]|[156]|apr1)\$|\{SHA\})[\w./$=+]{20,}")
+_REMEDY = "make the line with 'htpasswd -nB NAME'"
+
+
+def parse_users(content: str | bytes) -> list[str]:
+    """Return the lines `NAME:HASH` of an htpasswd file. Raise ValueError if there is none, or one is unusable."""
+    if isinstance(content, bytes):
+        is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        content = content.decode("utf-16" if is_utf16 else "utf-8", errors="replace")
+    lines = (line.strip() for line in content.removeprefix("\ufeff").splitlines())
+    users = [line for line in lines if line and not line.startswith("#")]
+    if not users:
+        raise ValueError(f"No user is listed; {_REMEDY}.")
+    check_users(users)
+    return users
+
+
+def check_users(users: Sequence[str]) -> None:
+    """Raise ValueError unless the proxy can check all these lines. The error quotes none: they may be secret."""
+    if len(users) > MAX_USERS:
+        raise ValueError(f"A route has at most {MAX_USERS} users.")
+    names: set[str] = set()
+    for number, line in enumerate(users, 1):
+        name, colon, hashed = line.partition(":")
+        if not colon or not _NAME.fullmatch(name):
+            raise ValueError(f"User {number} is not NAME:HASH, with a name of letters, digits and ._@+-; {_REMEDY}.")
+        if name in names:
+            raise ValueError(f"User {number} has the name of an earlier one; remove one of them.")
+        names.add(name)
+        _check_hash(hashed, f"The password of user {number}")
+
+
+def _check_hash(hashed: str, subject: str) -> None:
+    if hashed.startswith(("$apr1$", "{SHA}")):
+        raise ValueError(f"{subject} is hashed with apr1 or SHA-1, which the proxy cannot check; {_REMEDY}.")
+    parts = _HASH.fullmatch(hashed)
+    if parts is None:
+        raise ValueError(f"{subject} is not a hash; {_REMEDY}, and write each $ as $$ in a compose file.")
+    if int(parts["cost"] or 0) > _MAX_BCRYPT_COST or int(parts["rounds"] or 0) > _MAX_SHA_ROUNDS:
+        raise ValueError(
+            f"{subject} takes too long to check, with a cost above {_MAX_BCRYPT_COST} or more than "
+            f"{_MAX_SHA_ROUNDS} rounds; {_REMEDY}."
+        )
+
+
+def hide_hashes(text: str) -> str:
+    """Return the text without the hashes of passwords in it."""
+    return _HASH_IN_TEXT.sub("(hidden)", text)

@@ -1,0 +1,193 @@
+"""Routes as people write them: `shop.example.com:8000/api,strip_prefix,basic_auth.secret=staff`.
+
+Flags and compose files have the same options. A key with a dot is a nested mapping in a file.
+"""
+
+import csv
+import re
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+
+from swarm_api.routing.hosts import normalize_host
+from swarm_api.routing.text import without_hashes
+from swarm_api.routing.validation import check_route
+from swarm_api.routing_pb2 import RateLimit, Route, RouteRedirect
+from swarm_api.syntax.quantities import parse_bool, parse_duration, parse_size
+from swarm_api.text.enums import parse_choice
+from swarm_api.text.plain_data import to_data
+from swarm_api.text.similar_names import did_you_mean
+
+HEADER_KEYS = ("request_headers", "response_headers")
+#: The options that take several values.
+LIST_KEYS = ("host", "hosts", "strip_prefix", "allowed_addresses", "basic_auth.users")
+#: The options that are set last, because they depend on others.
+LATE_KEYS = ("strip_prefix", "redirect.keep_path")
+#: The options that are not named as their field.
+KEYS_OF_FIELDS = {"strip_prefixes": "strip_prefix", "max_body_bytes": "max_body_size"}
+_FIELDS = {key: field for field, key in KEYS_OF_FIELDS.items()} | {"host": "hosts", "redirect.url": "redirect"}
+_DEFAULT_COOKIE = "raftswarm_task"
+_ADDRESS = re.compile(r"(?:(?P<scheme>https?)://)?(?P<host>[^:/]*)(?::(?P<port>[^:/]+))?(?P<path>/.*)?", re.IGNORECASE)
+
+
+def parse_route(text: str) -> Route:
+    """Parse `[http://]HOST[:PORT][/PATH][,KEY=VALUE]...`. Raise ValueError unless the route is valid."""
+    if not text.isprintable():
+        raise ValueError("A route cannot have a line break or another control character; remove it.")
+    try:
+        parts = [part.strip() for part in next(csv.reader([text]), [])]
+    except csv.Error as error:
+        raise ValueError(f"The route cannot be read as HOST,KEY=VALUE: {error}.") from error
+    has_address = bool(parts) and "=" not in parts[0].partition("/")[0]
+    route = parse_address(parts.pop(0)) if has_address else Route()
+    options = [_option(part) for part in parts]
+    seen: set[str] = set()
+    for key, value in sorted(options, key=lambda option: option[0] in LATE_KEYS):
+        if key in seen and key not in LIST_KEYS:
+            raise ValueError(f"The route names {key!r} twice.")
+        seen.add(key)
+        set_option(route, key, value)
+    check_route(route)
+    return route
+
+
+def _option(text: str) -> tuple[str, str]:
+    written, equals, value = text.partition("=")
+    key = written.replace("-", "_")
+    group, dot, _ = key.partition(".")
+    if group in HEADER_KEYS:
+        key = group + dot + written.partition(".")[2]
+    return key, value if equals else "true"
+
+
+def parse_address(text: str) -> Route:
+    """Parse `[http://]HOST[:PORT][/PATH]`, where the port is that of the tasks."""
+    parts = _ADDRESS.fullmatch(text)
+    if parts is None:
+        raise ValueError(f"{text[:80]!r} is not a route: write [http://]HOST[:PORT][/PATH].")
+    return Route(
+        hosts=[normalize_host(parts["host"])],
+        port=_port(parts["port"]) if parts["port"] else 0,
+        path=parts["path"],
+        schemes=Route.SCHEMES_HTTP if (parts["scheme"] or "").lower() == "http" else Route.SCHEMES_REDIRECT,
+    )
+
+
+def check_key(key: str) -> None:
+    """Raise ValueError unless a route has this option."""
+    group = key.partition(".")[0]
+    if key in (*HEADER_KEYS, "basic_auth"):
+        raise ValueError(f"{key} needs keys of its own, as in {key}.{'X-Name' if key in HEADER_KEYS else 'secret'}.")
+    if key not in _PARSERS and group not in HEADER_KEYS:
+        hint = did_you_mean(key[:80], _PARSERS) or did_you_mean(group[:80], HEADER_KEYS)
+        known = ", ".join([*_PARSERS, *HEADER_KEYS])
+        raise ValueError(f"A route has no option {key[:80]!r}{hint or f'; it has {known}.'}")
+
+
+def set_option(route: Route, key: str, text: str) -> None:
+    """Set an option, or add an item to one that is a list. Raise ValueError for an unknown key or a wrong value."""
+    check_key(key)
+    group, _, header = key.partition(".")
+    if group in HEADER_KEYS:
+        getattr(route, group)[header] = text
+        return
+    if not text:  # an unset variable must not lift a restriction
+        raise ValueError(f"{key} is empty; give it a value, or remove it.")
+    if key == "strip_prefix" and text in ("true", "false"):
+        route.strip_prefixes.extend([_own_prefix(route)] if text == "true" else [])
+    else:
+        _store(route, _FIELDS.get(key, key), _PARSERS[key](text))
+
+
+def _store(route: Route, path: str, value: Any) -> None:
+    parent, _, name = path.rpartition(".")
+    message = getattr(route, parent) if parent else route
+    field = message.DESCRIPTOR.fields_by_name[name]
+    if field.is_repeated:
+        getattr(message, name).append(value)
+    elif field.message_type is not None:
+        getattr(message, name).MergeFrom(value)
+    else:
+        setattr(message, name, value)
+
+
+def _own_prefix(route: Route) -> str:
+    if not route.path.rstrip("/"):
+        raise ValueError("strip_prefix has nothing to remove; give the route a path, or name the prefix.")
+    return route.path.rstrip("/")
+
+
+def _number(what: str, least: int, most: int, text: str) -> int:
+    if not re.fullmatch(r"-?[0-9]{1,10}", text) or not least <= int(text) <= most:
+        raise ValueError(f"{text[:80]!r} is not a {what}: write a whole number from {least} to {most}.")
+    return int(text)
+
+
+_port = partial(_number, "port", 1, 65535)
+_requests = partial(_number, "number of requests", 1, 10**9)
+
+
+def _rate(text: str) -> RateLimit:
+    """Parse `100`, `100/m` or `100/10s`."""
+    requests, slash, period = text.partition("/")
+    length = parse_duration(f"1{period}" if period.isalpha() else period) if slash else None
+    return RateLimit(requests=_requests(requests), period=length)
+
+
+def _redirect(url: str) -> RouteRedirect:
+    """Redirect to the same path of another site, unless the URL names a page."""
+    return RouteRedirect(url=url, keep_path=not {"/", "?", "#"}.intersection(url.partition("://")[2]))
+
+
+_PARSERS: dict[str, Callable[[str], Any]] = {
+    "host": normalize_host,
+    "hosts": normalize_host,
+    "port": _port,
+    "path": str,
+    "path_match": lambda word: parse_choice(Route.PathMatch, word, "path_match"),
+    "priority": partial(_number, "priority", -(10**9), 10**9),
+    "protocol": lambda word: parse_choice(Route.Protocol, word, "protocol"),
+    "schemes": lambda word: parse_choice(Route.Schemes, word, "choice of schemes"),
+    "certificate_secret": str,
+    "cluster_certificate": parse_bool,
+    "strip_prefix": str,
+    "add_prefix": str,
+    "redirect": _redirect,
+    "redirect.url": _redirect,
+    "redirect.keep_path": parse_bool,
+    "redirect.permanent": parse_bool,
+    "basic_auth.users": str,
+    "basic_auth.secret": str,
+    "basic_auth.realm": str,
+    "allowed_addresses": str,
+    "sticky_cookie": lambda name: {"true": _DEFAULT_COOKIE, "false": ""}.get(name, name),
+    "max_body_size": parse_size,
+    "rate_limit": _rate,
+    "rate_limit.requests": _requests,
+    "rate_limit.period": parse_duration,
+    "response_timeout": parse_duration,
+    "idle_timeout": parse_duration,
+    "hold": parse_duration,
+    "compress": parse_bool,
+}
+
+
+def route_text(route: Route) -> str:
+    """Return a route on one line, much as a flag has it, without the hashes of passwords."""
+    options = to_data(without_hashes(route), with_empty=False)
+    host, *options["hosts"] = route.hosts or [""]
+    scheme = f"{options.pop('schemes')}://" if route.schemes == Route.SCHEMES_HTTP else ""
+    port = f":{options.pop('port')}" if route.port else ""
+    address = f"{scheme}{host}{port}{options.pop('path', '')}"
+    texts = (text for field, value in options.items() for text in _texts(KEYS_OF_FIELDS.get(field, field), value))
+    return ",".join([address, *texts])
+
+
+def _texts(key: str, value: Any) -> Iterator[str]:
+    if isinstance(value, dict):
+        for name, inner in value.items():
+            yield from _texts(f"{key}.{name}", inner)
+    elif isinstance(value, list):
+        yield from (f"{key}={item}" for item in value)
+    else:
+        yield key if value is True else f"{key}={value}"
