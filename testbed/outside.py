@@ -81,8 +81,11 @@ class Outside:
 
     def trust(self, root: str) -> None:
         """Add a certificate in PEM to `roots_file`."""
-        with self.roots_file.open("a") as roots:
-            roots.write(root)
+        known = self.roots_file.read_text() if self.roots_file.exists() else ""
+        if root not in known:
+            longer = self.roots_file.with_suffix(".new")
+            longer.write_text(known + root)
+            longer.replace(self.roots_file)  # clients read it meanwhile
 
     def _start_dns(self, default_address: str) -> None:
         if self._runs("pebble-challtestsrv"):

@@ -39,6 +39,9 @@ class Answer:
     issuer: str
     serial: str
 
+    def is_ok(self) -> bool:
+        return self.status == HTTPStatus.OK
+
     def json(self) -> Any:
         return json.loads(self.text)
 
@@ -118,7 +121,7 @@ class Visitor:
         self,
         url: str,
         via: Host | str,
-        wanted: Callable[[Answer], bool] = lambda answer: answer.status == HTTPStatus.OK,
+        wanted: Callable[[Answer], bool] = Answer.is_ok,
         timeout_s: float = 90,
         period_s: float = 0.1,
     ) -> Answer:
@@ -182,6 +185,6 @@ class Visitor:
 
 def _post(connection: Connection, tally: Tally) -> None:
     answer = connection.ask(body=b"order")
-    if answer.status != HTTPStatus.OK:
+    if not answer.is_ok():
         raise http.client.HTTPException(f"answered {answer.status}")
     tally.answers[answer.headers.get("X-Version", "")] += 1
