@@ -9,6 +9,7 @@ from swarm_api.objects_pb2 import ObjectKind
 from swarm_api.project import Builder
 from swarm_api.project import deploy as deploy_project
 
+from swarm_cli.actions.show_urls import show_urls
 from swarm_cli.actions.spare_images import MAX_WAIT_S, wait_for_spare_images
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
@@ -58,6 +59,8 @@ def deploy(
     if not (dry_run or wait.detach) and any("build" in service for service in project.services.values()):
         changed = [change.id for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
         wait_for_spare_images(session.client, changed, min(wait.timeout_s or MAX_WAIT_S, MAX_WAIT_S))
+    if session.format == "table" and not (dry_run or wait.quiet):
+        show_urls(session, stack)
 
 
 def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool) -> None:

@@ -3,6 +3,7 @@
 import click
 
 from swarm_cli.commands.route.config import config
+from swarm_cli.commands.route.show import inspect, ls
 
 
 @click.group()
@@ -11,3 +12,5 @@ def route() -> None:
 
 
 route.add_command(config)
+route.add_command(inspect)
+route.add_command(ls)
