@@ -129,6 +129,7 @@ def _set_spec(cluster: Cluster, request: InitRequest) -> None:
     spec.autolock = request.autolock
     spec.encrypted_overlays = request.overlay_encryption == OverlayEncryption.OVERLAY_ENCRYPTION_ON
     spec.web.CopyFrom(request.web if request.HasField("web") else WebConfig(enabled=True))
+    spec.routing.read_labels = True
     if found := problems(spec):
         text = " ".join(found).rstrip(".")
         for field, flag in _FLAGS.items():

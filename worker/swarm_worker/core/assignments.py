@@ -5,7 +5,7 @@ The first message leaves out the parts that the leader has recognized by the dig
 A message with a lower term than an earlier one comes from a leader that was replaced, and is refused.
 """
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -112,7 +112,7 @@ class AssignmentSet:
             return
         resumed = set(message.resumed)
         if message.full and not (resumed and resumed == self.digests.keys()):
-            self.items = {key: item for key, item in self.items.items() if _part_of(item) in resumed}
+            self.items = {key: item for key, item in self.items.items() if _part_of(item, self.digests) in resumed}
         self.digests = dict(message.digests)
         for key in message.removed:
             self.items.pop(key, None)
@@ -126,6 +126,8 @@ def asks_for_all_statuses(message: SessionMessage) -> bool:
     return message.full and OWN_PART not in message.resumed
 
 
-def _part_of(item: Assignment) -> str:
+def _part_of(item: Assignment, parts: Container[str]) -> str:
     kind = item.WhichOneof("item") or ""
+    if kind in parts:  # what routing nodes share has a part for each kind
+        return kind
     return getattr(item, kind).network_id if kind in ("gateway", "endpoint", "service", "port") else OWN_PART

@@ -27,6 +27,7 @@ from swarm_manager.core.allocate.addresses import free_address, free_count, pool
 from swarm_manager.core.allocate.gateways import kept_for_gateways, release_idle_gateways
 from swarm_manager.core.allocate.port_ledger import cluster_ports, host_port_owners, ports_in_use
 from swarm_manager.core.allocate.subnets import free_subnet, free_vni, ipv6_subnet_for
+from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.state.objects import copy_of, port_key
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -69,7 +70,7 @@ def _path_mtu(view: View) -> int:
 
 def allocate_service(txn: PlanningTransaction, service: Service) -> Service:
     """The service with its published ports and virtual IPs. Allocates its networks first."""
-    if has_ingress_ports(service):
+    if joins_ingress(txn, service):
         _ensure_ingress_network(txn)
     for attachment in service.spec.task.networks:
         if (network := txn.networks.get(attachment.target)) is not None:
@@ -88,6 +89,11 @@ def allocate_service(txn: PlanningTransaction, service: Service) -> Service:
 def has_ingress_ports(service: Service) -> bool:
     """Whether the service publishes a port on every node."""
     return any(port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS for port in service.spec.endpoint.ports)
+
+
+def joins_ingress(view: View, service: Service) -> bool:
+    """Return whether the service's tasks are in the ingress network, for published ports or for routes."""
+    return has_ingress_ports(service) or is_routed(view, service)
 
 
 def new_ingress_network(network_id: str, *, ipv6: bool = False) -> Network:

@@ -1,6 +1,6 @@
 """What each node is sent, computed from a snapshot, and which nodes a commit concerns.
 
-May import core.access, core.allocate and core.state.
+May import core.access, core.allocate, core.routes and core.state.
 """
 
 from swarm_manager.core.dispatch.affected import affected_nodes, nodes_awaited_by_starts, stops_serving

@@ -9,6 +9,8 @@ from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.allocate.gateways import is_on_every_node
 from swarm_manager.core.dispatch.assignments import as_sent, is_kept, is_serving
+from swarm_manager.core.dispatch.routes import nodes_with_other_routing
+from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import data_references, is_assigned, is_live, published_ports
 from swarm_manager.core.state.snapshot import View
@@ -16,7 +18,7 @@ from swarm_manager.core.state.snapshot import View
 
 def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
     """The nodes whose assignments may differ between two snapshots; some of them may turn out the same."""
-    nodes: set[str] = set()
+    nodes = nodes_with_other_routing(old, new)
     networks: set[str] = set()
     for event in events:
         before, after = event.old, event.new
@@ -28,6 +30,8 @@ def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
             networks |= _networks_of_task(before, after)  # type: ignore[arg-type]
         elif isinstance(obj, Node):
             networks |= _networks_of_node(old, new, before, after)  # type: ignore[arg-type]  # both are nodes or None
+            if before and after and is_routing(old, event.id) != is_routing(new, event.id):
+                nodes.add(event.id)
         elif isinstance(obj, Service):
             networks |= _networks_of_service(new, before, after)  # type: ignore[arg-type]  # both are services or None
         elif isinstance(obj, Cluster):

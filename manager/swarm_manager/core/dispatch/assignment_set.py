@@ -57,7 +57,7 @@ class NodeAssignments(Mapping[str, Assignment]):
     """All that a node is sent, by key."""
 
     own: Part
-    shared: Mapping[str, Part]  # by network
+    shared: Mapping[str, Part]  # by network, and those of routes.py
     tasks: Mapping[str, Task]  # the tasks that `own` was computed from, by key
     excluded: frozenset[str]  # keys of the shared parts that this node is not sent
 

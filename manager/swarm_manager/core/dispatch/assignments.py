@@ -24,7 +24,7 @@ from swarm_api.dispatcher_pb2 import (
     ServiceAssignment,
 )
 from swarm_api.kinds import SERVICE
-from swarm_api.naming import CONFIG_KEY, OWN_PART, REGISTRY_KEY, SECRET_KEY, STACK_LABEL, TASK_KEY, name_in_file
+from swarm_api.naming import CONFIG_KEY, OWN_PART, REGISTRY_KEY, SECRET_KEY, TASK_KEY, name_in_file
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task, TaskStatus
 from swarm_api.spec.networks import ipv4_config, is_macvlan
@@ -34,7 +34,6 @@ from swarm_api.specs_pb2 import ClusterSpec, ContainerSpec
 from swarm_api.types_pb2 import (
     TASK_STATE_ORPHANED,
     TASK_STATE_REMOVE,
-    TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
 
@@ -42,8 +41,20 @@ from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.allocate.gateways import networks_on_every_node
 from swarm_manager.core.allocate.port_ledger import vxlan_port
 from swarm_manager.core.dispatch.assignment_set import NO_PART, NOTHING, Differences, NodeAssignments, Part, piece_of
-from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, port_key, published_ports
+from swarm_manager.core.dispatch.routes import routing_parts
+from swarm_manager.core.routes.nodes import is_routing
+from swarm_manager.core.state.objects import (
+    copy_of,
+    is_assigned,
+    is_live,
+    is_serving,
+    port_key,
+    published_ports,
+    stack_of,
+)
 from swarm_manager.core.state.snapshot import View
+
+__all__ = ["Assignments", "aliases_of", "as_sent", "assignments_for", "is_kept", "is_serving", "stack_of"]
 
 _SHORT_ID = re.compile("[0-9a-f]{12}")
 
@@ -68,6 +79,7 @@ class Assignments:
             parts = {**before._reusable, **before._shared}
             self._reusable = {network_id: part for network_id, part in parts.items() if network_id in view.networks}
             self._at_first_return = {n: part for n, part in before._at_first_return.items() if n in view.networks}
+        self._routing: dict[str, Part] = routing_parts(view, {} if before is None else before._routing)
         self.differences = Differences()
 
     def for_node(self, node_id: str, before: NodeAssignments = NOTHING) -> NodeAssignments:
@@ -93,6 +105,9 @@ class Assignments:
                 shared[network_id] = self._shared_by_all(network)
         own.update((item.key, piece_of(item)) for item in items)
         excluded = frozenset(_gateway_key(network_id, node_id) for network_id in shared)
+        routing = {name: part for name, part in self._routing.items() if part.pieces}
+        if routing and is_routing(view, node_id):
+            shared.update(routing)
         return NodeAssignments(Part(own), shared, keyed_tasks, excluded)
 
     def recognized(self, wanted: NodeAssignments, digests: Mapping[str, bytes]) -> NodeAssignments:
@@ -138,12 +153,6 @@ def is_kept(task: Task) -> bool:
     """Whether the node keeps the container of a task that has ended: people read its log."""
     had_container = bool(task.status.container.container_id)
     return had_container and task.status.state != TASK_STATE_ORPHANED and task.desired_state < TASK_STATE_REMOVE
-
-
-def is_serving(task: Task) -> bool:
-    """Whether a task on a node that is up receives traffic: it runs, is healthy, is not paused, and is wanted."""
-    container = task.status.container
-    return task.status.state == task.desired_state == TASK_STATE_RUNNING and not (container.paused or container.exited)
 
 
 # The node's own
@@ -329,12 +338,6 @@ def _keeps_its_name(view: View, removed: Service, network: Network) -> bool:
         return False
     members = view.tasks_in_network(network.id)
     return any(is_serving(task) and task.id in members for task in view.tasks_of_service(removed.id).values())
-
-
-def stack_of(service: Service) -> str:
-    """The stack that both its label and its name say it is part of: a label alone takes no names from others."""
-    stack = service.spec.annotations.labels.get(STACK_LABEL, "")
-    return stack if service.spec.annotations.name.startswith(f"{stack}_") else ""
 
 
 def aliases_of(service: Service, network_id: str) -> list[str]:

@@ -27,10 +27,11 @@ from swarm_manager.core.orchestrate.anonymous_volumes import newly_written
 from swarm_manager.core.orchestrate.found_data import awaits_judgement
 from swarm_manager.core.orchestrate.rebalance import wants_moves
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
+from swarm_manager.core.routes.own_router import routing_ports
 from swarm_manager.core.schedule.copies import BLOCKED
 from swarm_manager.core.schedule.volumes import closed_nodes
 from swarm_manager.core.state.diff import Event
-from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.objects import is_live, node_ports
 from swarm_manager.core.state.snapshot import View
 
 #: In a dirty set: a task ended or was deleted, which freed resources, an address, a port or a dependency.
@@ -55,6 +56,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             dirty.add(FREED)  # it may not keep others from its nodes any more
         if isinstance(event.old, Cluster) and cluster_version(event.old) != cluster_version(view.cluster):
             dirty.update(view.services)  # the new version has further rules
+        if view.route_services and _may_make_labels_count(event, view):
+            dirty.update(view.route_services)
         if _changes_stop_order(event):
             dirty.add(FREED)
         if isinstance(event.old, Volume):
@@ -66,6 +69,15 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
         if isinstance(event.new, Task):
             dirty.add(event.new.service_id)
     return dirty
+
+
+def _may_make_labels_count(event: Event, view: View) -> bool:
+    """Whether the settings for routes have changed, or a service has given up one of their ports."""
+    old, new = event.old, event.new
+    if isinstance(old, Cluster) and isinstance(new, Cluster):
+        return old.spec.routing != new.spec.routing
+    kept = node_ports(new) if isinstance(new, Service) else set()
+    return isinstance(old, Service) and not (node_ports(old) - kept).isdisjoint(routing_ports(view))
 
 
 def _changes_stop_order(event: Event) -> bool:

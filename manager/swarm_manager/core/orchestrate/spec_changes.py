@@ -9,10 +9,9 @@ from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig
 
+from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK as AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.objects import copy_of
 
-#: The author of a spec that an automatic rollback restored.
-AUTOMATIC_ROLLBACK = "automatic rollback"
 ROLLING_BACK = frozenset(
     {UpdateStatus.STATE_ROLLBACK_STARTED, UpdateStatus.STATE_ROLLBACK_PAUSED, UpdateStatus.STATE_ROLLBACK_COMPLETED}
 )
@@ -22,9 +21,13 @@ def is_replacing(before: ServiceSpec, after: ServiceSpec) -> bool:
     """Whether the change replaces the service's tasks."""
     if container_fields(before.task) != container_fields(after.task):
         return True
-    if all(map(is_host_port, before.endpoint.ports)) and not all(map(is_host_port, after.endpoint.ports)):
+    if _needs_ingress(after) and not _needs_ingress(before):
         return True  # the tasks have to join the ingress network
     return host_ports_of(before) != host_ports_of(after)
+
+
+def _needs_ingress(spec: ServiceSpec) -> bool:
+    return bool(spec.routes) or not all(map(is_host_port, spec.endpoint.ports))
 
 
 def is_host_port(port: PortConfig) -> bool:

@@ -11,8 +11,9 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_PENDING, NetworkAttachmentConfig
 
 from swarm_manager.core.access.policies import policy_of
-from swarm_manager.core.allocate.allocator import has_ingress_ports
+from swarm_manager.core.allocate.allocator import joins_ingress
 from swarm_manager.core.orchestrate.spec_changes import host_ports_of, is_host_port
+from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -50,8 +51,11 @@ def outdated_test(view: View, service: Service) -> Callable[[Task], bool]:
     host_ports = host_ports_of(service.spec)
     networks = {attachment.network_id for attachment in _attachments(view, service)}
     known = {service.spec_version.index: False}
+    has_routes = is_routed(view, service)  # labels can begin to count without a new version
 
     def is_outdated(task: Task) -> bool:
+        if has_routes and not networks <= {attachment.network_id for attachment in task.networks}:
+            return True
         version = task.spec_version.index
         if version not in known:
             known[version] = (
@@ -79,10 +83,10 @@ def cluster_attachments(task: TaskSpec) -> list[NetworkAttachmentConfig]:
 
 
 def _attachments(view: View, service: Service) -> list[NetworkAttachment]:
-    """The networks that the service's tasks join, without addresses: those in the spec, and ingress for its ports."""
+    """The networks that the service's tasks join, without addresses: those in the spec, and perhaps ingress."""
     named = cluster_attachments(service.spec.task)
     wanted = {a.target: NetworkAttachment(network_id=a.target, aliases=a.aliases) for a in named}
     ingress = view.ingress_network()
-    if ingress is not None and has_ingress_ports(service):
+    if ingress is not None and joins_ingress(view, service):
         wanted.setdefault(ingress.id, NetworkAttachment(network_id=ingress.id))
     return list(wanted.values())

@@ -1,16 +1,22 @@
 """What follows from one object alone: whether a task is live, which ports a service publishes."""
 
+import re
 from collections.abc import Iterator
 from typing import TypeVar
 
 from google.protobuf.message import Message
+from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.routing.labels import has_router_labels
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.text.enums import label
-from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_COMPLETE, PortConfig
+from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_COMPLETE, TASK_STATE_RUNNING, PortConfig
 
 M = TypeVar("M", bound=Message)
 
+#: The author of a spec that an automatic rollback restored.
+AUTOMATIC_ROLLBACK = "automatic rollback"
+_ROUTER_IMAGE = re.compile(r"(^|/)(traefik|caddy-docker-proxy|nginx-proxy)([:@]|$)")
 _PROTOCOLS = {number: label(PortConfig.Protocol, number) for number in PortConfig.Protocol.values()}
 
 
@@ -29,6 +35,18 @@ def is_live(task: Task) -> bool:
 def is_assigned(task: Task) -> bool:
     """Whether the task has been assigned to a node."""
     return task.status.state >= TASK_STATE_ASSIGNED
+
+
+def is_serving(task: Task) -> bool:
+    """Whether a task on a node that is up receives traffic: it runs, is healthy, is not paused, and is wanted."""
+    container = task.status.container
+    return task.status.state == task.desired_state == TASK_STATE_RUNNING and not (container.paused or container.exited)
+
+
+def stack_of(service: Service) -> str:
+    """The stack that both its label and its name say it is part of: a label alone takes no names from others."""
+    stack = service.spec.annotations.labels.get(STACK_LABEL, "")
+    return stack if service.spec.annotations.name.startswith(f"{stack}_") else ""
 
 
 def data_references(container: ContainerSpec) -> Iterator[str]:
@@ -55,6 +73,23 @@ def published_ports(service: Service) -> dict[str, PortConfig]:
     return {
         port_key(p): p for p in (*named, *service.endpoint.ports) if p.publish_mode == PortConfig.PUBLISH_MODE_INGRESS
     }
+
+
+def node_ports(service: Service) -> set[str]:
+    """Return the ports of nodes that the service asks for, in either mode, by `port_key`.
+
+    A service in the network `host` names none, but those of the routers whose labels make routes are known.
+    """
+    if service.pending_delete:
+        return set()
+    if "host" in networks_of_service(service) and _ROUTER_IMAGE.search(service.spec.task.container.image):
+        return {"tcp/80", "tcp/443"}
+    return {port_key(port) for port in service.spec.endpoint.ports if port.published_port}
+
+
+def mentions_routes(service: Service) -> bool:
+    """Return whether the service has routes or a router's labels, and was not removed."""
+    return not service.pending_delete and bool(service.spec.routes or has_router_labels(service.spec))
 
 
 def networks_of_service(service: Service) -> set[str]:

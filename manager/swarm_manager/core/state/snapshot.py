@@ -87,6 +87,8 @@ class View:
     tasks_by_network: Map[str, Tasks] = field(default_factory=Map)  # that have an address in it
     unassigned: Tasks = field(default_factory=Map)  # live, and without a node yet
     services_by_network: Map[str, frozenset[str]] = field(default_factory=Map)
+    services_by_port: Map[str, frozenset[str]] = field(default_factory=Map)  # see `node_ports`
+    route_services: Map[str, Service] = field(default_factory=Map)  # see `mentions_routes`
     leaving_networks: frozenset[str] = frozenset()
     dependents: Map[str, frozenset[str]] = field(default_factory=Map)  # name or id -> services that depend on it
     volumes_by_heir: Map[str, frozenset[str]] = field(default_factory=Map)  # see `Volume.Anonymous.heir`

@@ -21,7 +21,14 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.state.node_resources import NO_LOAD, NodeLoad, add_task, facts_of
-from swarm_manager.core.state.objects import is_assigned, is_live, networks_of_service, published_ports
+from swarm_manager.core.state.objects import (
+    is_assigned,
+    is_live,
+    mentions_routes,
+    networks_of_service,
+    node_ports,
+    published_ports,
+)
 from swarm_manager.core.state.snapshot import VIEW_FIELDS, Snapshot, View
 
 V = TypeVar("V")
@@ -196,6 +203,11 @@ class Transaction(View):
             self.dependents, old, new, lambda service: {needed.service for needed in service.spec.depends_on}
         )
         service_id = (new or old).id  # type: ignore[union-attr]  # one of them is set
+        self.services_by_port = _index_sets(self.services_by_port, old, new, node_ports)
+        if new is not None and mentions_routes(new):
+            self.route_services = self.route_services.set(service_id, new)
+        elif service_id in self.route_services:
+            self.route_services = self.route_services.delete(service_id)
         before = {} if old is None else published_ports(old)
         after = {} if new is None else published_ports(new)
         if before != after:

@@ -1,0 +1,73 @@
+"""What all routing nodes are sent, and no other node: one shared part for each kind of assignment."""
+
+import hmac
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from swarm_api.dispatcher_pb2 import Assignment
+from swarm_api.routing_pb2 import ProxyAssignment, RouteAssignment
+
+from swarm_manager.core.dispatch.assignment_set import Part, piece_of
+from swarm_manager.core.routes.nodes import routing_config, routing_nodes
+from swarm_manager.core.routes.table import route_table
+from swarm_manager.core.routes.targets import USUAL, special_targets
+from swarm_manager.core.state.snapshot import View
+
+
+class Source(NamedTuple):
+    """How a part is computed. Equal inputs must give the same items; they are asked for at every commit."""
+
+    inputs: Callable[[View], tuple[object, ...]]
+    items: Callable[[View], Iterable[Assignment]]
+
+
+def _routes(view: View) -> Iterator[Assignment]:
+    special = special_targets(view)
+    for route in route_table(view).routes.values():
+        targets = special.get(route.id, USUAL)
+        item = RouteAssignment(
+            id=route.id,
+            service_id=route.service_id,
+            service=route.service,
+            route=route.route,
+            closed=bool(route.closed),
+            weights=targets.weights,
+            ports=targets.ports,
+            addresses=sorted(targets.managers.values()),
+        )
+        yield Assignment(key=f"route/{route.id}", route=item)
+
+
+def _proxy(view: View) -> Iterator[Assignment]:
+    table = route_table(view)
+    if table.routes and view.cluster is not None:
+        item = ProxyAssignment(config=table.config, cluster_id=view.cluster.id)
+        # The cluster's id is public, the nanosecond of its creation is not, and neither ever changes.
+        item.cookie_key = hmac.digest(view.cluster.meta.created_at.SerializeToString(), b"cookies", "sha256").hex()
+        yield Assignment(key="proxy", proxy=item)
+
+
+#: By the name of the field of `Assignment` that the items have: a worker finds the part of an item by it.
+SHARED = {
+    "route": Source(lambda view: (route_table(view).routes, special_targets(view)), _routes),
+    "proxy": Source(lambda view: tuple(_proxy(view)), _proxy),
+}
+
+
+def routing_parts(view: View, earlier: Mapping[str, Part]) -> dict[str, Part]:
+    """Return all parts by name, including empty ones. `earlier` ones are kept if their inputs are equal."""
+    parts = {}
+    for name, source in SHARED.items():
+        inputs, part = source.inputs(view), earlier.get(name)
+        if part is None or part.inputs != inputs:
+            part = Part({item.key: piece_of(item) for item in source.items(view)}, inputs)
+        parts[name] = part
+    return parts
+
+
+def nodes_with_other_routing(old: View, new: View) -> set[str]:
+    """Return the nodes that may be sent something else because a part or the constraints have changed."""
+    is_same = all(source.inputs(old) == source.inputs(new) for source in SHARED.values())
+    if is_same and routing_config(old).constraints == routing_config(new).constraints:
+        return set()
+    return {*routing_nodes(old), *routing_nodes(new)}

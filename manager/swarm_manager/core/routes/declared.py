@@ -1,0 +1,161 @@
+"""The routes that one service asks for, in its spec and by its labels, whoever owns their host names."""
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from hashlib import sha256
+
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Service
+from swarm_api.routing.labels import LabelRoute, has_router_labels, read_labels
+from swarm_api.routing_pb2 import Route
+from swarm_api.spec.modes import is_job
+from swarm_api.spec.networks import is_network, shared_service
+from swarm_api.spec.routing_config import HTTP_PORT
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.types_pb2 import PortConfig
+
+from swarm_manager.core.routes.memo import Memo
+from swarm_manager.core.routes.own_router import reads_labels
+from swarm_manager.core.state.objects import copy_of, stack_of
+from swarm_manager.core.state.snapshot import View
+
+FROM_SPEC, FROM_WEB_HOST = "routes", "web_host"
+_REMEMBERED_SPECS = 16_384
+
+
+@dataclass(frozen=True, slots=True)
+class EffectiveRoute:
+    """A route with all that the manager has decided about it."""
+
+    id: str
+    service_id: str  # empty for the web page
+    service: str
+    stack: str
+    source: str  # FROM_SPEC, FROM_WEB_HOST, or the label or variable that declares it
+    route: Route
+    closed: str = ""  # why it refuses every request, as a sentence
+
+    @property
+    def is_from_label(self) -> bool:
+        """Whether a label or a variable of another router declares it."""
+        return self.source not in (FROM_SPEC, FROM_WEB_HOST)
+
+
+@dataclass(frozen=True, slots=True)
+class Declared:
+    """What a spec asks for."""
+
+    routes: tuple[EffectiveRoute, ...]
+    warnings: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class _Stack:
+    """The specs of a stack's services that say anything about routes."""
+
+    specs: list[ServiceSpec]
+    digest: bytes
+
+
+_stacks: Memo[dict[str, _Stack]] = Memo()
+#: Each result comes with the digest of the stack if it depends on the labels of other services.
+_known: dict[tuple[str, bytes, bool], tuple[Declared, bytes | None]] = {}
+
+
+def declared(view: View, service: Service, *, with_labels: bool, spec: ServiceSpec | None = None) -> Declared:
+    """Return what the service's spec, or an earlier `spec` of it, asks for. Each spec is read only once."""
+    spec = service.spec if spec is None else spec
+    key = service.id, _digest([spec]), with_labels
+    result, stack_digest = _known.get(key, (None, None))
+    if result is not None and (stack_digest is None or stack_digest == _stack(view, service).digest):
+        return result
+
+    def stack_specs() -> Iterator[ServiceSpec]:
+        nonlocal stack_digest
+        stack = _stack(view, service)
+        stack_digest = stack.digest
+        yield from stack.specs
+
+    labels = read_labels(spec, stack_specs()) if with_labels and has_router_labels(spec) else None
+    result = Declared(_routes(service, spec, labels.routes if labels else ()), labels.warnings if labels else ())
+    if len(_known) >= _REMEMBERED_SPECS:
+        _known.clear()
+    _known[key] = result, stack_digest
+    return result
+
+
+def is_routed(view: View, service: Service) -> bool:
+    """Return whether the service's tasks need an address at which the proxies reach them."""
+    if service.id not in view.route_services or why_unreachable(service.spec):
+        return False
+    return bool(service.spec.routes or declared(view, service, with_labels=reads_labels(view)).routes)
+
+
+def why_unreachable(spec: ServiceSpec) -> str:
+    """Return a sentence on why no proxy can send requests to the service's tasks. It is empty if they can."""
+    cannot = f"Service {spec.annotations.name} cannot be routed, because it"
+    if is_job(spec):
+        return f"{cannot} is a job; put the route on a service that keeps running."
+    if partner := shared_service(spec.task):
+        return f"{cannot} shares the network of service {partner}; put the route on that service."
+    if mode := next((joined.target for joined in spec.task.networks if not is_network(joined.target)), ""):
+        return f"{cannot} is in Docker's network {mode}; use an overlay network."
+    return ""
+
+
+def secret_names(routes: Iterable[Route]) -> set[str]:
+    """Return the names of the secrets that these routes use."""
+    return {name for route in routes for name in (route.certificate_secret, route.basic_auth.secret) if name}
+
+
+def with_hosts(route: Route, hosts: Iterable[str]) -> Route:
+    """Return a copy of the route for these host names."""
+    changed = copy_of(route)
+    changed.hosts[:] = hosts
+    return changed
+
+
+def _routes(service: Service, spec: ServiceSpec, from_labels: Iterable[LabelRoute]) -> tuple[EffectiveRoute, ...]:
+    """Combine both kinds of routes. For one host and path, a route of the spec replaces that of a label."""
+    wanted = [(copy_of(route), FROM_SPEC, "") for route in spec.routes]
+    replaced = {(host, route.path) for route in spec.routes for host in route.hosts}
+    for label in from_labels:
+        if hosts := [host for host in label.route.hosts if (host, label.route.path) not in replaced]:
+            closed = f"The route is closed: {label.closed.rstrip('.')}." if label.closed else ""
+            wanted.append((with_hosts(label.route, hosts), label.source, closed))
+    routes: dict[str, EffectiveRoute] = {}
+    name, stack, unreachable = name_of(service), stack_of(service), why_unreachable(spec)
+    for route, source, closed in wanted:
+        route.port = route.port or _default_port(spec)
+        if (route_id := _id_of(name, route)) in routes:
+            route_id += f"_{len(routes)}"
+        routes[route_id] = EffectiveRoute(route_id, service.id, name, stack, source, route, closed or unreachable)
+    return tuple(routes.values())
+
+
+def _id_of(service: str, route: Route) -> str:
+    """Make an id that stays when the route's options or its position change, or the service is created again."""
+    place = (
+        f"{service} {''.join(route.hosts[:1])} {route.path} {route.path_match} {route.schemes == Route.SCHEMES_HTTP}"
+    )
+    return f"{re.sub('[^a-z0-9]', '_', service.lower())[:40]}_{sha256(place.encode()).hexdigest()[:12]}"
+
+
+def _default_port(spec: ServiceSpec) -> int:
+    targets = {port.target_port for port in spec.endpoint.ports if port.protocol == PortConfig.PROTOCOL_TCP}
+    return targets.pop() if len(targets) == 1 else HTTP_PORT
+
+
+def _stack(view: View, service: Service) -> _Stack:
+    def by_name() -> dict[str, _Stack]:
+        members: dict[str, list[ServiceSpec]] = {}
+        for member in sorted(view.route_services.values(), key=name_of):
+            members.setdefault(stack_of(member), []).append(member.spec)
+        return {stack: _Stack(specs, _digest(specs)) for stack, specs in members.items() if stack}
+
+    return _stacks.get((view.route_services,), by_name).get(stack_of(service), _Stack([], b""))
+
+
+def _digest(specs: Iterable[ServiceSpec]) -> bytes:
+    return sha256(b"".join(spec.SerializeToString(deterministic=True) for spec in specs)).digest()

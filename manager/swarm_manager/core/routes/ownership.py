@@ -1,0 +1,67 @@
+"""Who gets a host name that several routes claim.
+
+A host name belongs to one namespace, and each path of it to one route. Writes that would break this are refused, but a
+second claim can still appear: by an automatic rollback, or when labels begin to count. It comes last, and gets nothing.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from swarm_api.routing_pb2 import Route
+
+from swarm_manager.core.routes.declared import EffectiveRoute
+
+_SCHEMES = {Route.SCHEMES_BOTH: ("http", "https"), Route.SCHEMES_HTTP: ("http",)}
+
+
+@dataclass(frozen=True, slots=True)
+class Conflict:
+    """A host name that a route does not get."""
+
+    host: str
+    loser: EffectiveRoute
+    holder: EffectiveRoute
+
+    @property
+    def is_about_path(self) -> bool:
+        """Whether the routes could share the host name, with different paths."""
+        return namespace_of(self.loser) == namespace_of(self.holder)
+
+
+def namespace_of(route: EffectiveRoute) -> str:
+    """Return the route's stack, else the narrowest namespace around its service. It is empty for the web page."""
+    return route.stack or route.service.rpartition("_")[0] or route.service
+
+
+class Claims:
+    """Host names and paths, which go to the routes that ask first."""
+
+    def __init__(self) -> None:
+        self._hosts: dict[str, EffectiveRoute] = {}
+        self._covered: dict[str, dict[str, EffectiveRoute]] = {}  # by the wildcard that would cover it, and namespace
+        self._paths: dict[tuple[object, ...], EffectiveRoute] = {}
+
+    def take(self, route: EffectiveRoute, host: str) -> Conflict | None:
+        """Give the host name to the route, or return why it cannot have it."""
+        namespace, wildcard = namespace_of(route), f"*.{host.partition('.')[2]}"
+        for holder in (self._hosts.get(host), self._hosts.get(wildcard), *self._covered.get(host, {}).values()):
+            if holder is not None and namespace_of(holder) != namespace:
+                return Conflict(host, route, holder)
+        paths = list(_paths(route, host))
+        for holder in map(self._paths.get, paths):
+            # Labels often repeat a route for each entry point, and their priorities say which one answers.
+            if holder is not None and not (route.is_from_label and holder.service_id == route.service_id):
+                return Conflict(host, route, holder)
+        self._hosts.setdefault(host, route)
+        self._covered.setdefault(wildcard, {}).setdefault(namespace, route)
+        self._paths.update(dict.fromkeys(paths, route))
+        return None
+
+
+def _paths(effective: EffectiveRoute, host: str) -> Iterator[tuple[object, ...]]:
+    """Yield what only one route may answer. A closed route answers nothing, and must not be displaced."""
+    route = effective.route
+    is_exact = route.path_match == Route.PATH_MATCH_EXACT
+    if not effective.closed:
+        path = "" if route.path == "/" and not is_exact else route.path
+        yield from ((scheme, host, path, is_exact) for scheme in _SCHEMES.get(route.schemes, ("https",)))

@@ -1,0 +1,118 @@
+"""The cluster's effective routes. All other parts of the manager read them from here."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from swarm_api.kinds import SECRET, name_of
+from swarm_api.objects_pb2 import Service
+from swarm_api.routing.passwords import parse_users
+from swarm_api.routing_pb2 import Route, RoutingConfig
+from swarm_api.spec.routing_config import with_default_ports
+from swarm_api.spec.web import web_port
+
+from swarm_manager.core.routes.declared import FROM_WEB_HOST, EffectiveRoute, declared, with_hosts
+from swarm_manager.core.routes.memo import Memo
+from swarm_manager.core.routes.nodes import routing_config
+from swarm_manager.core.routes.own_router import own_router, reads_labels
+from swarm_manager.core.routes.ownership import Claims, Conflict
+from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+__all__ = ["WEB_ROUTE", "EffectiveRoute", "RouteTable", "route_table"]
+
+WEB_ROUTE = "web_page"
+_NOT_YET_STORED_NS = 2**63
+
+#: Its rank (the lowest asks first), the route, and one of the route's host names.
+_Claim = tuple[tuple[int, bool, int, str], EffectiveRoute, str]
+
+
+@dataclass(frozen=True)
+class RouteTable:
+    """What the proxies serve, and what they do not."""
+
+    routes: Mapping[str, EffectiveRoute]  # by id; with the host names that they got, and the users of their secrets
+    config: RoutingConfig  # with both ports
+    own_router: str = ""  # the name of the service that has one of these ports
+    conflicts: tuple[Conflict, ...] = ()
+    suspended: tuple[EffectiveRoute, ...] = ()  # not served, because of `own_router`
+
+    def of_service(self, service_id: str) -> list[EffectiveRoute]:
+        """Return the routes to one service."""
+        return self._by_service.get(service_id, [])
+
+    @cached_property
+    def _by_service(self) -> dict[str, list[EffectiveRoute]]:
+        found: dict[str, list[EffectiveRoute]] = {}
+        for route in self.routes.values():
+            found.setdefault(route.service_id, []).append(route)
+        return found
+
+
+_tables: Memo[RouteTable] = Memo()
+
+
+def route_table(view: View) -> RouteTable:
+    """Return the routes of this state. It is the same object for as long as they do not change."""
+    return _tables.get((view.cluster, view.route_services, view.services_by_port, view.secrets), lambda: _table(view))
+
+
+def _table(view: View) -> RouteTable:
+    config, with_labels = with_default_ports(routing_config(view)), reads_labels(view)
+    wanted = list(_claims_of_web_page(view))
+    for service in view.route_services.values():
+        wanted += _claims_of(view, service, with_labels=with_labels)
+    wanted.sort(key=lambda claim: claim[0])
+    routes = {route.id: route for _, route, _ in wanted}
+    if (router := own_router(view)) is not None:
+        return RouteTable({}, config, name_of(router), suspended=tuple(routes.values()))
+    claims = Claims()
+    conflicts = tuple(conflict for _, route, host in wanted if (conflict := claims.take(route, host)))
+    for conflict in conflicts:
+        loser = routes[conflict.loser.id]
+        left = [host for host in loser.route.hosts if host != conflict.host]
+        routes[loser.id] = replace(loser, route=with_hosts(loser.route, left))
+    served = {route.id: _with_users(view, route) for route in routes.values() if route.route.hosts}
+    return RouteTable(served, config, conflicts=conflicts)
+
+
+def _claims_of_web_page(view: View) -> Iterator[_Claim]:
+    if view.cluster is not None and (host := view.cluster.spec.routing.web_host):
+        route = Route(hosts=[host], port=web_port(view.cluster.spec.web), protocol=Route.PROTOCOL_HTTPS)
+        route.response_timeout.FromSeconds(3600)  # the JSON API has calls that wait, and logs that are followed
+        closed = "" if route.port else "The route is closed: the web page is off."
+        yield (0, False, 0, ""), EffectiveRoute(WEB_ROUTE, "", "", "", FROM_WEB_HOST, route, closed), host
+
+
+def _claims_of(view: View, service: Service, *, with_labels: bool) -> Iterator[_Claim]:
+    """Rank older services first, labels after specs, and last what a rollback has restored without any check."""
+    created_ns = ns(service.meta.created_at) or _NOT_YET_STORED_NS
+    routes = checked = declared(view, service, with_labels=with_labels).routes
+    if service.spec_changed_by == AUTOMATIC_ROLLBACK:
+        checked = declared(view, service, with_labels=with_labels, spec=service.previous_spec).routes
+    held = {(host, route.route.path) for route in checked for host in route.route.hosts}
+    for route in routes:
+        for host in route.route.hosts:
+            restored_at = 0 if (host, route.route.path) in held else service.spec_version.index
+            yield (restored_at, route.is_from_label, created_ns, route.service), route, host
+
+
+def _with_users(view: View, effective: EffectiveRoute) -> EffectiveRoute:
+    """Add the users of the route's secret. Close the route if there are none."""
+    name = effective.route.basic_auth.secret
+    if not name or effective.closed:
+        return effective
+    closed = f"The route is closed: the secret {name} for its passwords"
+    if (secret := view.named(SECRET, name)) is None:
+        return replace(effective, closed=f"{closed} does not exist.")
+    try:
+        users = parse_users(secret.spec.data)
+    except ValueError:  # its text may quote the secret
+        users = []
+    if not users:
+        return replace(effective, closed=f"{closed} must have lines of NAME:HASH, as 'htpasswd -B' writes them.")
+    route = copy_of(effective.route)
+    route.basic_auth.users.extend(users)
+    return replace(effective, route=route)

@@ -1,0 +1,106 @@
+"""Where a route's requests go, if not in equal shares to one port of its service's tasks."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from fractions import Fraction
+
+from swarm_api.addresses import is_ip, join_address, split_address
+from swarm_api.objects_pb2 import Service, Task, UpdateStatus
+from swarm_api.spec.task_template import container_fields
+
+from swarm_manager.core.routes.declared import declared
+from swarm_manager.core.routes.memo import Memo
+from swarm_manager.core.routes.table import WEB_ROUTE, RouteTable, route_table
+from swarm_manager.core.state.objects import is_live, is_serving
+from swarm_manager.core.state.snapshot import View
+
+DEFAULT_WEIGHT, _MAX_WEIGHT = 100, 256
+_SETTLED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
+
+
+@dataclass(frozen=True, slots=True)
+class Targets:
+    """What is special about the targets of one route."""
+
+    weights: Mapping[str, int] = field(default_factory=dict)  # by task id
+    ports: Mapping[str, int] = field(default_factory=dict)  # by task id
+    managers: Mapping[str, str] = field(default_factory=dict)  # IP:PORT of the web page, by node id
+
+
+USUAL = Targets()
+_targets: Memo[dict[str, Targets]] = Memo()
+
+
+def special_targets(view: View) -> Mapping[str, Targets]:
+    """Return the targets that are not `USUAL`, by the id of their route."""
+    table = route_table(view)
+    if not table.routes:
+        return {}
+    return _targets.get((table, view.route_services, view.tasks, view.nodes), lambda: dict(_special(view, table)))
+
+
+def canary_weights(percent: int, canaries: int, others: int) -> tuple[int, int]:
+    """Return the weight of each canary and of each other task, so that the canaries get this share together."""
+    canary, other = percent * others, (100 - percent) * canaries
+    ratio = Fraction(min(canary, other), max(canary, other))
+    low, high = max(ratio, Fraction(1, _MAX_WEIGHT)).limit_denominator(_MAX_WEIGHT).as_integer_ratio()
+    return (low, high) if canary < other else (high, low)
+
+
+def _special(view: View, table: RouteTable) -> Iterator[tuple[str, Targets]]:
+    if (web := table.routes.get(WEB_ROUTE)) is not None and not web.closed:
+        yield WEB_ROUTE, Targets(managers=_web_addresses(view, web.route.port))
+    for service in view.route_services.values():
+        if old_tasks := _from_before_update(view, service):
+            weights = _weights(view, service, old_tasks)
+            earlier = _earlier_ports(view, service, old_tasks, with_labels=table.config.read_labels)
+            for route in table.of_service(service.id):
+                ports = {task: port for task, port in earlier.get(route.id, {}).items() if port != route.route.port}
+                if weights or ports:
+                    yield route.id, Targets(weights, ports)
+
+
+def _web_addresses(view: View, port: int) -> dict[str, str]:
+    managers = (node for node in view.nodes.values() if node.manager_address and not view.node_is_gone(node.id))
+    addresses = {}
+    for node in managers:
+        if ip := next(filter(is_ip, (split_address(node.manager_address)[0], node.status.address)), ""):
+            addresses[node.id] = join_address(ip, port)
+    return addresses
+
+
+def _from_before_update(view: View, service: Service) -> dict[str, Task]:
+    """Return the live tasks whose containers differ from the service's spec."""
+    if not service.history or service.update_status.state in _SETTLED:
+        return {}
+    tasks = filter(is_live, view.tasks_of_service(service.id).values())
+    older = [task for task in tasks if task.spec != service.spec.task]
+    wanted = container_fields(service.spec.task) if older else None
+    return {task.id: task for task in older if container_fields(task.spec) != wanted}
+
+
+def _weights(view: View, service: Service, old_tasks: Mapping[str, Task]) -> dict[str, int]:
+    """Weigh the tasks for a canary in percent. A canary of a number of tasks gets the share of these tasks anyway."""
+    percent = 0 if service.canary.promoted else service.canary.share.percent
+    tasks = view.tasks_of_service(service.id).values()
+    serving = {task.id for task in tasks if is_serving(task) and not view.node_is_gone(task.node_id)}
+    canaries = serving - old_tasks.keys()
+    if not (percent and canaries and canaries < serving):
+        return {}
+    canary, other = canary_weights(percent, len(canaries), len(serving - canaries))
+    return {task_id: canary if task_id in canaries else other for task_id in serving}
+
+
+def _earlier_ports(
+    view: View, service: Service, old_tasks: Mapping[str, Task], *, with_labels: bool
+) -> dict[str, dict[str, int]]:
+    """Return, by route and task, the port in the latest spec that had the task's container."""
+    specs = [*(revision.spec for revision in service.history), service.canary.stable]
+    containers = [container_fields(spec.task) for spec in specs]
+    ports: dict[str, dict[str, int]] = {}
+    for task in old_tasks.values():
+        if (container := container_fields(task.spec)) in containers:
+            spec = specs[containers.index(container)]
+            for route in declared(view, service, with_labels=with_labels, spec=spec).routes:
+                ports.setdefault(route.id, {})[task.id] = route.route.port
+    return ports
