@@ -37,6 +37,7 @@ from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
+from swarm_manager.control.routes import RouteRpcs
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import DispatcherRpcs
@@ -250,6 +251,7 @@ class Manager:
             "Images": ImageRpcs(self._store, self._tunnels, self._record_calls, self._image_keeper.paused),
             "Readings": ReadingRpcs(self._store, self._tunnels, self._sessions),
             "Transfers": TransferRpcs(self._store, self._tunnels),
+            "Routes": RouteRpcs(self._store),
             "Overview": OverviewRpcs(self._store, self._overview),
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),

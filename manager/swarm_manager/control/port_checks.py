@@ -7,6 +7,8 @@ from swarm_api.types_pb2 import PortConfig, Remedy
 
 from swarm_manager.control.permitted import described, sees
 from swarm_manager.core.allocate.port_ledger import cluster_ports, host_port_owners, listening_node, purpose
+from swarm_manager.core.routes.own_router import routing_ports
+from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import port_key, port_text, published_ports
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
@@ -45,6 +47,8 @@ def refuse_taken_ports(view: View, spec: ServiceSpec, existing: Service | None) 
                     cli=f"publish another port, or remove that service first{how}",
                 ),
             )
+        if key in routing_ports(view) and route_table(view).routes:
+            continue  # the program there is the cluster's proxy, and route_checks.py decides whether it gives way
         if port.publish_mode == INGRESS and not port.force and (node := listening_node(view, port)) is not None:
             where = f"node {node_name(node)}" if sees(view)(node) else "a node"
             raise RefusedError(

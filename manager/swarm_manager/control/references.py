@@ -3,7 +3,7 @@
 from collections.abc import Container, Iterable, Iterator
 from typing import Any
 
-from swarm_api.kinds import Kind, O, Stored, is_leaving, kind_of, name_of
+from swarm_api.kinds import SECRET, Kind, O, Stored, is_leaving, kind_of, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.networks import is_macvlan
@@ -12,6 +12,7 @@ from swarm_api.text.similar_names import did_you_mean
 
 from swarm_manager.control.permitted import described, sees, visible
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
+from swarm_manager.core.routes.declared import secret_names
 from swarm_manager.core.state.objects import copy_of, data_references
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import AlreadyExistsError, NotFoundError, RefusedError
@@ -70,8 +71,13 @@ def users_of(view: View, object_id: str) -> list[Service]:
     return [
         service
         for service in view.services.values()
-        if not service.pending_delete and object_id in references(service.spec.task)
+        if not service.pending_delete and object_id in (*references(service.spec.task), *route_secrets(view, service))
     ]
+
+
+def route_secrets(view: View, service: Service) -> list[str]:
+    """Return the ids of the secrets of a service's routes. Routes name them, so they have the latest versions."""
+    return [secret.id for name in secret_names(service.spec.routes) if (secret := view.named(SECRET, name))]
 
 
 def references(task: TaskSpec) -> Iterator[str]:

@@ -24,6 +24,7 @@ from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
 from swarm_manager.core.orchestrate.spec_changes import spec_before_update
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
+from swarm_manager.core.routes.declared import secret_names, why_unreachable
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import NotFoundError, RefusedError
@@ -48,6 +49,7 @@ def resolve_spec(view: View, spec: ServiceSpec, existing: Service | None = None)
     else:
         _refuse_other_name_or_mode(existing.spec, spec)
     _resolve_references(view, resolved, existing)
+    _resolve_routes(view, resolved, existing)
     take_volume_options(view, resolved)
     _refuse_too_many_copies(resolved)
     refuse_taken_ports(view, resolved, existing)
@@ -146,6 +148,23 @@ def _resolve_references(view: View, spec: ServiceSpec, existing: Service | None)
     for wanted_config in spec.task.container.configs:
         config = resolve(view, CONFIG, wanted_config.config_id or wanted_config.config_name, user, known)
         wanted_config.config_id, wanted_config.config_name = config.id, config.spec.annotations.name
+
+
+def _resolve_routes(view: View, spec: ServiceSpec, existing: Service | None) -> None:
+    """Refuse routes that cannot reach the tasks, and replace the ids of their secrets with names."""
+    if spec.routes and (reason := why_unreachable(spec)):
+        raise RefusedError(reason)
+    user = f"A route of service {spec.annotations.name}"
+    known = set() if existing is None else secret_names(existing.spec.routes)
+    for text in sorted(secret_names(spec.routes) - known):
+        secret = resolve(view, SECRET, text, user)
+        if secret.replaced_by:
+            raise RefusedError(f"{user} names {text}, an old version of a secret; routes always use the latest.")
+        for route in spec.routes:
+            if route.certificate_secret == text:
+                route.certificate_secret = secret.spec.annotations.name
+            if route.basic_auth.secret == text:
+                route.basic_auth.secret = secret.spec.annotations.name
 
 
 def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -> None:

@@ -31,7 +31,7 @@ from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.control import permitted, stack_history
+from swarm_manager.control import permitted, route_checks, stack_history
 from swarm_manager.control.compose_text import ComposeLoader
 from swarm_manager.control.data_objects import new_data_object, require_comparison
 from swarm_manager.control.image_notes import record_images
@@ -126,6 +126,7 @@ class StackRpcs(PreparingServicer):
         snapshot, changes = await self._store.read(), ChangeSetBuilder(now=self._store.clock.read().now)
         planned = decide(snapshot, changes)
         permitted.check(snapshot, changes)
+        route_checks.review(snapshot, changes.change_set, planned)
         add_details(planned, snapshot, changes.change_set)
         return planned
 

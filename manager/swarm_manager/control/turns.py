@@ -14,9 +14,13 @@ from enum import Enum, auto
 from swarm_api.kinds import CONFIG, SECRET
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.networks import shared_service
-from swarm_api.store_pb2 import ChangeSet
+from swarm_api.store_pb2 import Change, ChangeSet
 
 from swarm_manager.core.access.changes import changes_access
+from swarm_manager.core.routes.declared import declared
+from swarm_manager.core.routes.nodes import routing_config
+from swarm_manager.core.routes.own_router import reads_labels, routing_ports
+from swarm_manager.core.state.objects import mentions_routes, node_ports
 from swarm_manager.core.state.snapshot import View
 
 
@@ -26,7 +30,7 @@ class Mode(Enum):
     INDEPENDENT = auto()  # it refers to nothing and removes nothing
     REFERS = auto()  # it may begin to use other objects
     REMOVES_DATA = auto()  # secrets or configs, and nothing else
-    EXCLUSIVE = auto()  # any other removal, a new dependency, subnet or version of data, or a change of permissions
+    EXCLUSIVE = auto()  # any other removal, a new dependency, subnet, route or version of data, or new permissions
 
 
 _EXCLUDES = {
@@ -97,7 +101,22 @@ def mode_of(change_set: ChangeSet, view: View) -> Mode:
         known = view.services.get(change.id)
         if _awaited(service) and (known is None or _awaited(known) != _awaited(service)):
             return Mode.EXCLUSIVE
+        if _changes_routes(view, change):
+            return Mode.EXCLUSIVE
     return Mode.REFERS
+
+
+def _changes_routes(view: View, change: Change) -> bool:
+    """Whether it may claim a host name or the port of the routes: a second claim does not show as a conflict."""
+    if change.object.HasField("cluster"):
+        return change.object.cluster.spec.routing != routing_config(view)
+
+    def claims(service: Service) -> object:
+        routes = declared(view, service, with_labels=reads_labels(view)).routes if mentions_routes(service) else ()
+        return routes, node_ports(service).intersection(routing_ports(view))
+
+    is_service = change.object.HasField("service")
+    return is_service and claims(change.object.service) != claims(view.services.get(change.id) or Service())
 
 
 def _awaited(service: Service) -> set[str]:

@@ -11,7 +11,7 @@ from swarm_api.spec.templates import as_pattern
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.control.permitted import sees, visible
-from swarm_manager.control.references import references
+from swarm_manager.control.references import references, route_secrets
 from swarm_manager.core.allocate.allocator import joins_ingress
 from swarm_manager.core.schedule.inherited_mounts import is_inherited
 from swarm_manager.core.state.snapshot import View
@@ -43,7 +43,7 @@ def _uses(view: View) -> Iterator[tuple[str, Stored]]:
 def _referred_to(view: View, service: Service) -> Iterator[Stored | None]:
     if joins_ingress(view, service):
         yield view.ingress_network()
-    for object_id in references(service.spec.task):
+    for object_id in (*references(service.spec.task), *route_secrets(view, service)):
         yield view.networks.get(object_id) or view.secrets.get(object_id) or view.configs.get(object_id)
 
 

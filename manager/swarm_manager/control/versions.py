@@ -83,7 +83,8 @@ def plan_update(view: View, existing: D, spec: SecretSpec | ConfigSpec, at: Time
     current.spec.CopyFrom(spec)  # type: ignore[arg-type]  # the spec of this kind
     replaced.spec.annotations.name += f"{VERSION_SEPARATOR}{existing.meta.version.index}"
     replaced.replaced_by = current.id
-    users = tuple(_following(user, existing.id, current.id, at) for user in users_of(view, existing.id))
+    readers = (user for user in users_of(view, existing.id) if existing.id in data_references(user.spec.task.container))
+    users = tuple(_following(user, existing.id, current.id, at) for user in readers)
     return DataUpdate(current, replaced, users)
 
 

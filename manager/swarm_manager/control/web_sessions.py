@@ -22,6 +22,7 @@ from swarm_manager.ca.user_certificates import INITIAL_USER, revoke, user_to_cer
 from swarm_manager.ca.web_sessions import SESSION, SESSION_NS, WebProof, record_of
 from swarm_manager.control.passwords import PasswordRpcs, user_with_password
 from swarm_manager.control.writes import check_spec, write
+from swarm_manager.core.routes.web_page import web_config
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
@@ -126,7 +127,7 @@ class WebSessionRpcs(PasswordRpcs):
 
 def _required_page(view: View) -> WebConfig:
     """Return the settings of the web page. Raise RefusedError while it is off."""
-    web = cluster_of(view).spec.web
+    web = web_config(cluster_of(view))
     if not web.enabled:
         raise RefusedError("The web page is off in this cluster", _TURN_ON)
     return web

@@ -34,7 +34,7 @@ from swarm_api.spec import validation
 from swarm_api.spec.field_diff import changed_fields
 
 from swarm_manager.audit import records
-from swarm_manager.control import permitted, web_checks
+from swarm_manager.control import permitted, route_checks, web_checks
 from swarm_manager.control.turns import Mode, Turns, mode_of
 from swarm_manager.core.state.machine import Outcome, reused_id
 from swarm_manager.core.state.objects import copy_of
@@ -76,6 +76,7 @@ async def write(
         reply = decide(snapshot, builder)
         permitted.check(snapshot, builder)
         web_checks.check(snapshot, builder.change_set)
+        route_checks.review(snapshot, builder.change_set, reply)
         return builder, reply
 
     conflict: Conflict | None = None
@@ -111,6 +112,7 @@ async def rehearse(store: Store, decide: Decide[M]) -> M:
     snapshot, changes = await store.read(), ChangeSetBuilder(now=store.clock.read().now)
     reply = decide(snapshot, changes)
     permitted.check(snapshot, changes)
+    route_checks.review(snapshot, changes.change_set, reply)
     return reply
 
 

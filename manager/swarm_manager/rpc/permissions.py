@@ -23,6 +23,7 @@ from swarm_api import (
     raft_pb2,
     readings_pb2,
     registries_pb2,
+    routes_pb2,
     transfers_pb2,
     volumes_pb2,
 )
@@ -44,6 +45,7 @@ SERVED = (
     volumes_pb2.DESCRIPTOR,
     doctor_pb2.DESCRIPTOR,
     overview_pb2.DESCRIPTOR,
+    routes_pb2.DESCRIPTOR,
     images_pb2.DESCRIPTOR,
     transfers_pb2.DESCRIPTOR,
     *_STANDARD,

@@ -34,6 +34,7 @@ from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.spec.message_checks import fields_with_nul
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.permissions import permission_problems
+from swarm_api.spec.routing_config import routing_problems
 from swarm_api.spec.templates import data_template_problems
 from swarm_api.spec.validation_common import (
     cycle_problem,
@@ -322,6 +323,7 @@ def _cluster(spec: ClusterSpec) -> Iterator[str]:
     yield from cluster_network_problems(spec)
     yield from _policies(spec)
     yield from web_problems(spec.web)
+    yield from routing_problems(spec.routing)
     mirrored = (host for one in spec.registry_mirrors for host in (one.registry, one.mirror))
     for host in (*spec.insecure_registries, *mirrored):
         if not is_registry(host):

@@ -19,6 +19,7 @@ from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
+from swarm_manager.control.routes import RouteRpcs
 from swarm_manager.core.dispatch import Assignments
 from swarm_manager.core.invariants import index_drift, violations
 from swarm_manager.core.planner import ALL, plan
@@ -115,6 +116,7 @@ def handlers_of(
         "Control": ControlRpcs(store, [MountSurveyor(nodes), PinImages(store, nodes)] if nodes else []),
         "Containers": ContainerRpcs(store, nodes or tunnels, record, _no_answer),
         "Ca": CaRpcs(store),
+        "Routes": RouteRpcs(store),
         "Overview": OverviewRpcs(store, OverviewFeed(store)),
         "Doctor": DoctorRpcs(store, nodes or tunnels),
         "Readings": ReadingRpcs(store, nodes or tunnels, sessions),

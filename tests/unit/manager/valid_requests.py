@@ -38,6 +38,7 @@ from swarm_api.control_pb2 import (
 from swarm_api.dispatcher_pb2 import SessionRequest, UpdateTaskStatusRequest
 from swarm_api.raft_pb2 import RaftJoinRequest
 from swarm_api.readings_pb2 import WatchUsageHistoryRequest
+from swarm_api.routes_pb2 import ListRoutesRequest
 from swarm_api.security import identity
 
 CSR = identity.new_key_and_csr()[1]
@@ -168,6 +169,7 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         "ChangeServices": [ChangeServicesRequest(action="ACTION_SCALE", targets=[{"service": "web", "replicas": 2}])],
         "WaitServices": [WaitServicesRequest(services=["gone"], max_wait={})],
         "Rebalance": [RebalanceRequest(all=True), RebalanceRequest(services=["web"], dry_run=True)],
+        "ListRoutes": [ListRoutesRequest(names=["https://shop.example.com/api"])],
         "ListServices": [ParseDict({"filter": filters}, ListRequest())],
         "ListTasks": [ParseDict({"filter": filters, "desiredStates": ["TASK_STATE_RUNNING"]}, ListTasksRequest())],
         "WatchUsageHistory": [WatchUsageHistoryRequest(service="web"), WatchUsageHistoryRequest(node="w1")],

@@ -31,6 +31,7 @@ from swarm_manager.control.users import check_subject
 from swarm_manager.control.writes import write
 from swarm_manager.core.access.oidc import Claims, may_log_in, refuse_login, remapped_users, user_after_login
 from swarm_manager.core.access.refusals import refusal_but_to_admins
+from swarm_manager.core.routes.web_page import web_config
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS, timestamp
@@ -66,7 +67,7 @@ class OidcRpcs(ServicerBase):
     async def GetOidc(self, _: GetOidcRequest) -> GetOidcResponse:
         """Return the settings without the client secret."""
         cluster = cluster_of(await self._view())
-        urls = web_urls(cluster.spec.web, sorted(peer.address for peer in peers(self._store.raft)))
+        urls = web_urls(web_config(cluster), sorted(peer.address for peer in peers(self._store.raft)))
         answer = GetOidcResponse(
             has_client_secret=bool(cluster.oidc.client_secret),
             redirect_urls=[url + CALLBACK_PATH for url in urls],

@@ -29,6 +29,7 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import Mount, NodeRole
 
 from swarm_manager.core.access.subjects import Subject
+from swarm_manager.core.routes.declared import secret_names
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.transaction import Transaction
@@ -132,7 +133,7 @@ def _of_cluster(old: Cluster | None, new: Cluster | None) -> Iterator[Need]:
         yield Need("update", "cluster")
     if changed & POLICY_SETTINGS:
         yield Need("update", "policy")
-    if "web" in changed:  # who chooses the page's URL or its key can receive others' logins
+    if changed & {"web", "routing"}:  # who chooses a site's URL, nodes or key can receive others' logins
         yield Need("update", "policy")
     if new.spec.web.certificate_secret not in ("", old.spec.web.certificate_secret):
         yield Need("use", SECRET.noun, new.spec.web.certificate_secret)
@@ -165,6 +166,10 @@ def _beyond_its_own(view: View, change_set: ChangeSet, old: Stored | None, new: 
     if isinstance(new, Service) and not new.pending_delete:
         known = set() if not isinstance(old, Service) else set(_references(view, change_set, old.spec.task))
         yield from dict.fromkeys(need for need in _references(view, change_set, new.spec.task) if need not in known)
+        had = secret_names(old.spec.routes if isinstance(old, Service) else ())
+        for name in sorted(secret_names(new.spec.routes) - had):
+            yield Need("use", SECRET.noun, name)
+            yield from _of_web_certificate(view, view.named(SECRET, name))
 
 
 def _of_web_certificate(view: View, obj: Stored | None) -> Iterator[Need]:

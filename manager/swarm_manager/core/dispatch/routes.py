@@ -9,8 +9,9 @@ from swarm_api.routing_pb2 import ProxyAssignment, RouteAssignment
 
 from swarm_manager.core.dispatch.assignment_set import Part, piece_of
 from swarm_manager.core.routes.nodes import routing_config, routing_nodes
-from swarm_manager.core.routes.table import route_table
+from swarm_manager.core.routes.table import WEB_ROUTE, route_table
 from swarm_manager.core.routes.targets import USUAL, special_targets
+from swarm_manager.core.routes.web_page import PROOF_HEADER, proxy_proof
 from swarm_manager.core.state.snapshot import View
 
 
@@ -35,6 +36,8 @@ def _routes(view: View) -> Iterator[Assignment]:
             ports=targets.ports,
             addresses=sorted(targets.managers.values()),
         )
+        if route.id == WEB_ROUTE:
+            item.route.request_headers[PROOF_HEADER] = proxy_proof(view.cluster)
         yield Assignment(key=f"route/{route.id}", route=item)
 
 
@@ -49,7 +52,7 @@ def _proxy(view: View) -> Iterator[Assignment]:
 
 #: By the name of the field of `Assignment` that the items have: a worker finds the part of an item by it.
 SHARED = {
-    "route": Source(lambda view: (route_table(view).routes, special_targets(view)), _routes),
+    "route": Source(lambda view: (route_table(view).routes, special_targets(view), proxy_proof(view.cluster)), _routes),
     "proxy": Source(lambda view: tuple(_proxy(view)), _proxy),
 }
 

@@ -1,13 +1,12 @@
-"""The routes that one service asks for, in its spec and by its labels, whoever owns their host names."""
+"""The routes that one service asks for, in its spec and by its labels, even if others own their host names."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass
 from hashlib import sha256
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.routing.labels import LabelRoute, has_router_labels, read_labels
 from swarm_api.routing_pb2 import Route
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import is_network, shared_service
@@ -71,14 +70,7 @@ def declared(view: View, service: Service, *, with_labels: bool, spec: ServiceSp
     if result is not None and (stack_digest is None or stack_digest == _stack(view, service).digest):
         return result
 
-    def stack_specs() -> Iterator[ServiceSpec]:
-        nonlocal stack_digest
-        stack = _stack(view, service)
-        stack_digest = stack.digest
-        yield from stack.specs
-
-    labels = read_labels(spec, stack_specs()) if with_labels and has_router_labels(spec) else None
-    result = Declared(_routes(service, spec, labels.routes if labels else ()), labels.warnings if labels else ())
+    result = Declared(_routes(service, spec, ()), ())
     if len(_known) >= _REMEMBERED_SPECS:
         _known.clear()
     _known[key] = result, stack_digest
@@ -116,7 +108,7 @@ def with_hosts(route: Route, hosts: Iterable[str]) -> Route:
     return changed
 
 
-def _routes(service: Service, spec: ServiceSpec, from_labels: Iterable[LabelRoute]) -> tuple[EffectiveRoute, ...]:
+def _routes(service: Service, spec: ServiceSpec, from_labels: Iterable[EffectiveRoute]) -> tuple[EffectiveRoute, ...]:
     """Combine both kinds of routes. For one host and path, a route of the spec replaces that of a label."""
     wanted = [(copy_of(route), FROM_SPEC, "") for route in spec.routes]
     replaced = {(host, route.path) for route in spec.routes for host in route.hosts}

@@ -7,6 +7,7 @@ second claim can still appear: by an automatic rollback, or when labels begin to
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from swarm_api.routing.hosts import covers
 from swarm_api.routing_pb2 import Route
 
 from swarm_manager.core.routes.declared import EffectiveRoute
@@ -21,6 +22,11 @@ class Conflict:
     host: str
     loser: EffectiveRoute
     holder: EffectiveRoute
+
+    @property
+    def held(self) -> str:
+        """The holder's host name that stands in the way. It differs from `host` if either is a wildcard."""
+        return next(host for host in self.holder.route.hosts if covers(host, self.host) or covers(self.host, host))
 
     @property
     def is_about_path(self) -> bool:

@@ -16,6 +16,7 @@ from swarm_manager.http.gateway.json_api import JsonApi
 from swarm_manager.http.gateway.json_messages import json_response
 from swarm_manager.http.gateway.logins import Logins
 from swarm_manager.http.gateway.page_files import BUILT_PAGE, PageFiles, content_security_policy
+from swarm_manager.http.gateway.proxies import trusting_route
 from swarm_manager.http.gateway.sockets import Sockets
 from swarm_manager.http.gateway.statuses import HTTP_STATUSES, call_status
 from swarm_manager.rpc.door import Door
@@ -38,7 +39,7 @@ async def make_server(
     door: Door, store: Store, logins: Logins, config: Callable[[], WebConfig], page: Path = BUILT_PAGE
 ) -> HttpServer:
     """Return the server for the connections of a `WebPort`."""
-    app = web.Application(middlewares=[_admission(config)])
+    app = web.Application(middlewares=[_admission(store, config)])
     app.on_response_prepare.append(_add_headers)
     app.router.add_get("/socket", Sockets(door, store, logins).serve, allow_head=False)
     app.router.add_post("/api/v1/{service}/{method}", JsonApi(door, logins).serve)
@@ -57,11 +58,11 @@ async def make_server(
     return runner.server
 
 
-def _admission(config: Callable[[], WebConfig]) -> Middleware:
+def _admission(store: Store, config: Callable[[], WebConfig]) -> Middleware:
     @web.middleware
     async def admit(request: web.Request, handler: Handler) -> web.StreamResponse:
         try:
-            visitor.admit(request, config())
+            visitor.admit(request, trusting_route(config(), store.snapshot.cluster, request))
             return await handler(request)
         except web.HTTPError as error:
             return _http_refusal(error)

@@ -14,6 +14,7 @@ from swarm_api.objects_pb2 import Cluster
 from swarm_api.spec.web import web_port
 from swarm_api.specs_pb2 import WebConfig
 
+from swarm_manager.core.routes.web_page import web_config
 from swarm_manager.errors import TooOldError
 from swarm_manager.http.gateway.connections import Connections, HttpServer
 from swarm_manager.http.gateway.tls import current_context
@@ -48,7 +49,7 @@ class WebPort:
 
     def config(self) -> WebConfig:
         """Return the current settings."""
-        return (self._cluster() or Cluster()).spec.web
+        return web_config(self._cluster() or Cluster())
 
     async def run(self) -> None:
         """Follow the settings until cancelled."""

@@ -1,0 +1,101 @@
+"""Refuses writes that would take a host name or a port from its owner.
+
+It compares the route table before and after the whole write. So it covers every way to change a service, and a deploy
+may move a host name from one service to another.
+"""
+
+from google.protobuf.message import Message
+from swarm_api.control_pb2 import CreateServiceResponse, DeployStackResponse, UpdateServiceResponse
+from swarm_api.kinds import CLUSTER, SERVICE
+from swarm_api.store_pb2 import Change, ChangeSet
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.control.permitted import described
+from swarm_manager.control.route_warnings import route_warnings
+from swarm_manager.core.access.changes import state_after
+from swarm_manager.core.allocate.port_ledger import cluster_ports
+from swarm_manager.core.routes.own_router import own_router, reads_labels, routing_ports
+from swarm_manager.core.routes.ownership import Conflict
+from swarm_manager.core.routes.table import EffectiveRoute, route_table
+from swarm_manager.core.state.objects import mentions_routes
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import RefusedError
+
+_MOVE_ROUTES = "move the routes with 'swarm-cli route config --http-port N --https-port N'"
+
+
+def review(view: View, change_set: ChangeSet, reply: Message) -> None:
+    """Check any write, and add the warnings about routes to its reply."""
+    if not (view.route_services or route_table(view).routes or any(map(_may_add_routes, change_set.changes))):
+        return
+    after = state_after(view, change_set)
+    if route_table(after) is not route_table(view):
+        _refuse_shared_ports(view, after)
+        _refuse_new_conflicts(view, after)
+    if after.cluster is not view.cluster:
+        _refuse_cluster_ports(view, after)
+    if isinstance(reply, DeployStackResponse):
+        service_ids = [change.id for change in reply.changes if change.kind == SERVICE.number]
+        reply.warnings.extend(route_warnings(view, after, service_ids))
+    elif isinstance(reply, CreateServiceResponse | UpdateServiceResponse):
+        reply.warnings.extend(route_warnings(view, after, [reply.service.id]))
+
+
+def _may_add_routes(change: Change) -> bool:
+    return change.kind == CLUSTER.number or (change.kind == SERVICE.number and mentions_routes(change.object.service))
+
+
+def _refuse_shared_ports(before: View, after: View) -> None:
+    known = {route.id for route in route_table(before).suspended}
+    route = next((route for route in route_table(after).suspended if route.id not in known), None)
+    if route is None or (router := own_router(after)) is None:
+        return
+    port = next(port for port in routing_ports(after) if router.id in after.services_by_port.get(port, ()))
+    raise RefusedError(
+        f"Port {port.removeprefix('tcp/')} cannot both be published by {described(after, router)} and serve the routes "
+        f"of {_owner(after, route)}",
+        Remedy(
+            action="Replace the published port with a route, publish another port, or serve routes on other ports.",
+            cli=f"replace the published port with a route, publish another port, or {_MOVE_ROUTES}",
+        ),
+    )
+
+
+def _refuse_cluster_ports(before: View, after: View) -> None:
+    old, new = cluster_ports(before), cluster_ports(after)
+    for port in filter(new.__contains__, routing_ports(after)):
+        if port not in routing_ports(before) or (port not in old and route_table(after).routes):
+            raise RefusedError(
+                f"Port {port.removeprefix('tcp/')} cannot be both for routes and {new[port]}; choose another port."
+            )
+
+
+def _refuse_new_conflicts(before: View, after: View) -> None:
+    """Labels that begin to count may conflict with each other: that must not keep anyone from removing a router."""
+    old = route_table(before)
+    known = {(conflict.host, conflict.loser.id) for conflict in old.conflicts}
+    labels_begin = reads_labels(after) and not reads_labels(before)
+    for conflict in route_table(after).conflicts:
+        loser = conflict.loser
+        if loser.id in old.routes and conflict.host in old.routes[loser.id].route.hosts:
+            raise _refusal(after, Conflict(conflict.held, conflict.holder, loser))
+        if (conflict.host, loser.id) not in known and not (labels_begin and loser.is_from_label):
+            raise _refusal(after, conflict)
+
+
+def _refusal(view: View, conflict: Conflict) -> RefusedError:
+    claimant, holder = _owner(view, conflict.loser), _owner(view, conflict.holder)
+    if conflict.is_about_path:
+        return RefusedError(
+            f"The route {conflict.host}{conflict.loser.route.path} of {claimant} is already a route of {holder}; "
+            "choose another host name or path, or remove that route first."
+        )
+    relation = "belongs to" if conflict.held == conflict.host else "overlaps one of"
+    return RefusedError(
+        f"The host name {conflict.host} of {claimant} {relation} {holder}, and only the services of one stack or "
+        "namespace can share a host name; choose another, or remove that route first."
+    )
+
+
+def _owner(view: View, route: EffectiveRoute) -> str:
+    return described(view, view.services[route.service_id]) if route.service_id else "the web page"

@@ -1,0 +1,61 @@
+"""What a write's reply says about labels without effect, and about routes that will not answer."""
+
+from collections.abc import Iterable, Iterator
+
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Service
+
+from swarm_manager.control.permitted import described
+from swarm_manager.core.routes.declared import declared
+from swarm_manager.core.routes.nodes import routing_nodes
+from swarm_manager.core.routes.own_router import own_router, reads_labels
+from swarm_manager.core.routes.table import route_table
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.store.lookup import first_few
+
+_MAX_WARNINGS = 50  # the state remembers replies
+
+
+def route_warnings(before: View, after: View, service_ids: Iterable[str]) -> list[str]:
+    """Return the warnings about these services, and about routes of others that the write ends."""
+    services = [after.route_services[service_id] for service_id in service_ids if service_id in after.route_services]
+    warnings = list(_about_cluster(before, after, services))
+    for service in services:
+        warnings += (f"Service {name_of(service)}: {text}" for text in dict.fromkeys(_about_service(after, service)))
+    if (more := len(warnings) - _MAX_WARNINGS) > 1:
+        warnings[_MAX_WARNINGS:] = [
+            f"There are {more} more warnings; 'swarm-cli route inspect' shows those of a route."
+        ]
+    return warnings
+
+
+def _about_cluster(before: View, after: View, services: list[Service]) -> Iterator[str]:
+    router = own_router(after)
+    if router is not None and route_table(before).routes:
+        yield (
+            f"The cluster's proxy stops, because {described(after, router)} takes its port: the labels of all services "
+            "make no routes any more."
+        )
+    if services and route_table(after).routes and not routing_nodes(after):
+        yield "No node meets the constraints for routing nodes, so no route answers; see 'swarm-cli route config'."
+    if reads_labels(after):
+        return
+    routes = (route for service in services for route in declared(after, service, with_labels=True).routes)
+    if not (names := sorted({route.service for route in routes if route.is_from_label})):
+        return
+    labels = f"The router labels of {first_few(names)}"
+    if router is not None:
+        yield f"{labels} make no routes here: they are left to {described(after, router)}, which has the routes' port."
+    else:
+        yield f"{labels} make no routes, because labels are off; 'swarm-cli route config --labels on' turns them on."
+
+
+def _about_service(view: View, service: Service) -> Iterator[str]:
+    table = route_table(view)
+    yield from declared(view, service, with_labels=reads_labels(view)).warnings
+    for route in table.of_service(service.id):
+        if route.closed:
+            yield f"{route.route.hosts[0]}{route.route.path} refuses all requests. {route.closed}"
+    for conflict in table.conflicts:
+        if conflict.loser.service_id == service.id:
+            yield f"{conflict.host}{conflict.loser.route.path} is not routed to it, because another route has it."

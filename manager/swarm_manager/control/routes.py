@@ -1,0 +1,47 @@
+"""The state of HTTP routes, as far as the caller may see it."""
+
+from collections.abc import Callable
+
+from swarm_api.routes_pb2 import ListRoutesRequest, ListRoutesResponse
+
+from swarm_manager.control.permitted import sees
+from swarm_manager.core.overview.route_status import proxy_status, route_statuses
+from swarm_manager.core.routes.names import matches
+from swarm_manager.core.routes.nodes import routing_nodes
+from swarm_manager.core.routes.table import EffectiveRoute
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+from swarm_manager.errors import BadRequestError
+from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.servicers import ServicerBase
+
+_MAX_NAMES, _MAX_NAME_LENGTH = 100, 2048
+
+
+class RouteRpcs(ServicerBase):
+    """ListRoutes."""
+
+    async def ListRoutes(self, request: ListRoutesRequest) -> ListRoutesResponse:
+        """Describe the selected routes and the routing nodes. A name that matches no route is not an error."""
+        names = list(request.names)
+        if len(names) > _MAX_NAMES or any(len(name) > _MAX_NAME_LENGTH for name in names):
+            raise BadRequestError(f"Select routes by at most {_MAX_NAMES} names of {_MAX_NAME_LENGTH} characters.")
+        view = await self._view(stale=request.stale)
+        may_see, may_see_route = sees(view), sees_route(view)
+
+        def is_wanted(route: EffectiveRoute) -> bool:
+            return may_see_route(route) and (not names or any(matches(route, name) for name in names))
+
+        proxies = [proxy_status(view, node_id) for node_id in routing_nodes(view) if may_see(view.nodes[node_id])]
+        return ListRoutesResponse(
+            routes=route_statuses(view, ns(self._store.clock.read().now), is_wanted),
+            proxies=sorted(proxies, key=lambda proxy: proxy.node),
+        )
+
+
+def sees_route(view: View) -> Callable[[EffectiveRoute], bool]:
+    """Return whether the caller may see a route. The web page's route is for those who may see all services."""
+    allowed = grants(view)
+    return lambda route: (
+        allowed.may("get", "service", route.service) if route.service else allowed.may_all("get", "service")
+    )
