@@ -989,8 +989,11 @@ class ServiceSpec(_message.Message):
     SCHEDULE_FIELD_NUMBER: _builtins.int
     REBALANCE_FIELD_NUMBER: _builtins.int
     ROUTES_FIELD_NUMBER: _builtins.int
+    EXPOSED_PORT_FIELD_NUMBER: _builtins.int
     rebalance: _builtins.bool
     """allow a rebalance to move its tasks"""
+    exposed_port: _builtins.int
+    """of the tasks, for router labels that name none; 0: the managers choose it"""
     @_builtins.property
     def annotations(self) -> _types_pb2.Annotations: ...
     @_builtins.property
@@ -1030,10 +1033,11 @@ class ServiceSpec(_message.Message):
         schedule: Global___CronSchedule | None = ...,
         rebalance: _builtins.bool = ...,
         routes: _abc.Iterable[_routing_pb2.Route] | None = ...,
+        exposed_port: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "mode", b"mode", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "depends_on", b"depends_on", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "mode", b"mode", "rebalance", b"rebalance", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "routes", b"routes", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "depends_on", b"depends_on", "endpoint", b"endpoint", "exposed_port", b"exposed_port", "global", b"global", "global_job", b"global_job", "mode", b"mode", "rebalance", b"rebalance", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "routes", b"routes", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_mode: _TypeAlias = _typing.Literal["replicated", "global", "replicated_job", "global_job"]  # noqa: Y015
     _WhichOneofArgType_mode: _TypeAlias = _typing.Literal["mode", b"mode"]  # noqa: Y015

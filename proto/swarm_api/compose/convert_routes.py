@@ -8,6 +8,7 @@ from swarm_api.compose.names import Names
 from swarm_api.compose.reader import Position
 from swarm_api.compose.route_entries import ROUTES_KEY, EntryError, read_entry
 from swarm_api.compose.section import Section, texts
+from swarm_api.routing.labels import has_router_labels
 from swarm_api.routing_pb2 import Route
 from swarm_api.specs_pb2 import ServiceSpec
 
@@ -17,6 +18,8 @@ _TCP_PORT = re.compile(r"([1-9][0-9]{0,4})(?:-[0-9]+)?(?:/tcp)?")
 def add_routes(spec: ServiceSpec, names: Names, section: Section) -> None:
     """Take `x-routes`. A route without a port gets the first TCP port of `expose`."""
     exposed = [int(port[1]) for port in map(_TCP_PORT.fullmatch, texts(section.get("expose"))) if port]
+    if exposed and has_router_labels(spec):
+        spec.exposed_port = min(exposed)  # as in Traefik
 
     def convert(entry: Any, position: Position) -> Route:
         try:

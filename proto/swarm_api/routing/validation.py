@@ -13,6 +13,7 @@ from swarm_api.routing.hosts import normalize_host
 from swarm_api.routing.passwords import check_users
 from swarm_api.routing_pb2 import BasicAuth, RateLimit, Route, RouteRedirect
 
+DEFAULT_COOKIE = "raftswarm_task"
 MAX_SERVICE_ROUTES = 100
 MAX_ITEMS = 100  # of each list and map of a route
 MAX_PATH_LENGTH = 1024

@@ -116,6 +116,8 @@ def _service(spec: ServiceSpec) -> Iterator[str]:
     yield from engine_network_problems(spec)
     yield from _ports(spec)
     yield from routes_problems(spec.routes)
+    if spec.exposed_port > 65535:
+        yield f"The service exposes the port {spec.exposed_port}; ports are from 1 to 65535."
     if spec.routes and is_job(spec):
         yield "A job cannot have routes, because its tasks end; use the mode replicated or global."
     yield from _update("update", spec.update)

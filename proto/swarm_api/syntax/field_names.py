@@ -76,6 +76,7 @@ _KEYS = {
     "annotations.labels": "deploy.labels",
     "annotations.name": "name",
     "endpoint.mode": "deploy.endpoint_mode",
+    "exposed_port": "expose",
     "global.stopped": "stopped",
     "rebalance": "deploy.x-rebalance",
     "replicated.stopped_replicas": "stopped replicas",

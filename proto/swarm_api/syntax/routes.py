@@ -11,7 +11,7 @@ from typing import Any
 
 from swarm_api.routing.hosts import normalize_host
 from swarm_api.routing.text import without_hashes
-from swarm_api.routing.validation import check_route
+from swarm_api.routing.validation import DEFAULT_COOKIE, check_route
 from swarm_api.routing_pb2 import RateLimit, Route, RouteRedirect
 from swarm_api.syntax.quantities import parse_bool, parse_duration, parse_size
 from swarm_api.text.enums import parse_choice
@@ -26,7 +26,6 @@ LATE_KEYS = ("strip_prefix", "redirect.keep_path")
 #: The options that are not named as their field.
 KEYS_OF_FIELDS = {"strip_prefixes": "strip_prefix", "max_body_bytes": "max_body_size"}
 _FIELDS = {key: field for field, key in KEYS_OF_FIELDS.items()} | {"host": "hosts", "redirect.url": "redirect"}
-_DEFAULT_COOKIE = "raftswarm_task"
 _ADDRESS = re.compile(r"(?:(?P<scheme>https?)://)?(?P<host>[^:/]*)(?::(?P<port>[^:/]+))?(?P<path>/.*)?", re.IGNORECASE)
 
 
@@ -160,7 +159,7 @@ _PARSERS: dict[str, Callable[[str], Any]] = {
     "basic_auth.secret": str,
     "basic_auth.realm": str,
     "allowed_addresses": str,
-    "sticky_cookie": lambda name: {"true": _DEFAULT_COOKIE, "false": ""}.get(name, name),
+    "sticky_cookie": lambda name: {"true": DEFAULT_COOKIE, "false": ""}.get(name, name),
     "max_body_size": parse_size,
     "rate_limit": _rate,
     "rate_limit.requests": _requests,

@@ -25,6 +25,7 @@ PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
     "ListTasksRequest.exact_desired_states",
+    "ServiceSpec.exposed_port",  # an old manager reads no router labels
     "EventFilter.min_severity",  # these three only choose what is read
     "ReadAuditRequest.tail",
     "ReadEventsRequest.tail",

@@ -1,0 +1,98 @@
+"""The routes of all router labels of a service, with warnings about the labels that have no effect."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from itertools import islice
+
+from swarm_api.routing.labels.caddy import caddy_routes
+from swarm_api.routing.labels.nginx_proxy import nginx_proxy_routes
+from swarm_api.routing.labels.options import LabelRoute, LimitError, Options, label_route, options_of, with_hosts
+from swarm_api.routing.labels.traefik import traefik_routes
+from swarm_api.routing.text import route_urls
+from swarm_api.routing.validation import MAX_SERVICE_ROUTES, request_match
+from swarm_api.routing_pb2 import Route
+from swarm_api.specs_pb2 import ServiceSpec
+
+#: Why common labels have no effect, by a part of their names.
+_REASONS = {
+    (".docker.", ".swarm."): "the proxy reaches the tasks by itself",
+    (".tls.certresolver", ".tls.domains", "letsencrypt_", "acme_"): "the cluster's ACME settings apply to all routes",
+    ("traefik.tcp.", "traefik.udp."): "routes carry only HTTP, so publish the port",
+    (".healthcheck.",): "the service's own health check decides which tasks get requests",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class LabelRoutes:
+    """What the router labels of a service amount to."""
+
+    routes: tuple[LabelRoute, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+def read_labels(spec: ServiceSpec, stack: Iterable[ServiceSpec] = ()) -> LabelRoutes:
+    """Return the routes of a service's labels. `stack` is read only for middlewares that the service lacks."""
+    warnings: list[str] = []
+    try:
+        options = options_of(spec)
+        if not options:
+            return LabelRoutes()
+        if spec.HasField("replicated_job") or spec.HasField("global_job"):
+            return LabelRoutes(warnings=("The router labels have no effect: a job cannot have routes.",))
+        routes = list(islice(_routes(spec, options, stack, warnings), MAX_SERVICE_ROUTES + 1))
+        if len(routes) > MAX_SERVICE_ROUTES:
+            raise LimitError
+    except LimitError as error:
+        return LabelRoutes(warnings=(str(error),))
+    if ambiguous := [options.name(key) for key, label in options.items() if label.is_ambiguous]:
+        routes = [label_route(found.route, found.source, f"{ambiguous[0]} has two values") for found in routes]
+    routes = list(_without_repeats(routes, spec, warnings))
+    for found in routes:
+        if found.closed:
+            warnings.append(f"{route_urls(found.route)[0]} is closed: {found.closed}.")
+        elif not found.route.port and not found.route.HasField("redirect"):
+            found.route.port = spec.exposed_port
+    return LabelRoutes(tuple(routes), (*islice(dict.fromkeys(warnings), 2 * MAX_SERVICE_ROUTES), *_unused(options)))
+
+
+def _routes(
+    spec: ServiceSpec, options: Options, stack: Iterable[ServiceSpec], warnings: list[str]
+) -> Iterator[LabelRoute]:
+    """Yield the routes of one router, so that the labels of another cannot open what it guards."""
+    if traefik := traefik_routes(options.below("traefik."), spec.annotations.name, stack, warnings):
+        yield from traefik
+    elif options.below("caddy"):
+        yield from caddy_routes(options, warnings)
+    elif not options.below("traefik.") and not spec.routes:  # some applications read VIRTUAL_HOST themselves
+        yield from nginx_proxy_routes(options, warnings)
+
+
+def _without_repeats(routes: list[LabelRoute], spec: ServiceSpec, warnings: list[str]) -> Iterator[LabelRoute]:
+    """Yield one route for each host and path: that of the highest priority, and then the strictest."""
+    declared = {host for route in spec.routes for host in route.hosts}
+    taken: set[tuple[str, object]] = set()
+    for found in sorted(routes, key=_precedence):
+        hosts, match = [], request_match(found.route)
+        for host in found.route.hosts:
+            if (host, match) in taken or (host in declared and not found.is_guarded):
+                warnings.append(f"{found.source} has no effect for {host}: another route of the service goes first.")
+            else:
+                hosts.append(host)
+                taken.add((host, match))
+        if hosts:
+            yield replace(found, route=with_hosts(found.route, hosts))
+
+
+def _precedence(found: LabelRoute) -> tuple[int, ...]:
+    return -found.route.priority, not found.closed, not found.is_guarded, found.route.schemes != Route.SCHEMES_REDIRECT
+
+
+def _unused(options: Options) -> Iterator[str]:
+    """Yield a sentence for each group of labels without effect."""
+    groups: dict[str, list[str]] = {}
+    for key, label in options.items():
+        if not label.is_used:
+            reasons = (f": {reason}" for parts, reason in _REASONS.items() if any(part in key for part in parts))
+            groups.setdefault(next(reasons, " on this service's routes"), []).append(options.name(key))
+    for ending, names in groups.items():
+        yield f"{', '.join(names)} {'has' if len(names) == 1 else 'have'} no effect{ending}."

@@ -1,0 +1,193 @@
+"""Traefik's routers and services as routes."""
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from itertools import islice
+
+from swarm_api.routing.labels.matches import Match
+from swarm_api.routing.labels.options import (
+    MAX_PRIORITY,
+    LabelRoute,
+    LimitError,
+    Options,
+    clause,
+    label_route,
+    set_target,
+    shown,
+    with_hosts,
+    without_options,
+)
+from swarm_api.routing.labels.traefik_middlewares import Handling, Middlewares, is_enabled, local_name
+from swarm_api.routing.labels.traefik_rule import parse_rule
+from swarm_api.routing.labels.traefik_v1 import in_later_form
+from swarm_api.routing.validation import DEFAULT_COOKIE, FORWARDING_FIELDS, MAX_ITEMS, MAX_SERVICE_ROUTES
+from swarm_api.routing_pb2 import Route
+from swarm_api.specs_pb2 import ServiceSpec
+
+# Entry points are defined in Traefik's own configuration, so only their customary names tell that they are public.
+_HTTP_ENTRY = re.compile(r"web|http|(web[-_]?)?insecure", re.IGNORECASE)
+_HTTPS_ENTRY = re.compile(r"https|(web[-_]?)?secured?", re.IGNORECASE)
+_PRIVATE_TAG = re.compile(r"intern|intra|priv|local|vpn|\blan\b", re.IGNORECASE)
+_ROUTER_KEYS = (
+    r"rule|rulesyntax|priority|entrypoints|service|middlewares|observability\..*"
+    r"|tls|tls\.(certresolver|options|domains.*)"
+)
+
+
+@dataclass(slots=True)
+class _Router:
+    source: str
+    matches: list[Match]
+    handling: Handling = field(default_factory=Handling)
+    closed: str = ""
+
+
+def traefik_routes(
+    labels: Options, service: str, stack: Iterable[ServiceSpec], warnings: list[str]
+) -> list[LabelRoute]:
+    """Return the routes of the labels below `traefik.`."""
+    if not labels or not is_enabled(labels):
+        return []
+    if "frontend.rule" in labels and not labels.below("http.routers."):
+        labels = in_later_form(labels)
+    routers = list(_routers(labels, service, Middlewares(labels, stack), warnings))
+    hosts = list(dict.fromkeys(match.host for router in routers for match in router.matches if match.host))
+    if len(hosts) > MAX_ITEMS or len(routers) > MAX_SERVICE_ROUTES:
+        raise LimitError
+    if not routers and "enable" in labels:
+        warnings.append("traefik.enable makes no route without a router's rule, such as Host(`shop.example.com`).")
+    made = ((router, found) for router in routers for found in _routes(router, hosts, warnings))
+    routes = list(islice(made, MAX_SERVICE_ROUTES + 1))
+    if len(routes) > MAX_SERVICE_ROUTES:
+        raise LimitError
+    return list(_with_https_redirects(routes, warnings))
+
+
+def _routers(labels: Options, service: str, middlewares: Middlewares, warnings: list[str]) -> Iterator[_Router]:
+    services = labels.below("http.services.").groups()
+    for options in labels.below("http.routers.").groups().values():
+        if "rule" not in options:
+            continue
+        router = _Router(options.name("rule"), parse_rule(options.take("rule"), options.name("rule"), warnings))
+        route = router.handling.route
+        route.priority, route.schemes = MAX_PRIORITY, Route.SCHEMES_BOTH  # for a router that is closed before these
+        try:
+            route.priority = min(options.number("priority") or len(options.take("rule")), MAX_PRIORITY)
+            route.schemes = _schemes(options, warnings)
+            _check_restrictions(options, labels)
+            middlewares.apply(options.words("middlewares"), router.handling)
+            _set_service(router.handling, local_name(options.take("service")), services, service)
+        except ValueError as error:
+            router.closed = clause(error)
+        yield router
+
+
+def _schemes(router: Options, warnings: list[str]) -> "Route.Schemes.ValueType":
+    entries = router.words("entrypoints")
+    plain, secure = (set(filter(names.fullmatch, entries)) for names in (_HTTP_ENTRY, _HTTPS_ENTRY))
+    if others := shown(", ".join(sorted(set(entries) - plain - secure))):
+        if not plain and not secure:
+            raise ValueError(f"the entry point {others} may be internal; name web or websecure if it is public")
+        warnings.append(f"In {router.name('entrypoints')}, {others} has no effect.")
+    if router.flag("tls") or router.below("tls.") or (secure and not plain):
+        return Route.SCHEMES_REDIRECT
+    return Route.SCHEMES_HTTP if plain and not secure else Route.SCHEMES_BOTH
+
+
+def _check_restrictions(router: Options, labels: Options) -> None:
+    router.allow_only(_ROUTER_KEYS)
+    if router.take("tls.options") not in ("", "default"):
+        raise ValueError(f"{router.name('tls.options')} may ask for client certificates, which is not supported")
+    for key in ("constraint-label", "tags", "instance"):
+        if key in labels and _PRIVATE_TAG.search(labels[key].value[:200]):
+            raise ValueError(f"{labels.name(key)} may choose a Traefik that is not public")
+
+
+def _set_service(handling: Handling, name: str, services: dict[str, Options], own_name: str) -> None:
+    """Set the port, the protocol and the cookie. Without its service a router can still redirect."""
+    services = services or {own_name.lower().replace("_", "-"): Options()}
+    if not name and len(services) == 1:
+        (name,) = services
+    if name not in services:
+        named = f"its service {shown(name)} is not defined by this service's labels"
+        handling.no_target = named if name else "the labels define several services, and the router names none"
+        return
+    services[name].allow_only(r"loadbalancer\.(?!server\.url).*")
+    balancer = services[name].below("loadbalancer.")
+    set_target(handling.route, balancer.take("server.port"), balancer.take("server.scheme"))
+    if any([balancer.flag("sticky"), balancer.flag("sticky.cookie"), balancer.below("sticky.cookie.")]):
+        handling.route.sticky_cookie = balancer.take("sticky.cookie.name") or DEFAULT_COOKIE
+    if "passhostheader" in balancer:
+        balancer["passhostheader"].is_used = balancer.flag("passhostheader")  # the proxy always passes it
+
+
+def _routes(router: _Router, own_hosts: list[str], warnings: list[str]) -> Iterator[LabelRoute]:
+    """Yield a route for each path. A match for many hosts also competes for those of the service's other routers."""
+    if not all(match.host for match in router.matches):
+        warnings.append(f"{router.source} has no effect for hosts that no Host(`NAME`) of the service names.")
+    certain = [match for match in router.matches if not match.doubt]
+    groups: dict[Match, dict[str, None]] = {}
+    for match in router.matches:
+        served = {other.host for other in certain if other.includes_path(match)} if match.doubt else set()
+        is_single = match.host and not match.host.startswith("*")
+        hosts = [match.host] if is_single else [host for host in own_hosts if match.includes_host(host)]
+        groups.setdefault(match._replace(host=""), {}).update((host, None) for host in hosts if host not in served)
+    for match, group in groups.items():
+        route = with_hosts(router.handling.route, group)
+        match.restrict(route)
+        yield from _handled(router, route, router.closed or match.doubt)
+
+
+def _handled(router: _Router, route: Route, closed: str) -> Iterator[LabelRoute]:
+    """Yield a route for each host that is redirected, and one for the others."""
+    forwarded = []
+    for host in route.hosts:
+        if closed or (redirect := router.handling.redirect(host)) is None:
+            forwarded.append(host)
+            continue
+        moved = with_hosts(route, [host])
+        for descriptor, _ in moved.ListFields():
+            if descriptor.name in (*FORWARDING_FIELDS, "strip_prefixes", "add_prefix"):
+                moved.ClearField(descriptor.name)
+        moved.redirect.CopyFrom(redirect)
+        yield label_route(moved, router.source)
+    if forwarded:
+        yield label_route(with_hosts(route, forwarded), router.source, closed or router.handling.no_target)
+
+
+def _with_https_redirects(routes: list[tuple[_Router, LabelRoute]], warnings: list[str]) -> Iterator[LabelRoute]:
+    """Leave HTTP to the proxy's own redirect for the hosts that ask for one, or that are guarded.
+
+    An open HTTP router next to a guarded one for HTTPS relies on a redirect in Traefik's own configuration.
+    """
+    secure: set[str] = set()
+    strict: set[str] = set()
+    for router, found in routes:
+        schemes, redirects = found.route.schemes, router.handling.needs_https
+        if schemes == Route.SCHEMES_REDIRECT or (schemes == Route.SCHEMES_BOTH and not redirects):
+            secure.update(found.route.hosts)
+        if redirects or found.closed or (found.is_guarded and schemes == Route.SCHEMES_REDIRECT):
+            strict.update(found.route.hosts)
+    for router, found in routes:
+        route, redirects = found.route, router.handling.needs_https
+        is_plain = route.schemes == Route.SCHEMES_HTTP
+        only_redirects = route.schemes == Route.SCHEMES_BOTH and redirects and not found.is_guarded
+        dropped = strict & secure if is_plain or only_redirects else set()
+        hosts = [host for host in route.hosts if host not in dropped]
+        if len(hosts) < len(route.hosts) and not redirects:
+            reason = found.closed or "another router restricts access to the host"
+            warnings.append(f"{found.source} is replaced by a redirect to HTTPS: {reason}.")
+        if route.schemes == Route.SCHEMES_BOTH and not found.closed and strict.intersection(hosts):
+            route.schemes = Route.SCHEMES_REDIRECT
+        if hosts and is_plain and redirects:
+            warnings.append(f"{found.source} redirects to HTTPS, for which the service has no router.")
+            yield from (_https_redirect(found, host) for host in hosts)
+        elif hosts:
+            yield replace(found, route=with_hosts(route, hosts))
+
+
+def _https_redirect(found: LabelRoute, host: str) -> LabelRoute:
+    route = without_options(with_hosts(found.route, [host]))
+    route.redirect.url, route.redirect.keep_path = f"https://{host}", True
+    return label_route(route, found.source)

@@ -1,0 +1,210 @@
+"""Traefik's middlewares as options of a route. ValueError means that the route must stay closed."""
+
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from swarm_api.routing.labels.options import LimitError, Options, options_of, shown
+from swarm_api.routing.labels.traefik_redirect import HostRedirect
+from swarm_api.routing.passwords import parse_users
+from swarm_api.routing_pb2 import Route, RouteRedirect
+from swarm_api.specs_pb2 import ServiceSpec
+
+_MAX_MIDDLEWARES = 32  # of a router, with those in chains
+#: Without these, no request reaches the tasks that Traefik would have kept from them for good.
+_HARMLESS = ("retry", "errors", "circuitbreaker", "contenttype", "grpcweb")
+_REPEATABLE = ("headers", "compress", "redirectscheme", "redirectregex")
+_UNITS_MS = {"ms": 1, "": 1000, "s": 1000, "m": 60_000, "h": 3_600_000}
+_FLAG_HEADERS = {
+    "framedeny": ("x-frame-options", "DENY"),
+    "contenttypenosniff": ("x-content-type-options", "nosniff"),
+    "browserxssfilter": ("x-xss-protection", "1; mode=block"),
+}
+_VALUE_HEADERS = {
+    "customframeoptionsvalue": "x-frame-options",
+    "custombrowserxssvalue": "x-xss-protection",
+    "contentsecuritypolicy": "content-security-policy",
+    "contentsecuritypolicyreportonly": "content-security-policy-report-only",
+    "referrerpolicy": "referrer-policy",
+    "permissionspolicy": "permissions-policy",
+    "featurepolicy": "feature-policy",
+}
+
+
+@dataclass(slots=True)
+class Handling:
+    """What a router does with the requests that its rule matches."""
+
+    route: Route = field(default_factory=Route)  #: without hosts and path
+    needs_https: bool = False
+    redirects: list[HostRedirect] = field(default_factory=list)
+    no_target: str = ""  #: why it cannot forward requests
+
+    def redirect(self, host: str) -> RouteRedirect | None:
+        """Return where the requests for a host are sent instead of to the tasks."""
+        scheme = "http" if self.route.schemes == Route.SCHEMES_HTTP else "https"
+        return next(filter(None, (redirect.of(f"{scheme}://{host}") for redirect in self.redirects)), None)
+
+
+def is_enabled(labels: Options) -> bool:
+    """Return whether Traefik reads a service's labels."""
+    return "enable" not in labels or labels.flag("enable")
+
+
+def local_name(reference: str) -> str:
+    """Return the name of a middleware or a service without the providers that read labels."""
+    return reference.lower().removesuffix("@docker").removesuffix("@swarm")
+
+
+class Middlewares:
+    """The middlewares that a service defines, and those of the other services of its stack."""
+
+    def __init__(self, labels: Options, stack: Iterable[ServiceSpec]) -> None:
+        self._own = labels.below("http.middlewares.").groups()
+        self._stack = stack
+
+    def apply(self, names: list[str], handling: Handling) -> None:
+        """Apply a router's middlewares in their order."""
+        applied = set()
+        for name, kind, options in self._unchained(names):
+            if kind in _HARMLESS:
+                continue
+            if kind not in _KINDS:
+                raise ValueError(f"the middleware {name} ({shown(kind)}) is not supported, and may restrict access")
+            if _KINDS[kind] in applied and kind not in _REPEATABLE:
+                raise ValueError(f"the middleware {name} is a second {kind}, and a route can have only one")
+            applied.add(_KINDS[kind])
+            _KINDS[kind](options, handling)
+
+    def _unchained(self, names: list[str]) -> Iterator[tuple[str, str, Options]]:
+        waiting, seen = names[::-1], set()
+        for _ in range(_MAX_MIDDLEWARES + 1):
+            if not waiting:
+                return
+            name = local_name(waiting.pop())
+            if name in seen:
+                continue
+            kind, options = self._definition(name)
+            if kind == "chain":
+                options.allow_only("middlewares")
+                waiting += options.words("middlewares")[_MAX_MIDDLEWARES::-1]
+            else:
+                seen.add(name)
+                yield shown(name), kind, options
+        raise ValueError(f"it has more than {_MAX_MIDDLEWARES} middlewares, or a chain that contains itself")
+
+    def _definition(self, name: str) -> tuple[str, Options]:
+        options = self._own.get(name) or self._shared.get(name)
+        if options is None:
+            raise ValueError(f"the middleware {shown(name)} is not defined in this stack, and may restrict access")
+        kinds = options.groups()
+        if len(kinds) != 1 or any(label.is_ambiguous for label in options.values()):
+            raise ValueError(f"the middleware {shown(name)} has several definitions")
+        return kinds.popitem()
+
+    @cached_property
+    def _shared(self) -> dict[str, Options]:
+        """The stack's middlewares; one that two services define differently is empty."""
+        shared: dict[str, Options] = {}
+        for spec in self._stack:
+            with suppress(LimitError):
+                labels = options_of(spec).below("traefik.")
+                defined = labels.below("http.middlewares.").groups() if is_enabled(labels) else {}
+                for name, options in defined.items():
+                    if shared.setdefault(name, options) != options:
+                        shared[name] = Options()
+        return shared
+
+
+def _redirect_scheme(options: Options, handling: Handling) -> None:
+    if options.take("scheme") != "https" or options.take("port") not in ("", "443"):
+        raise ValueError("redirectscheme is supported only for https on its usual port")
+    options.take("permanent")
+    handling.needs_https = True
+
+
+def _redirect_regex(options: Options, handling: Handling) -> None:
+    handling.redirects.append(HostRedirect(options))
+    if handling.route.schemes == Route.SCHEMES_BOTH:  # the expression is asked about one scheme only
+        handling.route.schemes = Route.SCHEMES_REDIRECT
+
+
+def _strip_prefix(options: Options, handling: Handling) -> None:
+    options.allow_only("prefixes|forceslash")
+    if handling.route.add_prefix:
+        raise ValueError("stripprefix after addprefix is not supported")
+    handling.route.strip_prefixes.extend(prefix for prefix in options.words("prefixes") if prefix != "/")
+
+
+def _add_prefix(options: Options, handling: Handling) -> None:
+    if not options.take("prefix"):
+        raise ValueError("its addprefix has no prefix")
+    handling.route.add_prefix = options.take("prefix")
+
+
+def _headers(options: Options, handling: Handling) -> None:
+    options.allow_only("(?!allowedhosts).*")
+    requests, responses = options.below("customrequestheaders."), options.below("customresponseheaders.")
+    handling.route.request_headers.update({name: requests.take(name) for name in requests})
+    headers = dict(header for key, header in _FLAG_HEADERS.items() if options.flag(key))
+    headers |= {name: value for key, name in _VALUE_HEADERS.items() if (value := options.take(key))}
+    if age_s := options.number("stsseconds"):
+        flags = [word for word in ("includeSubDomains", "preload") if options.flag(f"sts{word.lower()}")]
+        headers["strict-transport-security"] = "; ".join([f"max-age={age_s}", *flags])
+    headers |= {name: responses.take(name) for name in responses}
+    for name, value in headers.items():
+        handling.route.response_headers.setdefault(name, value)  # a response passes the first middleware last
+    handling.needs_https |= options.flag("sslredirect")
+
+
+def _basic_auth(options: Options, handling: Handling) -> None:
+    options.allow_only("users|realm|removeheader")
+    handling.route.basic_auth.users.extend(parse_users("\n".join(options.words("users"))))
+    handling.route.basic_auth.realm = options.take("realm")
+    if options.flag("removeheader"):
+        handling.route.request_headers["authorization"] = ""
+
+
+def _allow_list(options: Options, handling: Handling) -> None:
+    options.allow_only("sourcerange|rejectstatuscode")
+    handling.route.allowed_addresses.extend(options.words("sourcerange"))
+    if not handling.route.allowed_addresses:
+        raise ValueError("its list of allowed addresses is empty")
+
+
+def _rate_limit(options: Options, handling: Handling) -> None:
+    """Keep the average rate, over a period that is long enough for the burst."""
+    options.allow_only("average|burst|period")
+    average, burst = options.number("average"), options.number("burst")
+    period = re.fullmatch(r"([0-9]{1,6})(ms|s|m|h|)", options.take("period") or "1s")
+    if period is None:
+        raise ValueError(f"{options.name('period')} is not a number with one unit, such as 10s")
+    if average:
+        limit = handling.route.rate_limit
+        limit.requests = max(average, burst)
+        limit.period.FromMilliseconds(int(period[1]) * _UNITS_MS[period[2]] * limit.requests // average)
+
+
+def _buffering(options: Options, handling: Handling) -> None:
+    handling.route.max_body_bytes = options.number("maxrequestbodybytes")
+
+
+def _compress(options: Options, handling: Handling) -> None:
+    handling.route.compress = options.take("").lower() != "false"
+
+
+_KINDS: dict[str, Callable[[Options, Handling], None]] = {
+    "redirectscheme": _redirect_scheme,
+    "redirectregex": _redirect_regex,
+    "stripprefix": _strip_prefix,
+    "addprefix": _add_prefix,
+    "headers": _headers,
+    "basicauth": _basic_auth,
+    "ipallowlist": _allow_list,
+    "ipwhitelist": _allow_list,
+    "ratelimit": _rate_limit,
+    "buffering": _buffering,
+    "compress": _compress,
+}
