@@ -6,7 +6,7 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
 
 from swarm_manager.control.permitted import described
-from swarm_manager.core.routes.declared import declared
+from swarm_manager.core.routes.declared import declared, why_unreachable
 from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.own_router import own_router, reads_labels
 from swarm_manager.core.routes.table import route_table
@@ -54,7 +54,8 @@ def _about_service(view: View, service: Service) -> Iterator[str]:
     table = route_table(view)
     yield from declared(view, service, with_labels=reads_labels(view)).warnings
     for route in table.of_service(service.id):
-        if route.closed:
+        is_explained = route.is_from_label and route.closed != why_unreachable(service.spec)
+        if route.closed and not is_explained:
             yield f"{route.route.hosts[0]}{route.route.path} refuses all requests. {route.closed}"
     for conflict in table.conflicts:
         if conflict.loser.service_id == service.id:

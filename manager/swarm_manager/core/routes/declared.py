@@ -1,12 +1,13 @@
 """The routes that one service asks for, in its spec and by its labels, even if others own their host names."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from hashlib import sha256
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
+from swarm_api.routing.labels import LabelRoute, has_router_labels, read_labels
 from swarm_api.routing_pb2 import Route
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import is_network, shared_service
@@ -51,7 +52,7 @@ class Declared:
 
 @dataclass(frozen=True, slots=True)
 class _Stack:
-    """The specs of a stack's services that say anything about routes."""
+    """The specs of a stack's services that have a router's labels."""
 
     specs: list[ServiceSpec]
     digest: bytes
@@ -70,7 +71,14 @@ def declared(view: View, service: Service, *, with_labels: bool, spec: ServiceSp
     if result is not None and (stack_digest is None or stack_digest == _stack(view, service).digest):
         return result
 
-    result = Declared(_routes(service, spec, ()), ())
+    def stack_specs() -> Iterator[ServiceSpec]:
+        nonlocal stack_digest
+        stack = _stack(view, service)
+        stack_digest = stack.digest
+        yield from stack.specs
+
+    labels = read_labels(spec, stack_specs()) if with_labels and has_router_labels(spec) else None
+    result = Declared(_routes(service, spec, labels.routes if labels else ()), labels.warnings if labels else ())
     if len(_known) >= _REMEMBERED_SPECS:
         _known.clear()
     _known[key] = result, stack_digest
@@ -108,7 +116,7 @@ def with_hosts(route: Route, hosts: Iterable[str]) -> Route:
     return changed
 
 
-def _routes(service: Service, spec: ServiceSpec, from_labels: Iterable[EffectiveRoute]) -> tuple[EffectiveRoute, ...]:
+def _routes(service: Service, spec: ServiceSpec, from_labels: Iterable[LabelRoute]) -> tuple[EffectiveRoute, ...]:
     """Combine both kinds of routes. For one host and path, a route of the spec replaces that of a label."""
     wanted = [(copy_of(route), FROM_SPEC, "") for route in spec.routes]
     replaced = {(host, route.path) for route in spec.routes for host in route.hosts}
@@ -119,7 +127,7 @@ def _routes(service: Service, spec: ServiceSpec, from_labels: Iterable[Effective
     routes: dict[str, EffectiveRoute] = {}
     name, stack, unreachable = name_of(service), stack_of(service), why_unreachable(spec)
     for route, source, closed in wanted:
-        route.port = route.port or _default_port(spec)
+        route.port = route.port or spec.exposed_port or _default_port(spec)
         if (route_id := _id_of(name, route)) in routes:
             route_id += f"_{len(routes)}"
         routes[route_id] = EffectiveRoute(route_id, service.id, name, stack, source, route, closed or unreachable)
@@ -143,7 +151,8 @@ def _stack(view: View, service: Service) -> _Stack:
     def by_name() -> dict[str, _Stack]:
         members: dict[str, list[ServiceSpec]] = {}
         for member in sorted(view.route_services.values(), key=name_of):
-            members.setdefault(stack_of(member), []).append(member.spec)
+            if has_router_labels(member.spec):
+                members.setdefault(stack_of(member), []).append(member.spec)
         return {stack: _Stack(specs, _digest(specs)) for stack, specs in members.items() if stack}
 
     return _stacks.get((view.route_services,), by_name).get(stack_of(service), _Stack([], b""))

@@ -7,6 +7,7 @@ from typing import TypeVar
 from google.protobuf.message import Message
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.routing.labels import has_router_labels
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_COMPLETE, TASK_STATE_RUNNING, PortConfig
@@ -88,7 +89,7 @@ def node_ports(service: Service) -> set[str]:
 
 def mentions_routes(service: Service) -> bool:
     """Return whether the service has routes or a router's labels, and was not removed."""
-    return not service.pending_delete and bool(service.spec.routes)
+    return not service.pending_delete and bool(service.spec.routes or has_router_labels(service.spec))
 
 
 def networks_of_service(service: Service) -> set[str]:

@@ -3,6 +3,8 @@
 from typing import Any
 
 import pytest
+from swarm_manager.core.dispatch.routes import SHARED
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.http.gateway.page_files import NOT_BUILT
 
 from tests.unit.manager.gateway.loopback import Gateway
@@ -60,6 +62,17 @@ async def test_writes_come_from_the_page_or_from_scripts(gateway: Gateway) -> No
         assert await visit(gateway, {"Origin": origin}) == 403
     assert await visit(gateway, {"Cookie": "a=b"}) == 403
     assert await visit(gateway, {"Host": "example.com/path"}) == 400
+
+
+async def test_the_route_to_the_page_proves_itself(gateway: Gateway) -> None:
+    cluster = copy_of(gateway.store.snapshot.cluster)
+    cluster.spec.routing.web_host = "swarm.example.com"
+    gateway.store.put(cluster)
+    (sent,) = SHARED["route"].items(gateway.store.snapshot)
+    proof = dict(sent.route.route.request_headers)
+    headers = {"X-Forwarded-For": "192.0.2.66, 192.0.2.7", "Origin": "https://swarm.example.com"}
+    assert (await visit(gateway, headers | proof))[0] == "ipv4:192.0.2.7:0"
+    assert (await visit(gateway, headers | dict.fromkeys(proof, "guess")))[0].startswith("ipv4:127.0.0.1:")
 
 
 async def test_only_trusted_proxies_speak_for_others(gateway: Gateway) -> None:

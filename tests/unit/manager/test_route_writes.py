@@ -1,0 +1,141 @@
+"""Which routes people may declare and see, through the real door."""
+
+import asyncio
+from typing import Any
+
+import grpc
+import pytest
+from swarm_api import control_pb2 as api
+from swarm_api.routes_pb2 import ListRoutesRequest, ListRoutesResponse
+from swarm_api.routing_pb2 import RoutingConfig
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_manager.core.routes.table import route_table
+from swarm_manager.rpc import auth
+from swarm_manager.rpc.door import Door
+from swarm_manager.rpc.status import StatusError
+
+from tests.unit.core.test_routes import HOST, USER, labelled, routed, router
+from tests.unit.manager import test_permitted
+from tests.unit.manager.stores import MemoryStore
+from tests.unit.manager.test_permitted import Ask, refused
+
+store, door, ask = test_permitted.store, test_permitted.door, test_permitted.ask
+REFUSED = grpc.StatusCode.FAILED_PRECONDITION
+
+
+async def create(ask: Ask, spec: ServiceSpec, who: str = "alice") -> Any:
+    return await ask(who, "CreateService", api.CreateServiceRequest(spec=spec))
+
+
+async def configure(ask: Ask, **settings: Any) -> Any:
+    spec = (await ask("alice", "GetCluster", api.GetClusterRequest())).cluster.spec
+    spec.routing.CopyFrom(RoutingConfig(**settings))
+    return await ask("alice", "UpdateCluster", api.UpdateClusterRequest(spec=spec))
+
+
+def served(store: MemoryStore) -> list[str]:
+    return sorted(route.service for route in route_table(store.snapshot).routes.values())
+
+
+async def test_a_host_name_belongs_to_one_namespace(ask: Ask, store: MemoryStore) -> None:
+    await configure(ask, read_labels=True)
+    await create(ask, labelled("blog_web"))
+    for spec in (routed("shop_web", path="/api"), routed("shop_web", "*.example.com"), labelled("shop_web")):
+        assert "a service that you may not see, and only" in refused(await create(ask, spec, "bob"), REFUSED)
+    assert "of the web page belongs to" in refused(await configure(ask, read_labels=True, web_host=HOST), REFUSED)
+    assert "already a route of service blog_web" in refused(await create(ask, routed("blog_api")), REFUSED)
+    await create(ask, routed("blog_api", path="/api"))
+    assert served(store) == ["blog_api", "blog_web"]
+
+
+async def test_one_of_simultaneous_claims_wins(ask: Ask) -> None:
+    answers = await asyncio.gather(*(create(ask, routed(f"site{number}")) for number in range(4)))
+    assert sum(isinstance(answer, StatusError) for answer in answers) == 3
+
+
+async def test_a_rollback_takes_no_host_name_back(ask: Ask) -> None:
+    await create(ask, routed("first"))
+    await ask("alice", "UpdateService", api.UpdateServiceRequest(id="first", spec=routed("first", "new.example.com")))
+    await create(ask, routed("second"))
+    answer = await ask("alice", "UpdateService", api.UpdateServiceRequest(id="first", rollback=True))
+    assert "of service first belongs to service second" in refused(answer, REFUSED)
+
+
+async def test_a_deploy_replaces_a_router_and_moves_a_host_name(ask: Ask, store: MemoryStore) -> None:
+    for spec in (router("app_traefik"), routed("app_old"), routed("app_new")):
+        await ask("alice", "DeployStack", api.DeployStackRequest(name="app", services=[spec], prune=True))
+    assert served(store) == ["app_new"]
+
+
+@pytest.mark.parametrize("specs", [(routed("web"), router("traefik")), (router("traefik"), routed("web"))])
+async def test_routes_and_their_published_port_refuse_each_other(ask: Ask, specs: tuple[ServiceSpec, ...]) -> None:
+    await create(ask, specs[0])
+    assert "Port 443 cannot both be published by service traefik" in refused(await create(ask, specs[1]), REFUSED)
+
+
+async def test_replies_say_when_labels_make_no_open_route(ask: Ask, store: MemoryStore) -> None:
+    spec = labelled("app_web")
+    spec.annotations.labels["traefik.http.routers.site.middlewares"] = "login@file"
+    plan = api.DeployStackRequest(name="app", services=[spec], dry_run=True)
+    assert "labels are off" in str((await ask("alice", "DeployStack", plan)).warnings)
+    await configure(ask, read_labels=True)
+    assert sum("closed" in warning for warning in (await create(ask, spec)).warnings) == 1
+    assert "proxy stops" in str((await create(ask, router("traefik"))).warnings)
+    assert "left to service traefik" in str((await create(ask, labelled("other"))).warnings)
+    await ask("alice", "RemoveService", api.RemoveRequest(id="traefik"))
+    assert served(store) == ["app_web"]
+
+
+async def test_a_route_keeps_its_secret_and_follows_its_versions(ask: Ask, store: MemoryStore) -> None:
+    def users() -> list[str]:
+        return [user for route in route_table(store.snapshot).routes.values() for user in route.route.basic_auth.users]
+
+    request = api.DeployStackRequest(name="shop", services=[routed("shop_web")])
+    request.services[0].routes[0].basic_auth.secret = "blog_secret"
+    refused(await ask("bob", "DeployStack", request), grpc.StatusCode.NOT_FOUND)
+    request.services[0].routes[0].basic_auth.secret = request.secrets.add().annotations.name = "shop_users"
+    request.prune = True
+    for line in (USER, f"jo{USER}"):
+        request.secrets[0].data = line.encode()
+        assert (await ask("bob", "DeployStack", request)).changes
+        assert users() == [line]
+    assert (await ask("bob", "RollbackStack", api.RollbackStackRequest(id="shop"))).changes
+    assert users() == [USER]
+    assert "in use by shop_web" in refused(
+        await ask("bob", "RemoveSecret", api.RemoveRequest(id="shop_users")), REFUSED
+    )
+
+
+async def test_tasks_outside_the_overlays_cannot_be_routed(ask: Ask) -> None:
+    spec = routed("web")
+    spec.task.networks.add(target="none")
+    assert "use an overlay network" in refused(await create(ask, spec), REFUSED)
+
+
+@pytest.mark.parametrize(
+    ("settings", "words"),
+    [
+        ({"http_port": 443}, "both HTTP and HTTPS"),
+        ({"http_port": 22}, "for ssh"),
+        ({"https_port": 70_000}, "ports are from"),
+        ({"trusted_proxies": ["fe80::1%a\nb"]}, "cannot be a proxy"),
+        ({"constraints": ["edge"]}, "not of the form"),
+        ({"web_host": "*.example.com"}, "wildcard"),
+    ],
+)
+async def test_bad_settings_are_refused(ask: Ask, settings: dict[str, Any], words: str) -> None:
+    assert words in str(await configure(ask, **settings))
+
+
+async def test_people_list_the_routes_of_their_services(ask: Ask, door: Door) -> None:
+    async def urls(who: str, *names: str) -> list[str]:
+        caller, request = auth.Caller(auth.USER, who), ListRoutesRequest(names=names)
+        raw = await door.handle(caller, "/swarm.v1.Routes/ListRoutes", request.SerializeToString())
+        return [url for route in ListRoutesResponse.FromString(raw).routes for url in route.urls]
+
+    await configure(ask, https_port=4443, web_host="swarm.example.com")
+    await create(ask, routed("shop_web", path="/api"))
+    await create(ask, routed("blog_web", "blog.example.com"))
+    url = f"https://{HOST}:4443/api"
+    assert len(await urls("alice")) == 3
+    assert await urls("vera") == await urls("alice", url) == await urls("alice", "shop_web", "unknown") == [url]
