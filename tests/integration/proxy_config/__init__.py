@@ -1,0 +1,1 @@
+"""The planned configuration in a real HAProxy on loopback."""

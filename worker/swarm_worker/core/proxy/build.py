@@ -1,0 +1,144 @@
+"""Makes the plan for a node's proxy. A route that cannot be served is closed, and a bad certificate is left out."""
+
+import hashlib
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+
+from swarm_api.dispatcher_pb2 import Assignment, EndpointAssignment
+from swarm_api.routing_pb2 import CertificateAssignment, ProxyAssignment, RouteAssignment
+
+from swarm_worker.core.proxy.backends import Backend, closed_backend, open_backend, servers_of
+from swarm_worker.core.proxy.certificates import FALLBACK_FILE, FALLBACK_HOST, clean_pem, fallback_pem
+from swarm_worker.core.proxy.clients import address_files
+from swarm_worker.core.proxy.frontend import checker_thread, shared_sections
+from swarm_worker.core.proxy.handover import hold_files
+from swarm_worker.core.proxy.matching import map_files, matching_rules
+from swarm_worker.core.proxy.passwords import checker_sections
+from swarm_worker.core.proxy.plan import (
+    CERTIFICATE_LIST,
+    CONFIG_FILE,
+    SCRIPT_FILE,
+    Machine,
+    Plan,
+    Server,
+    UnusableError,
+)
+from swarm_worker.core.proxy.script import script
+from swarm_worker.core.proxy.syntax import HOST, NAME, checked
+
+_ROUTE_KEY, _CERTIFICATE_KEY = "route/", "certificate/"
+
+
+def make_plan(assignments: Iterable[Assignment], machine: Machine, rejected: Collection[str] = ()) -> Plan | None:
+    """Return the plan, or None if the node runs no proxy. `rejected` has keys that `blamed_keys` has given."""
+    by_kind: dict[str | None, list[Assignment]] = defaultdict(list)
+    for item in assignments:
+        by_kind[item.WhichOneof("item")].append(item)
+    if not by_kind["proxy"]:
+        return None
+    ingress = {item.network.network_id for item in by_kind["network"] if item.network.ingress}
+    serving = defaultdict(list)
+    for endpoint in (item.endpoint for item in by_kind["endpoint"]):
+        if endpoint.serving and endpoint.service_id and endpoint.network_id in ingress:
+            serving[endpoint.service_id].append(endpoint)
+    draft = _Draft(by_kind["proxy"][0].proxy, machine, rejected)
+    for item in sorted(by_kind["route"], key=lambda item: item.key):
+        draft.add_route(item.route, serving[item.route.service_id])
+    for item in sorted(by_kind["certificate"], key=lambda item: item.key):
+        draft.add_certificate(item.certificate)
+    return draft.finish()
+
+
+def blamed_keys(plan: Plan, output: str) -> frozenset[str]:
+    """Return the keys of the routes and certificates that HAProxy's alerts about this plan point to."""
+    alerts = "\n".join(line for line in output.splitlines() if not line.startswith(("[WARNING]", "[NOTICE]")))
+    files = set(re.findall(r"[\w.-]+\.pem", alerts)) & (plan.certificates.keys() - {FALLBACK_FILE})
+    backends = set(re.findall(r"(?:[Pp]roxy|backend) '([\w-]+)'", alerts))
+    config = plan.files[CONFIG_FILE].decode()
+    lines = config.split("\n")
+    for number in re.findall(rf"{CONFIG_FILE}:(\d+)", alerts):
+        heading = next((line for line in reversed(lines[: int(number)]) if line[:1].isalpha()), "")
+        kind, _, name = heading.partition(" ")
+        if kind == "userlist":
+            backends.update(text.split()[1] for text in config.split("\n\n") if f"str({name})" in text)
+        elif kind == "backend":
+            backends.add(name)
+    routes = {_ROUTE_KEY + name for name in backends & plan.servers.keys()}
+    return frozenset(routes | {_CERTIFICATE_KEY + name.removesuffix(".pem") for name in files})
+
+
+class _Draft:
+    """Collects the routes and certificates of a plan."""
+
+    def __init__(self, proxy: ProxyAssignment, machine: Machine, rejected: Collection[str]) -> None:
+        self._proxy, self._machine, self._rejected = proxy, machine, rejected
+        self._routes: list[RouteAssignment] = []
+        self._backends: dict[str, Backend] = {}
+        self._servers: dict[str, dict[str, Server]] = {}
+        # HAProxy shows the first certificate for unknown names.
+        self._hosts: dict[str, tuple[str, ...]] = {FALLBACK_FILE: (FALLBACK_HOST,)}
+        self._pems = {FALLBACK_FILE: fallback_pem(proxy.cookie_key)}
+        self._problems: dict[str, str] = {}
+
+    def add_route(self, assigned: RouteAssignment, endpoints: Sequence[EndpointAssignment]) -> None:
+        name, key = assigned.id, _ROUTE_KEY + assigned.id
+        if not NAME.fullmatch(name):
+            name = hashlib.sha256(name.encode()).hexdigest()
+        try:
+            self._check_id(key, assigned.id)
+            if not assigned.closed:
+                self._backends[name] = open_backend(assigned, self._proxy.cookie_key)
+                self._servers[name] = servers_of(assigned, endpoints)
+                self._routes.append(assigned)
+                return
+        except UnusableError as error:
+            self._problems[key] = f"the route for {_first_host(assigned.route.hosts)} is closed: {error}"
+        self._backends[name], self._servers[name] = closed_backend(name), {}
+        self._routes.append(RouteAssignment(id=name, route=assigned.route, closed=True))
+
+    def add_certificate(self, certificate: CertificateAssignment) -> None:
+        file, key = f"{certificate.id}.pem", _CERTIFICATE_KEY + certificate.id
+        try:
+            self._check_id(key, certificate.id)
+            hosts = tuple(sorted({checked(host, HOST, "a host name") for host in certificate.hosts}))
+            if hosts:  # without any, HAProxy would show it for all of its names
+                self._pems[file], self._hosts[file] = clean_pem(certificate.pem), hosts
+        except UnusableError as error:
+            self._problems[key] = f"the certificate for {_first_host(certificate.hosts)} is not used: {error}"
+
+    def finish(self) -> Plan:
+        texts = self._shared_files()
+        structure = "\0".join([*texts.values(), *(backend.text for backend in self._backends.values())])
+        texts[CONFIG_FILE] += "".join(map(self._backend_with_servers, self._backends))
+        texts[CERTIFICATE_LIST] = "".join(f"{file} {' '.join(hosts)}\n" for file, hosts in self._hosts.items())
+        return Plan(
+            directory=self._machine.directory,
+            files=self._pems | {name: text.encode() for name, text in texts.items()},
+            servers=self._servers,
+            sticky_backends=frozenset(assigned.id for assigned in self._routes if assigned.route.sticky_cookie),
+            certificates=self._hosts,
+            structure=hashlib.sha256(structure.encode()).hexdigest(),
+            problems=self._problems,
+        )
+
+    def _check_id(self, key: str, name: str) -> None:
+        checked(name, NAME, "its id")
+        if key in self._rejected:
+            raise UnusableError("HAProxy refuses it")
+
+    def _shared_files(self) -> dict[str, str]:
+        maps = map_files(self._routes) | hold_files(self._routes)
+        routes = (assigned.route for assigned in self._routes)
+        config = shared_sections(self._proxy, self._machine, routes, matching_rules(maps))
+        if lists := {backend.users for backend in self._backends.values() if backend.users}:
+            config += checker_sections(lists, self._machine, checker_thread(self._machine))
+        return maps | address_files(self._proxy.config) | {SCRIPT_FILE: script(self._machine), CONFIG_FILE: config}
+
+    def _backend_with_servers(self, backend: str) -> str:
+        servers = (f"  server {name} {server.settings}\n" for name, server in self._servers[backend].items())
+        return self._backends[backend].text + "".join(servers)
+
+
+def _first_host(hosts: Iterable[str]) -> str:
+    return next(filter(HOST.fullmatch, hosts), "an invalid host")

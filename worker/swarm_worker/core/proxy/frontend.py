@@ -1,0 +1,164 @@
+"""The sections that all routes share: the process's settings, the defaults and the public ports."""
+
+from collections.abc import Iterable, Iterator
+
+from swarm_api.routing_pb2 import ProxyAssignment, Route, RoutingConfig
+
+from swarm_worker.core.proxy.access_log import LOG_FORMAT
+from swarm_worker.core.proxy.backends import IDLE_TIMEOUT_MS, RESPONSE_TIMEOUT_MS
+from swarm_worker.core.proxy.clients import client_rules, connection_rules
+from swarm_worker.core.proxy.handover import dispatch_rules, handover_socket, successor_backend, takeover_rules
+from swarm_worker.core.proxy.matching import NO_ROUTE, TO_HTTPS
+from swarm_worker.core.proxy.plan import CERTIFICATE_LIST, SCRIPT_FILE, Machine
+from swarm_worker.core.proxy.syntax import NAME, milliseconds, section, word
+
+HEALTH_PATH = "/.well-known/raftswarm/health"
+_CHALLENGE_PATH = "/.well-known/acme-challenge/"
+_MAX_CONNECTIONS, _MAX_THREADS, _SPARE_FILES = 50_000, 16, 400
+_CLIENT_TIMEOUT_MS = 60_000
+_ERRORS = {
+    400: "The request is malformed or its path is ambiguous.",
+    403: "Access is denied.",
+    404: "No route has this host and path.",
+    408: "The request did not arrive in time.",
+    413: "The body is too large.",
+    429: "Too many requests.",
+    500: "The proxy could not handle the request.",
+    502: "The service gave no valid answer.",
+    503: "The service is not available.",
+    504: "The service did not answer in time.",
+}
+
+
+def checker_thread(machine: Machine) -> int:
+    """Return the number of the last thread, which checks passwords. The others carry requests."""
+    return min(machine.cores, _MAX_THREADS) + 1
+
+
+def shared_sections(proxy: ProxyAssignment, machine: Machine, routes: Iterable[Route], matching: Iterable[str]) -> str:
+    """Write all that comes before the routes' backends."""
+    config = proxy.config
+    settings = [
+        f"maxconn {_max_connections(machine)}",
+        f"timeout client {_client_timeout(routes)}",
+        "log ring@access local0",
+        f"log-format '{LOG_FORMAT}'",
+        "capture request header host len 253",
+    ]
+    routing = ["http-request disable-l7-retry unless { method GET HEAD OPTIONS }", *matching, *dispatch_rules()]
+    listeners = list(_listeners(config, machine))
+    public = [*listeners, *settings, *connection_rules(config), *_own_answers(proxy), *client_rules(config), *routing]
+    private = [f"bind {handover_socket(machine)} mode 600 {_threads(machine)}", *settings, *takeover_rules(), *routing]
+    port = "" if _https_port(config) == 443 else f":{_https_port(config)}"
+    redirect = f"http-request redirect location https://%[req.fhdr(host),field(1,:)]{port}%[pathq] code 308"
+    return (
+        section("global", _process(config, machine))
+        + section("ring access", ["format raw", "maxlen 1024", "size 4194304"])
+        + section("defaults", _defaults())
+        + (section("frontend public.ports", public) if listeners else "")
+        + section("frontend older.processes", private)
+        + successor_backend(machine)
+        + section(f"backend {NO_ROUTE}", ["http-request deny deny_status 404"])
+        + section(f"backend {TO_HTTPS}", [redirect])
+    )
+
+
+def _process(config: RoutingConfig, machine: Machine) -> Iterator[str]:
+    yield "default-path config"
+    yield f"crt-base {word(machine.directory)}"
+    yield f"nbthread {checker_thread(machine)}"
+    yield f"stats socket {word(machine.admin_socket)} mode 600 level admin expose-fd listeners {_threads(machine)}"
+    yield f"maxconn {_max_connections(machine) + 50}"  # the rest is for the checker of passwords
+    yield "stats maxconn 64"
+    yield "noreuseport"  # or another HAProxy on the same port would silently get half of the connections
+    yield "hard-stop-after 24h"  # each old process that a WebSocket keeps alive takes memory
+    # This leaves 16 KiB for the headers that arrive, and 8 KiB for those that a route adds.
+    yield "tune.bufsize 24576"
+    yield "tune.maxrewrite 8192"
+    yield "tune.pattern.cache-size 0"  # the cache costs more than our few short expressions
+    yield "ssl-default-bind-options ssl-min-ver TLSv1.2"
+    yield "ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20"
+    yield "ssl-load-extra-files none"
+    yield "httpclient.ssl.verify none"  # that client is never used, but would load all of the system's CAs
+    if _has_http3(config, machine) and "QUIC_OPENSSL_COMPAT" in machine.features:
+        yield "limited-quic"
+    if machine.version >= (3, 1):
+        yield "tune.lua.bool-sample-conversion normal"
+    yield f"lua-load {SCRIPT_FILE}"
+
+
+def _defaults() -> Iterator[str]:
+    yield "mode http"
+    yield "balance roundrobin"
+    yield "option dontlognull"
+    yield "option http-ignore-probes"
+    yield "option idle-close-on-response"  # a reload does not close a connection that the client may just be using
+    yield "option redispatch 1"
+    # Another task is tried at once, and the only one once a second, which gives it time to open its port.
+    yield "retries 10"
+    yield "retry-on conn-failure empty-response"
+    yield "timeout connect 1s"
+    yield "timeout http-request 15s"
+    yield "timeout http-keep-alive 75s"  # longer than the minute that is usual for outside balancers
+    yield f"timeout client {_CLIENT_TIMEOUT_MS}"
+    yield "timeout client-fin 30s"
+    yield f"timeout server {RESPONSE_TIMEOUT_MS}"
+    for status, sentence in _ERRORS.items():
+        yield rf'http-error status {status} content-type text/plain string "{status} {sentence}\n"'
+
+
+def _listeners(config: RoutingConfig, machine: Machine) -> Iterator[str]:
+    addresses = [machine.bind_address or "0.0.0.0"]  # noqa: S104 (routes are public)
+    if machine.ipv6 and not machine.bind_address:
+        addresses.append("::")
+    port = _https_port(config)
+    tls = f"ssl crt-list {word(machine.directory)}/{CERTIFICATE_LIST}"
+    http, https, quic = [], [], []
+    for address in addresses:
+        http.append(f"{address}:{config.http_port or 80}")
+        https.append(f"{address}:{port}")
+        quic.append(f"quic{6 if ':' in address else 4}@{address}:{port}")
+    if (config.http_port or 80) not in machine.taken_ports:
+        yield f"bind {','.join(http)} v6only {_threads(machine)}"
+    if port in machine.taken_ports:
+        return
+    # Each line with TLS loads all certificates again, so the address families share one.
+    yield f"bind {','.join(https)} v6only {_threads(machine)} {tls} alpn h2,http/1.1"
+    if _has_http3(config, machine):
+        yield f"bind {','.join(quic)} v6only {_threads(machine)} {tls} alpn h3"
+        yield f"""http-response set-header alt-svc 'h3=":{port}"; ma=3600' if {{ ssl_fc }}"""
+
+
+def _own_answers(proxy: ProxyAssignment) -> Iterator[str]:
+    answer = "http-request return status 200 content-type text/plain hdr cache-control no-store"
+    yield f"acl health path {HEALTH_PATH}"
+    yield "http-request set-log-level silent if health"
+    yield f"{answer} string {word(proxy.cluster_id or '-')} if health"
+    if NAME.fullmatch(proxy.acme_thumbprint):
+        is_challenge = rf"{{ path_beg {_CHALLENGE_PATH} }} {{ path -m reg '^{_CHALLENGE_PATH}[\w-]+$' }}"
+        yield f"{answer} lf-string %[path,field(4,/)].{proxy.acme_thumbprint} if {is_challenge}"
+
+
+def _client_timeout(routes: Iterable[Route]) -> int:
+    """HAProxy 2.6 has one timeout for all clients, and that of a gRPC stream may be silent for long."""
+    streams = [route for route in routes if route.protocol == Route.PROTOCOL_GRPC]
+    return max([_CLIENT_TIMEOUT_MS, *(milliseconds(route.idle_timeout, IDLE_TIMEOUT_MS) for route in streams)])
+
+
+def _has_http3(config: RoutingConfig, machine: Machine) -> bool:
+    """QUIC was experimental before 2.8, and cannot carry the PROXY protocol."""
+    return "QUIC" in machine.features and machine.version >= (2, 8) and not config.proxy_protocol
+
+
+def _https_port(config: RoutingConfig) -> int:
+    return config.https_port or 443
+
+
+def _max_connections(machine: Machine) -> int:
+    if machine.max_open_files < 0:  # no limit
+        return _MAX_CONNECTIONS
+    return min(_MAX_CONNECTIONS, (machine.max_open_files - _SPARE_FILES) // 2)
+
+
+def _threads(machine: Machine) -> str:
+    return f"thread 1-{checker_thread(machine) - 1}"

@@ -1,0 +1,64 @@
+"""Holding requests while a route has no task, and passing requests from an old process to the current one.
+
+After a reload the old process keeps its connections, but its servers can no longer be changed. So it sends each
+further request, and each one that it holds, to a private socket on which the current process listens.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from swarm_api.routing_pb2 import RouteAssignment
+
+from swarm_worker.core.proxy.plan import Machine
+from swarm_worker.core.proxy.syntax import milliseconds, section, word
+
+DEADLINE_HEADER = "raftswarm-held-until"  # keeps reloads from prolonging a hold
+_HOLD_MS = 30_000
+_SUCCESSOR = "next.process"
+
+
+def hold_files(routes: Iterable[RouteAssignment]) -> dict[str, str]:
+    """Return the map that says for how many milliseconds each route holds a request."""
+    lines = []
+    for assigned in routes:
+        route = assigned.route
+        hold = milliseconds(route.hold, 0) if route.HasField("hold") else _HOLD_MS
+        if hold and not assigned.closed and not route.HasField("redirect"):
+            lines.append(f"{assigned.id} {hold}\n")
+    return {"holds.map": "".join(lines)}
+
+
+def dispatch_rules() -> Iterator[str]:
+    """Yield a frontend's last rules, which send the request to the backend in the variable req.route."""
+    is_empty = "{ var(req.route),nbsrv eq 0 }"
+    yield f"http-request lua.hold if {is_empty} {{ var(req.route),map_str_int(holds.map),set-var(req.hold) -m found }}"
+    yield f"use_backend {_SUCCESSOR} if {{ stopping }}"
+    yield "use_backend %[var(req.route)]"
+
+
+def handover_socket(machine: Machine) -> str:
+    """Return the address at which the current process takes requests from older ones."""
+    return f"unix@{word(machine.directory)}/next.sock"
+
+
+def takeover_rules() -> Iterator[str]:
+    """Yield the rules that restore what the old process knew about a request."""
+    yield "http-request set-src req.hdr_ip(x-real-ip)"
+    yield "http-request set-var(req.scheme) req.hdr(x-forwarded-proto)"
+    yield f"http-request set-var(req.deadline) req.hdr({DEADLINE_HEADER})"
+    yield f"http-request del-header {DEADLINE_HEADER}"
+
+
+def successor_backend(machine: Machine) -> str:
+    """Write the backend that leads to the current process, which logs and times the request."""
+    directives = [
+        "http-request set-log-level silent",
+        "http-reuse never",
+        "retries 2",
+        "retry-on conn-failure",
+        "timeout server 24d",
+        "timeout tunnel 24d",
+        "use-server grpc if { req.hdr(content-type) -m beg application/grpc }",
+        f"server http {handover_socket(machine)}",
+        f"server grpc {handover_socket(machine)} proto h2 weight 0",
+    ]
+    return section(f"backend {_SUCCESSOR}", directives)

@@ -1,0 +1,55 @@
+"""The facts that a plan for the proxy is made from, and what it consists of."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+CONFIG_FILE = "haproxy.cfg"
+CERTIFICATE_LIST = "certificates.list"
+SCRIPT_FILE = "actions.lua"
+
+
+class UnusableError(ValueError):
+    """A route or certificate cannot be given to HAProxy. The message says why."""
+
+
+@dataclass(frozen=True)
+class Machine:
+    """What the configuration depends on besides the assignments."""
+
+    directory: str  # where the plan's files are written
+    admin_socket: str
+    version: tuple[int, ...] = (2, 6)
+    features: frozenset[str] = frozenset()  # those that `haproxy -vv` lists with a plus
+    ipv6: bool = True
+    taken_ports: frozenset[int] = frozenset()  # by other programs: the proxy does without them
+    max_open_files: int = 4096
+    cores: int = 2
+    bind_address: str = ""  # empty: all of the machine's
+
+
+class Server(NamedTuple):
+    """A target of a route."""
+
+    address: str  # IP:PORT
+    weight: int
+    task_id: str  # empty for a manager
+    options: str = ""
+
+    @property
+    def settings(self) -> str:
+        """What follows the server's name, in the file and in `add server` alike."""
+        return f"{self.address} weight {self.weight} {self.options}".rstrip()
+
+
+@dataclass(frozen=True, repr=False)  # it holds private keys
+class Plan:
+    """Everything that HAProxy should run with."""
+
+    directory: str
+    files: Mapping[str, bytes]  # by name in the directory
+    servers: Mapping[str, Mapping[str, Server]]  # by backend and name
+    sticky_backends: frozenset[str]
+    certificates: Mapping[str, tuple[str, ...]]  # the hosts of each certificate's file
+    structure: str  # a digest of all that only a reload can change
+    problems: Mapping[str, str]  # by the key of an assignment: why it is not served
