@@ -7,6 +7,7 @@ Equal      `swarm-cli config` has the same data as `docker compose config`; each
 As meant   accepted, and none of the printed rules applies. No container is started: this is a judgement, not a trial
 Assumed    what compose needs, too, is there: external objects, and the files of secrets and configs. A corpus has no
            other files of its projects either: most relative binds are judged as missing folders, and nothing is built
+Routes     with --routes: only what router labels amount to, in all files; it needs neither a cluster nor compose
 """
 
 from __future__ import annotations
@@ -28,10 +29,11 @@ from swarm_api.compose.canonical import canonical
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.load import Project, load
 from swarm_api.spec.privileges import privileges
-from swarm_api.specs_pb2 import PrivilegePolicy
+from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec
 from swarm_api.types_pb2 import Mount
 
 from bench.arena import hosts_up, parser
+from bench.corpus_routes import print_routes
 from bench.figures import Figure, Limit, Report
 from bench.raftswarm import Raftswarm
 from testbed.engine_versions import fetch_compose
@@ -79,9 +81,14 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = parser(__doc__)
     arguments.add_argument("--corpus", type=Path, default=CHECKOUT / "examples", help="default: the examples")
     arguments.add_argument("--compose", type=Path, help="the program docker-compose (default: Debian's is fetched)")
+    arguments.add_argument("--routes", action="store_true", help="count the files whose router labels make routes")
     options = arguments.parse_args(argv)
+    paths = sorted(options.corpus.absolute().rglob("*.y*ml"))
+    if options.routes:
+        print_routes(paths, _services)
+        return 0
     compose = options.compose or fetch_compose()
-    resolved = {path: _resolved(compose, path) for path in sorted(options.corpus.absolute().rglob("*.y*ml"))}
+    resolved = {path: _resolved(compose, path) for path in paths}
     if not any(resolved.values()):
         arguments.error(f"docker compose accepts no file below {options.corpus}")
     with hosts_up(options.testbed, 1) as arena:
@@ -94,6 +101,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     _explain(verdicts)
     _report(list(verdicts.values())).print()
     return 0
+
+
+def _services(path: Path) -> Sequence[ServiceSpec]:
+    project = load([str(path)], name=STACK, environ=ENVIRON)
+    _provide(project)
+    return convert(project, STACK).request.services
 
 
 def _resolved(compose: Path, path: Path) -> Any:

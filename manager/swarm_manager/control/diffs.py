@@ -17,6 +17,7 @@ from swarm_api.control_pb2 import (
 from swarm_api.defaults import SERVICE_HISTORY_LIMIT
 from swarm_api.kinds import NETWORK, SERVICE, STACK, Kind, kind_of
 from swarm_api.objects_pb2 import StackRevision
+from swarm_api.routing.passwords import hide_hashes
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.spec_diff import field_diffs, revisions
 from swarm_api.text.line_diff import line_diff
@@ -67,7 +68,8 @@ class DiffRpcs(ServicerBase):
         newer = find_revision(view, stack, request.revision)
         older = next((kept for kept in revisions_of(view, stack) if kept.number < newer.number), StackRevision())
         (old_source, old), (new_source, new) = _contents(view, older), _contents(view, newer)
-        return GetStackDiffResponse(changes=_changes(view, old, new), source_diff=line_diff(old_source, new_source))
+        lines = map(hide_hashes, line_diff(old_source, new_source))
+        return GetStackDiffResponse(changes=_changes(view, old, new), source_diff=lines)
 
 
 def _contents(view: View, revision: StackRevision) -> tuple[str, _Members]:

@@ -8,6 +8,7 @@ MAX_USERS = 100
 # The proxy computes the hash for every request, so a costly one would hold up all routes.
 _MAX_BCRYPT_COST = 12
 _MAX_SHA_ROUNDS = 100_000
+_MAX_TOTAL_WORK = 20 * 2**_MAX_BCRYPT_COST  # it also computes all hashes whenever it loads its configuration
 
 _NAME = re.compile(r"[A-Za-z0-9._@+-]{1,64}")
 _BASE64 = "[./A-Za-z0-9]"
@@ -47,6 +48,8 @@ def check_users(users: Sequence[str]) -> None:
             raise ValueError(f"User {number} has the name of an earlier one; remove one of them.")
         names.add(name)
         _check_hash(hashed, f"The password of user {number}")
+    if sum(2 ** int(line.split("$")[2]) for line in users if ":$2" in line) > _MAX_TOTAL_WORK:
+        raise ValueError("The passwords take too long to load; a route has at most 20 of cost 12, or 80 of cost 10.")
 
 
 def _check_hash(hashed: str, subject: str) -> None:

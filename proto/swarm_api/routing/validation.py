@@ -80,6 +80,8 @@ def route_problems(route: Route) -> Iterator[tuple[str, str]]:
         yield "cluster_certificate", "A certificate comes from a secret or from the cluster; choose one."
     if route.schemes == Route.SCHEMES_HTTP and (route.certificate_secret or route.cluster_certificate):
         yield "schemes", "A route for HTTP alone shows no certificate; remove that, or serve HTTPS."
+    if route.max_body_bytes and route.protocol == Route.PROTOCOL_GRPC:
+        yield "max_body_bytes", "The size of gRPC calls cannot be limited, because they state none; remove the limit."
     if "redirect" in given:
         idle = (field for field in FORWARDING_FIELDS if field in given)
         yield from ((field, f"{field} has no effect on a route that redirects; remove it.") for field in idle)

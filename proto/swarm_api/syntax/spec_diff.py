@@ -47,13 +47,20 @@ def field_changes(old: ServiceSpec, new: ServiceSpec) -> Iterator[FieldChange]:
             yield FieldChange(found.path, *(list(map(route_text, routes)) for routes in shown))
         elif isinstance(before, dict):
             keys = {key for key in (*before, *after) if before.get(key) != after.get(key)}
-            yield FieldChange(found.path, *({k: v for k, v in one.items() if k in keys} for one in (before, after)))
+            yield FieldChange(
+                found.path, *({k: _shown(v) for k, v in one.items() if k in keys} for one in (before, after))
+            )
         elif isinstance(before, list):
             removed, added = _missing(before, after), _missing(after, before)
             is_reordered = not removed and not added
             yield FieldChange(found.path, *((before, after) if is_reordered else (removed, added)))
         else:
             yield FieldChange(found.path, before, after)
+
+
+def _shown(value: Any) -> Any:
+    """Router labels may hold the hashes of passwords."""
+    return hide_hashes(value) if isinstance(value, str) else value
 
 
 def _missing(items: list[Any], others: list[Any]) -> list[Any]:
@@ -75,7 +82,7 @@ def value_text(value: Any, field: str) -> str:
         return str(value).lower()
     if isinstance(value, int):
         return next((text for suffix, text in _UNITS.items() if field.endswith(suffix)), str)(value)
-    return "" if value is None else hide_hashes(str(value))
+    return "" if value is None else str(value)
 
 
 def field_diffs(old: ServiceSpec | None, new: ServiceSpec) -> Iterator[FieldDiff]:

@@ -1,6 +1,7 @@
 """Routes from the labels of other routers, and above all what they must not open."""
 
 import random
+from itertools import product
 
 import pytest
 from swarm_api.client import replicated
@@ -8,6 +9,7 @@ from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
 from swarm_api.routing.labels import read_labels
 from swarm_api.routing.validation import routes_problems
+from swarm_api.routing_pb2 import Route
 from swarm_api.syntax.routes import route_text
 
 USER = "ann:$2y$05$" + "a" * 53
@@ -55,6 +57,7 @@ RULES = {
 LABELS = {
     "R.a.rule=Host(`a.test`); S.s.loadBalancer.server.Port=81": "a.test:81,schemes=both",
     f"{SITE}; traefik.enable=false": "",
+    f"{SITE}; traefik.http.router.a.middlewares=typo": "!a.test",
     f"{SITE}; S.s.loadbalancer.server.scheme=h2c; S.s.loadbalancer.sticky.cookie.name=c": (
         "a.test,protocol=grpc,sticky_cookie=c"
     ),
@@ -140,6 +143,26 @@ def test_a_closed_route_goes_before_the_wider_one(labels):
     assert (admin.route.path, site.closed) == ("/admin", "")
     assert admin.route.priority > site.route.priority
     assert f"https://a.test/admin is closed: {admin.closed}." in found.warnings
+
+
+def test_no_mix_of_entry_points_and_redirects_opens_a_guarded_path():
+    common = (
+        "R.a.rule=Host(`a.test`); R.b.rule=Host(`a.test`,`b.test`) && PathPrefix(`/admin`); R.c.rule=Host(`b.test`); "
+        f"M.auth.basicauth.users={USER}; M.up.redirectscheme.scheme=https"
+    )
+    entries, plain, guards = ("", "web", "websecure"), ("", "up"), ("auth", "up,auth", "unknown", "up,unknown")
+    for routers in product(product(entries, plain), product(entries, guards), product(entries, plain)):
+        labels = [
+            f"R.{name}.entrypoints={entry}; R.{name}.middlewares={middlewares}"
+            for name, (entry, middlewares) in zip("abc", routers, strict=True)
+        ]
+        made = read_labels(service("; ".join([common, *labels]))).routes
+        on_http = [found for found in made if found.route.schemes != Route.SCHEMES_REDIRECT]
+        on_https = [found for found in made if found.route.schemes != Route.SCHEMES_HTTP]
+        guarded_ports = [on_http] if routers[1][0] == "web" else [on_http, on_https]
+        for host, candidates in product(("a.test", "b.test"), guarded_ports):
+            winner = next((found for found in candidates if host in found.route.hosts), None)
+            assert winner is None or winner.is_guarded or winner.route.HasField("redirect"), labels
 
 
 def test_only_www_is_redirected():

@@ -73,6 +73,7 @@ def test_short_forms(written, meant):
         (f"a.test,basic_auth.users=ann:{HASH.replace('05', '20')}", "too long"),
         ("a.test:80,redirect=https://b.test", "no effect"),
         ("http://a.test,cluster_certificate", "no certificate"),
+        ("a.test,protocol=grpc,max_body_size=1m", "cannot be limited"),
         ("a.test,idle_timeout=0", "from 1 ms"),
     ],
 )
@@ -109,6 +110,13 @@ def test_files_of_users(encoding):
     assert parse_users("\r\n".join(["# staff", *users, ""]).encode(encoding)) == users
 
 
+def test_costly_passwords_are_limited_in_sum():
+    users = [f"user{number}:{HASH.replace('05', '12')}" for number in range(21)]
+    assert parse_users("\n".join(users[:20])) == users[:20]
+    with pytest.raises(ValueError, match="too long to load"):
+        parse_users("\n".join(users))
+
+
 def test_the_long_form_sets_every_field_and_deploys_its_secrets(project):
     loaded = project("""\
     expose: [53/udp, 8000]
@@ -118,7 +126,7 @@ def test_the_long_form_sets_every_field_and_deploys_its_secrets(project):
         path: /api
         path_match: prefix
         priority: 3
-        protocol: grpc
+        protocol: https
         schemes: both
         certificate_secret: tls
         add_prefix: /v1

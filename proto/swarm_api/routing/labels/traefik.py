@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import islice
 
 from swarm_api.routing.labels.matches import Match
@@ -16,10 +16,10 @@ from swarm_api.routing.labels.options import (
     set_target,
     shown,
     with_hosts,
-    without_options,
 )
 from swarm_api.routing.labels.traefik_middlewares import Handling, Middlewares, is_enabled, local_name
 from swarm_api.routing.labels.traefik_rule import parse_rule
+from swarm_api.routing.labels.traefik_schemes import with_https_redirects
 from swarm_api.routing.labels.traefik_v1 import in_later_form
 from swarm_api.routing.validation import DEFAULT_COOKIE, FORWARDING_FIELDS, MAX_ITEMS, MAX_SERVICE_ROUTES
 from swarm_api.routing_pb2 import Route
@@ -57,11 +57,11 @@ def traefik_routes(
         raise LimitError
     if not routers and "enable" in labels:
         warnings.append("traefik.enable makes no route without a router's rule, such as Host(`shop.example.com`).")
-    made = ((router, found) for router in routers for found in _routes(router, hosts, warnings))
+    made = ((found, router.handling.needs_https) for router in routers for found in _routes(router, hosts, warnings))
     routes = list(islice(made, MAX_SERVICE_ROUTES + 1))
     if len(routes) > MAX_SERVICE_ROUTES:
         raise LimitError
-    return list(_with_https_redirects(routes, warnings))
+    return list(with_https_redirects(routes, warnings))
 
 
 def _routers(labels: Options, service: str, middlewares: Middlewares, warnings: list[str]) -> Iterator[_Router]:
@@ -97,6 +97,7 @@ def _schemes(router: Options, warnings: list[str]) -> "Route.Schemes.ValueType":
 
 def _check_restrictions(router: Options, labels: Options) -> None:
     router.allow_only(_ROUTER_KEYS)
+    labels.allow_only(r"(?!https?\.).*|http\.(routers|services|middlewares|serverstransports)\..*")
     if router.take("tls.options") not in ("", "default"):
         raise ValueError(f"{router.name('tls.options')} may ask for client certificates, which is not supported")
     for key in ("constraint-label", "tags", "instance"):
@@ -154,40 +155,3 @@ def _handled(router: _Router, route: Route, closed: str) -> Iterator[LabelRoute]
         yield label_route(moved, router.source)
     if forwarded:
         yield label_route(with_hosts(route, forwarded), router.source, closed or router.handling.no_target)
-
-
-def _with_https_redirects(routes: list[tuple[_Router, LabelRoute]], warnings: list[str]) -> Iterator[LabelRoute]:
-    """Leave HTTP to the proxy's own redirect for the hosts that ask for one, or that are guarded.
-
-    An open HTTP router next to a guarded one for HTTPS relies on a redirect in Traefik's own configuration.
-    """
-    secure: set[str] = set()
-    strict: set[str] = set()
-    for router, found in routes:
-        schemes, redirects = found.route.schemes, router.handling.needs_https
-        if schemes == Route.SCHEMES_REDIRECT or (schemes == Route.SCHEMES_BOTH and not redirects):
-            secure.update(found.route.hosts)
-        if redirects or found.closed or (found.is_guarded and schemes == Route.SCHEMES_REDIRECT):
-            strict.update(found.route.hosts)
-    for router, found in routes:
-        route, redirects = found.route, router.handling.needs_https
-        is_plain = route.schemes == Route.SCHEMES_HTTP
-        only_redirects = route.schemes == Route.SCHEMES_BOTH and redirects and not found.is_guarded
-        dropped = strict & secure if is_plain or only_redirects else set()
-        hosts = [host for host in route.hosts if host not in dropped]
-        if len(hosts) < len(route.hosts) and not redirects:
-            reason = found.closed or "another router restricts access to the host"
-            warnings.append(f"{found.source} is replaced by a redirect to HTTPS: {reason}.")
-        if route.schemes == Route.SCHEMES_BOTH and not found.closed and strict.intersection(hosts):
-            route.schemes = Route.SCHEMES_REDIRECT
-        if hosts and is_plain and redirects:
-            warnings.append(f"{found.source} redirects to HTTPS, for which the service has no router.")
-            yield from (_https_redirect(found, host) for host in hosts)
-        elif hosts:
-            yield replace(found, route=with_hosts(route, hosts))
-
-
-def _https_redirect(found: LabelRoute, host: str) -> LabelRoute:
-    route = without_options(with_hosts(found.route, [host]))
-    route.redirect.url, route.redirect.keep_path = f"https://{host}", True
-    return label_route(route, found.source)
