@@ -29,6 +29,8 @@ nav:
       - use/placement.md
       - use/updates.md
       - use/jobs.md
+      - use/routes.md
+      - use/router-labels.md
       - use/networks.md
       - use/containers.md
       - use/container-options.md

@@ -1,5 +1,7 @@
 """Routes as flags and compose files declare them, and their validation."""
 
+import re
+
 import pytest
 from swarm_api.client import replicated
 from swarm_api.compose import ComposeError
@@ -13,6 +15,8 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.routes import parse_address, parse_route, route_text
 from swarm_api.syntax.spec_diff import field_diffs
 from swarm_cli.flags.service_spec import apply_flags
+
+from tests import manual
 
 HASH = "$2y$05$" + "a" * 53
 WEB = "services:\n  web:\n    image: nginx\n"
@@ -183,6 +187,12 @@ def test_errors_in_files(project, line, reason):
 def test_overrides(project, override, routes):
     loaded = project("    x-routes: [a.test, a.test/x]", f"    x-routes: {override}")
     assert shown(convert(loaded, "shop").request.services[0]) == routes
+
+
+def test_the_documented_files(project, tmp_path):
+    (tmp_path / "staff.htpasswd").write_text(f"ann:{HASH}")
+    texts = re.findall(r"image: nginx\S*\n(.*?)```", manual.read("use/routes.md"), re.DOTALL)
+    assert [len(convert(project(text), "shop").request.services[0].routes) for text in texts] == [1, 3]
 
 
 def test_misplaced_keys_get_warnings(project):

@@ -29,6 +29,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 _HTTP_ENTRY = re.compile(r"web|http|(web[-_]?)?insecure", re.IGNORECASE)
 _HTTPS_ENTRY = re.compile(r"https|(web[-_]?)?secured?", re.IGNORECASE)
 _PRIVATE_TAG = re.compile(r"intern|intra|priv|local|vpn|\blan\b", re.IGNORECASE)
+_NOT_OF_REDIRECTS = (*FORWARDING_FIELDS, "hosts", "strip_prefixes", "add_prefix")
 _ROUTER_KEYS = (
     r"rule|rulesyntax|priority|entrypoints|service|middlewares|observability\..*"
     r"|tls|tls\.(certresolver|options|domains.*)"
@@ -147,11 +148,7 @@ def _handled(router: _Router, route: Route, closed: str) -> Iterator[LabelRoute]
         if closed or (redirect := router.handling.redirect(host)) is None:
             forwarded.append(host)
             continue
-        moved = with_hosts(route, [host])
-        for descriptor, _ in moved.ListFields():
-            if descriptor.name in (*FORWARDING_FIELDS, "strip_prefixes", "add_prefix"):
-                moved.ClearField(descriptor.name)
-        moved.redirect.CopyFrom(redirect)
-        yield label_route(moved, router.source)
+        kept = {option.name: value for option, value in route.ListFields() if option.name not in _NOT_OF_REDIRECTS}
+        yield label_route(Route(hosts=[host], redirect=redirect, **kept), router.source)
     if forwarded:
         yield label_route(with_hosts(route, forwarded), router.source, closed or router.handling.no_target)
