@@ -99,6 +99,19 @@ def test_labels_count_when_they_are_on_and_no_other_router_runs(mode: PortConfig
     assert (len(sent(swarm)), shares(swarm)) == (1, [1.0])
 
 
+def test_a_failure_after_a_first_label_restores_no_older_image() -> None:
+    swarm = running(service_spec("web"))
+    swarm.update("web", image="app:2")
+    configure(swarm, RoutingConfig(read_labels=True))
+    spec = labelled("web")
+    spec.task.container.image, spec.update.failure_action = "app:2", UpdateConfig.FAILURE_ACTION_ROLLBACK
+    swarm.set_spec("web", spec)
+    swarm.run()
+    swarm.end_task(swarm.running("web")[0])
+    swarm.run(60)
+    assert (swarm.service("web").spec, shares(swarm)) == (spec, [1.0])
+
+
 def test_only_constraints_choose_the_routing_nodes() -> None:
     swarm = running(routed("web"))
     configure(swarm, RoutingConfig(constraints=["node.labels.edge==yes"]))

@@ -22,6 +22,7 @@ from swarm_api.defaults import UPDATE_MONITOR_S
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task, UpdateStatus
 from swarm_api.spec.written_data import describe_data, prevents_start_first
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_failure
 from swarm_api.types_pb2 import (
     TASK_STATE_FAILED,
@@ -46,6 +47,7 @@ from swarm_manager.core.orchestrate.spec_changes import (
 )
 from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.task_template import or_superseded
+from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.schedule.pipeline import fits_without, waits_for_node
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
@@ -116,8 +118,19 @@ class Update:
             return True
         if state in _PAUSED or not any(self._is_outdated(task) for _, task in self._slots):
             return False
+        if self._only_joins_ingress():  # a restart, so that a failure does not roll back an earlier update
+            self._reconciler.service = copy_of(self._reconciler.service)
+            self._reconciler.service.restart_asked_at.CopyFrom(self._reconciler.txn.now)
         self._set_status(UpdateStatus.STATE_UPDATING, "update in progress", starts=True)
         return True
+
+    def _only_joins_ingress(self) -> bool:
+        """Whether the tasks are replaced only because labels have begun to make routes."""
+        service = self._reconciler.service
+        if service.spec.routes or not is_routed(self._reconciler.txn, service):
+            return False
+        specs = (ServiceSpec(task=task.spec, endpoint=task.endpoint.spec) for _, task in self._slots)
+        return not any(is_replacing(spec, service.spec) for spec in specs)
 
     # What to replace
 

@@ -127,7 +127,7 @@ def _routes(service: Service, spec: ServiceSpec, from_labels: Iterable[LabelRout
     routes: dict[str, EffectiveRoute] = {}
     name, stack, unreachable = name_of(service), stack_of(service), why_unreachable(spec)
     for route, source, closed in wanted:
-        route.port = route.port or spec.exposed_port or _default_port(spec)
+        route.port = route.port or _default_port(spec)
         if (route_id := _id_of(name, route)) in routes:
             route_id += f"_{len(routes)}"
         routes[route_id] = EffectiveRoute(route_id, service.id, name, stack, source, route, closed or unreachable)
