@@ -41,6 +41,7 @@ nav:
       - operate/backup.md
       - operate/monitoring.md
       - operate/web.md
+      - operate/floating-address.md
       - operate/node-network.md
       - operate/certificates.md
   - Secure:

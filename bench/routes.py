@@ -4,6 +4,7 @@ speed     requests a second and CPU a request, against HAProxy configured by han
 deploys   requests that fail in --updates rolling updates and changes of the certificate       routes_deploys.py
 online    from the start of a new site's task to Pebble's certificate on all nodes             routes_changes.py
 many      one change among --routes routes, and the proxy's memory                             routes_changes.py
+floating  from the power loss of its holder to the floating address answering                  routes_floating.py
 
 Each module says what is measured, and against what.
 """
@@ -14,7 +15,7 @@ import sys
 import time
 from collections.abc import Sequence
 
-from bench import routes_changes, routes_deploys, routes_speed
+from bench import routes_changes, routes_deploys, routes_floating, routes_speed
 from bench.arena import parser
 from bench.figures import Report
 from bench.routes_stage import stage_up
@@ -24,6 +25,7 @@ PARTS = {
     "deploys": routes_deploys.measure,
     "online": routes_changes.measure_online,
     "many": routes_changes.measure_many,
+    "floating": routes_floating.measure,
 }
 
 

@@ -34,6 +34,7 @@ from swarm_manager.ca.trust import TrustSource
 from swarm_manager.config import Settings, check_listen_address, metrics_endpoint, read_node
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.floating_addresses import FloatingAddressRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
@@ -46,6 +47,7 @@ from swarm_manager.dispatcher.tunnels import DIAL_NODE, Tunnels
 from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotLeaderError, StartError
 from swarm_manager.http.gateway.connections import HttpServer
 from swarm_manager.http.gateway.port import WebPort
+from swarm_manager.leader.address_mover import AddressMover
 from swarm_manager.leader.announcement import Announcement
 from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.ca_rotation import CaRotator
@@ -256,6 +258,7 @@ class Manager:
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
             "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
+            "FloatingAddresses": FloatingAddressRpcs(self._store),
             "Ca": CaRpcs(self._store),
             "Oidc": OidcRpcs(self._store),
             "RaftMembership": MembershipRpcs(self._store, self._store),
@@ -325,6 +328,7 @@ class Manager:
                 "announcement": Announcement(store).run,
                 "planning": PlannerLoop(store, self._plans).run,
                 "assignments": AssignmentNotifier(store, sessions).run,
+                "floating addresses": AddressMover(store, sessions).run,
                 "nodes": NodeMonitor(store, sessions).run,
                 "reports": self._reports.run,
                 "autopilot": Autopilot(store).run,

@@ -10,6 +10,7 @@ from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarm_api import floating_pb2 as _floating_pb2
 from swarm_api import specs_pb2 as _specs_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
@@ -157,6 +158,7 @@ class NodeDescription(_message.Message):
     NETWORK_FAULTS_FIELD_NUMBER: _builtins.int
     PATH_MTU_FIELD_NUMBER: _builtins.int
     PLAIN_CONTAINERS_FIELD_NUMBER: _builtins.int
+    FLOATING_ADDRESSES_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
     DISK_FIELD_NUMBER: _builtins.int
     BOOT_ID_FIELD_NUMBER: _builtins.int
@@ -213,6 +215,10 @@ class NodeDescription(_message.Message):
     @_builtins.property
     def plain_containers(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlainContainer]: ...
     @_builtins.property
+    def floating_addresses(self) -> _containers.RepeatedCompositeFieldContainer[_floating_pb2.FloatingReport]:
+        """one for each of the cluster"""
+
+    @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReportedImage]:
         """in its engine; the newest ones where there are very many"""
 
@@ -244,13 +250,14 @@ class NodeDescription(_message.Message):
         network_faults: Global___NetworkFaults | None = ...,
         path_mtu: _builtins.int = ...,
         plain_containers: _abc.Iterable[Global___PlainContainer] | None = ...,
+        floating_addresses: _abc.Iterable[_floating_pb2.FloatingReport] | None = ...,
         images: _abc.Iterable[Global___ReportedImage] | None = ...,
         disk: Global___Disk | None = ...,
         boot_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2615,6 +2622,7 @@ class Cluster(_message.Message):
     ROOT_CA_FIELD_NUMBER: _builtins.int
     REVOKED_NODES_FIELD_NUMBER: _builtins.int
     UNLOCK_KEY_FIELD_NUMBER: _builtins.int
+    FLOATING_ADDRESSES_FIELD_NUMBER: _builtins.int
     RESTORATION_FIELD_NUMBER: _builtins.int
     KEYS_EXPOSED_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
@@ -2638,6 +2646,10 @@ class Cluster(_message.Message):
         """Removed nodes, whose certificates are refused. Node id -> expiry of the last certificate."""
 
     @_builtins.property
+    def floating_addresses(self) -> _containers.RepeatedCompositeFieldContainer[_floating_pb2.FloatingAddress]:
+        """with their holders"""
+
+    @_builtins.property
     def restoration(self) -> Global___Restoration:
         """Set when the cluster was restored or recovered."""
 
@@ -2658,6 +2670,7 @@ class Cluster(_message.Message):
         root_ca: Global___RootCa | None = ...,
         revoked_nodes: _abc.Mapping[_builtins.str, _timestamp_pb2.Timestamp] | None = ...,
         unlock_key: _builtins.str = ...,
+        floating_addresses: _abc.Iterable[_floating_pb2.FloatingAddress] | None = ...,
         restoration: Global___Restoration | None = ...,
         keys_exposed: _builtins.bool = ...,
         version: _builtins.str = ...,
@@ -2666,7 +2679,7 @@ class Cluster(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "keys_exposed", b"keys_exposed", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

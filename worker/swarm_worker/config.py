@@ -47,6 +47,7 @@ class Config(DaemonSettings):
 
     docker_host: str = DOCKER_HOST
     metrics_address: str = ""
+    floating_address_hook: str = ""
     transfer_rate: str = "0"
     unused_images_age: str = "7d"
     unused_images_size: str = "10g"
@@ -78,6 +79,8 @@ def parse(arguments: Sequence[str]) -> Config:
         raise ConfigError(f"docker_host must be an address like {DOCKER_HOST}, not {config.docker_host!r}.")
     if config.image_names_from not in ("nodes", "managers"):
         raise ConfigError(f"image_names_from must be nodes or managers, not {config.image_names_from!r}.")
+    if config.floating_address_hook and not config.floating_address_hook.startswith("/"):
+        raise ConfigError(f"floating_address_hook must be an absolute path, not {config.floating_address_hook!r}.")
     for name, read in _QUANTITIES.items():
         try:
             read(getattr(config, name))

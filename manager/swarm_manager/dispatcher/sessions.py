@@ -294,6 +294,10 @@ class Sessions:
         self._latest_s = max(self._latest_s, self._attentive_s())
         return self._latest_s
 
+    def unheard_s(self, node_id: str) -> float:
+        """Return for how long this leader has not heard the node, whatever may excuse that."""
+        return self.liveness.unheard_s(node_id, self._attentive_s())
+
     def silence_s(self, node_id: str) -> float:
         """How long the node has been silent, as far as this leader can know."""
         return self.liveness.silence_s(node_id, self._attentive_s())

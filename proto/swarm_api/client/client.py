@@ -79,6 +79,7 @@ __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "repl
 
 # These are imported when they are used: every command of swarm-cli would wait for them.
 if TYPE_CHECKING:
+    from swarm_api.client.floating_addresses import FloatingAddresses
     from swarm_api.client.images import Images
     from swarm_api.client.log_merge import LogOptions
     from swarm_api.client.log_stream import LogStream
@@ -153,6 +154,13 @@ class Client:
         self.users = resources.Users(self.connection)
         self.groups = resources.Groups(self.connection)
         self.roles = resources.Roles(self.connection)
+
+    @cached_property
+    def floating_addresses(self) -> "FloatingAddresses":
+        """Requests about floating addresses."""
+        from swarm_api.client.floating_addresses import FloatingAddresses
+
+        return FloatingAddresses(self.connection)
 
     @cached_property
     def registries(self) -> "Registries":

@@ -70,6 +70,10 @@ _OF_SERVICE = {
     "run-skip": Action("skipped a scheduled run", _WARNING),
 }
 _OF_CLUSTER = {
+    "address-add": Action("has a new floating address"),
+    "address-release": Action("takes a floating address from its node"),
+    "address-move": Action("moved a floating address"),
+    "address-remove": Action("gave up a floating address"),
     "ca-rotate": Action("is getting another CA"),
     "ca-issue": Action("issues certificates of its next CA"),
     "ca-replace": Action("has another CA"),

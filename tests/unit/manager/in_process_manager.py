@@ -16,6 +16,7 @@ from swarm_manager.audit import confidential_reads
 from swarm_manager.ca import pki
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.floating_addresses import FloatingAddressRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
@@ -123,6 +124,7 @@ def handlers_of(
         "Transfers": TransferRpcs(store, nodes or tunnels),
         "Images": ImageRpcs(store, nodes or tunnels, record),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),
+        "FloatingAddresses": FloatingAddressRpcs(store),
         "Oidc": OidcRpcs(store),
         "RaftMembership": MembershipRpcs(store, _Members()),
         "Builds": BuildRpcs(store, nodes or tunnels, record),

@@ -36,6 +36,7 @@ from swarm_api.control_pb2 import (
     WatchRequest,
 )
 from swarm_api.dispatcher_pb2 import SessionRequest, UpdateTaskStatusRequest
+from swarm_api.floating_addresses_pb2 import AddFloatingAddressRequest
 from swarm_api.raft_pb2 import RaftJoinRequest
 from swarm_api.readings_pb2 import WatchUsageHistoryRequest
 from swarm_api.routes_pb2 import ListRoutesRequest
@@ -159,6 +160,7 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
             )
         ],
         "PreviewNodeChanges": [PreviewNodeChangesRequest(removals=["w1"])],
+        "AddFloatingAddress": [AddFloatingAddressRequest(spec={"address": "192.0.2.10", "interface": "eth0"})],
         "WaitDrained": [WaitDrainedRequest(id="w1", max_wait={})],
         "RemoveNode": [RemoveNodeRequest(id="w1", force=True)],
         "DeployStack": [ParseDict(stack, DeployStackRequest())],

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 TIMEOUT_PERIODS = 1.4  # heartbeat periods without an answer before another manager is asked
 MIN_TIMEOUT_S = 1.0
 MAX_TIMEOUTS = 20  # in a row, while the other managers name the same leader
+_OVERDUE_S = 1.5  # after a heartbeat was due
 QUERY_TIMEOUT_S = 0.5  # for another manager to say who leads
 
 
@@ -61,15 +62,19 @@ class Heartbeats:
         self._sent_sequence = 0
         self._load = load
         self._sent_load: NodeLoad | None = None
+        self.overdue_at = time.monotonic() + _OVERDUE_S  # from then on, the leader may have given this node up
 
     async def run(self, stub: "DispatcherAsyncStub", period_s: float) -> None:
         """Send heartbeats until the session ends (SessionError): refused, unanswered, or another manager leads."""
         period_s = period_s or HEARTBEAT_PERIOD_S
         with closed_calls_as_session_errors(self._address):
             call = stub.Heartbeat()  # type: ignore[call-arg]  # requests are written one by one
+        sent_at = time.monotonic()
         try:
             while True:
+                self.overdue_at = sent_at + period_s + _OVERDUE_S
                 await self._wait(period_s)
+                sent_at = time.monotonic()
                 answer = await self._exchange(call, max(TIMEOUT_PERIODS * period_s, MIN_TIMEOUT_S))
                 period_s = answer.period.ToTimedelta().total_seconds() or period_s
         finally:

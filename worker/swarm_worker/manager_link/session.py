@@ -12,7 +12,8 @@ import asyncio
 import contextlib
 import math
 import random
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
@@ -21,6 +22,7 @@ import grpc
 import structlog
 from swarm_api.dispatcher_pb2 import Dial, SessionMessage, SessionRequest, UpdateTaskStatusRequest, WaitAppliedRequest
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
+from swarm_api.floating_pb2 import FloatingReport
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.readings_pb2 import NodeLoad
 from swarm_api.runtime.cancellation import reraise_if_cancelled
@@ -102,6 +104,8 @@ class Session:
         on_trusted_ca: Callable[[str], None] = lambda _: None,
         on_dial: Callable[[Dial], None] = lambda _: None,
         load: Callable[[], NodeLoad | None] = lambda: None,
+        on_assignments: Callable[[], None] = lambda: None,
+        floating_reports: Callable[[], Iterable[FloatingReport]] = tuple,
     ) -> None:
         """`managers` are the first API addresses to try; `node_address` is where overlay traffic reaches this node.
 
@@ -116,6 +120,9 @@ class Session:
         self._trusted_ca, self._on_trusted_ca = trusted_ca, on_trusted_ca
         self._on_dial = on_dial
         self._load = load
+        self._on_assignments = on_assignments
+        self._floating_reports = floating_reports
+        self._heartbeats: Heartbeats | None = None  # of the open session
         self._boot_id = random.getrandbits(63)
         self._reported_description = NodeDescription()
         self._open_timeout_s = OPEN_TIMEOUT_S
@@ -147,6 +154,10 @@ class Session:
                 log.debug("no session", reason=self.last_error, backoff_s=backoff_s)
             await asyncio.sleep(backoff_s * random.uniform(0.5, 1.0))  # noqa: S311 - spreads the nodes, hides nothing
             backoff_s = min(backoff_s * 1.6, max_backoff_s)
+
+    def hears_leader(self) -> bool:
+        """Say whether a leader has answered so lately that the assignments are current."""
+        return self.connected.is_set() and (self._heartbeats is None or time.monotonic() < self._heartbeats.overdue_at)
 
     def renew(self) -> None:
         """Open a new session because the certificate changed. Tasks are not affected."""
@@ -207,7 +218,7 @@ class Session:
 
     def _description(self) -> NodeDescription:
         """The machine, and whom this node trusts."""
-        described = NodeDescription(trusted_ca=self._trusted_ca())
+        described = NodeDescription(trusted_ca=self._trusted_ca(), floating_addresses=self._floating_reports())
         described.MergeFrom(self._agent.description)
         return described
 
@@ -253,12 +264,13 @@ class Session:
             log.info("session ended", manager=session.address, reason=self.last_error)
         finally:
             self.connected.clear()
+            self._heartbeats = None
             session.call.cancel()
         reraise_if_cancelled()  # a task group that fails while it is cancelled raises its failure alone
 
     async def _work(self, session: OpenSession) -> None:
         agent, session_id = self._agent, session.first.session_id
-        heartbeats = Heartbeats(
+        heartbeats = self._heartbeats = Heartbeats(
             self._pool,
             session.address,
             session_id,
@@ -294,6 +306,7 @@ class Session:
             raise SessionError(_STALE)
         if verdict is Verdict.GAP:
             raise SessionError("a message of the session was missed")
+        self._on_assignments()
         if message.managers:
             self._managers = tuple(peer.address for peer in message.managers)
             self._on_managers(self._managers)

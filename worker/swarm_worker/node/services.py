@@ -22,6 +22,7 @@ from swarm_api.specs_pb2 import NodeSpec
 
 from swarm_worker.config import Config, metrics_endpoint
 from swarm_worker.errors import ManagerError
+from swarm_worker.floating.service import FloatingAddresses
 from swarm_worker.manager_link.channels import ChannelPool, open_session_channel, open_tunnel_channel
 from swarm_worker.manager_link.session import Session
 from swarm_worker.manager_link.tunnels import Tunnels, call_method
@@ -91,6 +92,13 @@ class NodeServices:
         )
         self._containers: ContainerService | None = None
         self._tunnels = Tunnels(lambda address: open_tunnel_channel(address, identity.credentials), self._answer)
+        self._floating = FloatingAddresses(
+            self.agent.assignments,
+            hook=config.floating_address_hook,
+            node_address=node.overlay_address,
+            hears_leader=self._hears_leader,
+            on_reports=self.agent.has_updates.set,
+        )
         self.session = Session(
             self.agent,
             ChannelPool(lambda address: open_session_channel(address, identity.credentials)),
@@ -101,6 +109,8 @@ class NodeServices:
             trusted_ca=lambda: identity.trusted_ca,
             on_trusted_ca=self._on_trusted_ca,
             on_dial=self._tunnels.dial,
+            on_assignments=self._floating.notice_assignments,
+            floating_reports=lambda: self._floating.reports,
             load=lambda: self._readings.load,
         )
         self.supervisor: Supervisor | None = None
@@ -142,6 +152,7 @@ class NodeServices:
                     self._spawn(asyncio.to_thread(clear_noted, note))
                 self._group.create_task(self.agent.run(), name="agent")
                 self._group.create_task(self._certificates.run(), name="certificates")
+                self._group.create_task(self._floating.run(), name="floating")  # the agent has loaded the assignments
                 self._group.create_task(self._images.collect_garbage(), name="images")
                 self._group.create_task(self._readings.run(), name="readings")
                 self._session_task = self._group.create_task(self.session.run(), name="session")
@@ -173,6 +184,9 @@ class NodeServices:
         async with aclosing(answers):
             async for message in answers:
                 yield message
+
+    def _hears_leader(self) -> bool:
+        return self.session.hears_leader()
 
     def _open_to_leader(self) -> grpc.aio.Channel:
         address = self.session.leader or self.identity.manager_addresses()[0]
@@ -247,6 +261,7 @@ class NodeServices:
     async def announce_restart(self) -> None:
         """Have the leader keep this node's tasks while the daemon is away, unless they end with the machine."""
         if self._session_task and not await asyncio.to_thread(is_shutting_down):
+            await self._floating.keep_through_restart()
             await self.session.report_leaving(LAST_REPORTS_S, comes_back=True)
             self._session_task.cancel()  # another session would say that the daemon is back
 
@@ -304,6 +319,7 @@ class NodeServices:
 
     async def leave_tasks(self, timeout_s: float) -> bool:
         """Stop and remove all tasks, report that to the leader, and remove the networks; False: some tasks are left."""
+        await self._floating.leave()
         drained = await self.agent.drain(timeout_s)
         await self.session.report_leaving(LAST_REPORTS_S)
         if self._session_task:

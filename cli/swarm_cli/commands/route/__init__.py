@@ -2,6 +2,7 @@
 
 import click
 
+from swarm_cli.commands.route.address import address
 from swarm_cli.commands.route.config import config
 from swarm_cli.commands.route.show import inspect, ls
 
@@ -11,6 +12,7 @@ def route() -> None:
     """Manage HTTP routes."""
 
 
+route.add_command(address)
 route.add_command(config)
 route.add_command(inspect)
 route.add_command(ls)

@@ -121,9 +121,10 @@ def _taken(view: View, new: Network) -> Iterator[tuple[int, int]]:
             yield from ((start - shift, stop - shift) for shift in range(0, 2**32, ALL_TUNNELS.num_addresses))
     if is_macvlan(new.spec):  # the nodes are in it
         return
-    for node in view.nodes.values():
+    floating = [address.spec.address for address in view.cluster.floating_addresses] if view.cluster else []
+    for address in (*floating, *(node.status.address for node in view.nodes.values())):
         with contextlib.suppress(ValueError):  # a host name, or no address yet
-            number = int(ipaddress.IPv4Address(node.status.address))
+            number = int(ipaddress.IPv4Address(address))
             yield number, number + 1
 
 

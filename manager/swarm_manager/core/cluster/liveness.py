@@ -77,7 +77,7 @@ class Liveness:
 
     def heard(self, node_id: str, now_s: float) -> None:
         """Note a sign of life."""
-        is_awaited, gap_s = node_id in self._awaited, self._unheard_s(node_id, now_s)
+        is_awaited, gap_s = node_id in self._awaited, self.unheard_s(node_id, now_s)
         if node_id not in self._heard_s:
             returned_s = now_s if is_awaited else min(now_s, self._began_s + _JOINS_COUNT_S)
             self._last_return_s = max(self._last_return_s, returned_s)
@@ -136,13 +136,14 @@ class Liveness:
         next_in_s = min((time_s for time_s in left_s.values() if time_s > 0), default=inf)
         return Verdict(changes, frozenset(node.id for node in lost), len(missing) if is_crowd else 0, next_in_s)
 
-    def _unheard_s(self, node_id: str, now_s: float) -> float:
+    def unheard_s(self, node_id: str, now_s: float) -> float:
+        """Return for how long this leader has not heard the node, whatever may excuse that."""
         return now_s - self._heard_s.get(node_id, self._began_s)
 
     def _missing(self, awaited: dict[str, Node], now_s: float, limit_s: float) -> list[str]:
         """The ready nodes that are well on their way to the limit, once the first has reached it."""
         ready = (key for key, node in awaited.items() if node.status.state == NODE_STATE_READY)
-        unheard_s = {key: self._unheard_s(key, now_s) for key in ready}
+        unheard_s = {key: self.unheard_s(key, now_s) for key in ready}
         if max(unheard_s.values(), default=0.0) < limit_s:
             return []
         late_s = max(limit_s / 2, _LATE_PERIODS * self._period_s)

@@ -10,6 +10,7 @@ from swarm_api.types_pb2 import TASK_STATE_STARTING
 from swarm_manager.core.allocate.gateways import is_on_every_node
 from swarm_manager.core.dispatch.assignments import as_sent, is_kept, is_serving
 from swarm_manager.core.dispatch.routes import nodes_with_other_routing
+from swarm_manager.core.floating.holders import floating_addresses
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import data_references, is_assigned, is_live, published_ports
@@ -36,6 +37,8 @@ def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
             networks |= _networks_of_service(new, before, after)  # type: ignore[arg-type]  # both are services or None
         elif isinstance(obj, Cluster):
             networks |= _networks_with_new_encryption(old, new)
+            if floating_addresses(old) or floating_addresses(new):
+                nodes.update(new.nodes)
         elif isinstance(obj, Network):
             networks.add(event.id)
         elif isinstance(obj, Secret | Config):

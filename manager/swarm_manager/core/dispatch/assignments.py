@@ -41,6 +41,7 @@ from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.allocate.gateways import networks_on_every_node
 from swarm_manager.core.allocate.port_ledger import vxlan_port
 from swarm_manager.core.dispatch.assignment_set import NO_PART, NOTHING, Differences, NodeAssignments, Part, piece_of
+from swarm_manager.core.dispatch.floating import floating_assignments
 from swarm_manager.core.dispatch.routes import routing_parts
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.objects import (
@@ -93,6 +94,7 @@ class Assignments:
         own = {key: before.own.pieces[key] for key, t in keyed_tasks.items() if before.tasks.get(key) is t}
         items = [Assignment(key=key, task=as_sent(task)) for key, task in keyed_tasks.items() if key not in own]
         items += _files(view, tasks)
+        items += floating_assignments(view, node_id)
         items += _registries(view, tasks)
         network_ids = {attachment.network_id for task in tasks for attachment in task.networks} | self._on_every_node
         shared = {}

@@ -13,12 +13,12 @@ from swarm_manager.core.state.times import timestamp
 
 def events_of_cluster(view: View, old: Cluster | None, new: Cluster) -> Iterator[ClusterEvent]:
     """What the change of the cluster's own object means."""
-    del view
     if old is None:
         yield ClusterEvent(action="create")
         return
     if fields := changed_fields(old.spec, new.spec):
         yield ClusterEvent(action="update", reason=fields)
+    yield from _of_floating_addresses(view, old, new)
     if new.version != old.version:
         yield ClusterEvent(action="update", reason=f"version {new.version}")
     if old.root_ca.certificate_pem and new.root_ca.certificate_pem != old.root_ca.certificate_pem:
@@ -27,6 +27,22 @@ def events_of_cluster(view: View, old: Cluster | None, new: Cluster) -> Iterator
         yield ClusterEvent(action="ca-rotate")
     if new.root_ca.rotation.issues and not old.root_ca.rotation.issues:
         yield ClusterEvent(action="ca-issue")
+
+
+def _of_floating_addresses(view: View, old: Cluster, new: Cluster) -> Iterator[ClusterEvent]:
+    former = {address.spec.address: address for address in old.floating_addresses}
+    for address in new.floating_addresses:
+        ip, cause = address.spec.address, address.reason and f", because {address.reason}"
+        before = former.pop(ip, None)
+        if before is None:
+            yield ClusterEvent(action="address-add", reason=ip)
+        elif address.spec != before.spec:
+            yield ClusterEvent(action="update", reason=f"floating address {ip}")
+        elif address.lease != before.lease:
+            yield ClusterEvent(action="address-move", reason=f"{ip} to {view.name_of_node(address.node_id)}{cause}")
+        elif address.node_id != before.node_id:
+            yield ClusterEvent(action="address-release", reason=ip + cause)
+    yield from (ClusterEvent(action="address-remove", reason=ip) for ip in former)
 
 
 def restored(cluster: Cluster, restoration: Restoration, at_ns: int, version: int) -> ClusterEvent:

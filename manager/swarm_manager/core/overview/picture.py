@@ -19,6 +19,7 @@ from swarm_api.overview_pb2 import SEVERITY_OK, OverviewChange
 from swarm_api.spec.modes import is_on_every_node
 
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
+from swarm_manager.core.overview.floating import floating_problems
 from swarm_manager.core.overview.managers import Managers, cluster_row, manager_problems
 from swarm_manager.core.overview.nodes import node_problems, node_row
 from swarm_manager.core.overview.problems import Finding, Scope, found, worst_first
@@ -96,6 +97,7 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
         review_at_ns = now_ns + REVIEW_NS
         warnings = [
             *manager_problems(view, managers),
+            *floating_problems(view),
             *cluster_problems(view, managers, now_ns + wall_ahead_ns),
             *service_warnings(view, now_ns),
         ]

@@ -100,8 +100,13 @@ def interface_addresses() -> dict[str, str]:
         address["local"]: link["ifname"]
         for link in json.loads(run(["ip", "-json", "address", "show"]))
         for address in link["addr_info"]
-        if address["scope"] == "global" and not address.get("temporary")
+        if address["scope"] == "global" and not (address.get("temporary") or _is_floating(address))
     }
+
+
+def _is_floating(address: dict[str, object]) -> bool:
+    """Say whether an address has the marks that floating/interfaces.py gives it."""
+    return address.get("prefixlen") in (32, 128) and all(map(address.get, ("deprecated", "noprefixroute", "dynamic")))
 
 
 def path_mtu(addresses: Iterable[str]) -> int:
