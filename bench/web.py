@@ -29,6 +29,7 @@ from swarm_api.client.client import replicated
 from swarm_api.control_pb2 import WatchMessage, WatchRequest
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK
 from swarm_api.specs_pb2 import WebConfig
+from swarm_manager.http.gateway.page_files import BUILT_PAGE
 
 from bench.figures import Check, Figure, Limit, Report
 from bench.fleet import Fleet, client_of, managers_up
@@ -177,6 +178,8 @@ def _p95(samples: Sequence[float]) -> float:
 
 def main(argv: Sequence[str] | None = None) -> int:
     options = _parser().parse_args(argv)
+    if not BUILT_PAGE.exists():
+        sys.exit("bench web: the page is not built; run scripts/setup.")
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="web-", dir=options.folder)))
         managers = stack.enter_context(managers_up(folder, 1))

@@ -21,7 +21,7 @@ from swarm_manager.store.interface import Store
 from swarm_manager.store.managers import health
 
 STALE_AFTER_NS = 5 * SECOND_NS  # without a leader; an election takes less
-_BATCH_WINDOW_S = 0.05
+_BATCH_WINDOW_S = 0.03
 _POLL_INTERVAL_S = 0.25  # for Raft's links and the time, which change without a commit
 #: A costly picture is followed by a longer pause, so that a busy manager spends most of its time on its work.
 _PAUSE_PER_COST, _LONGEST_PAUSE_S = 4, 1.0

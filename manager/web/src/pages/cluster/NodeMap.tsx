@@ -1,7 +1,7 @@
 import { type NodeRow, Severity } from "@proto/overview_pb";
 import { NodeRole } from "@proto/types_pb";
-import type { ComponentChildren } from "preact";
-import { useRef } from "preact/hooks";
+import type { ComponentProps } from "preact";
+import { useMemo, useRef } from "preact/hooks";
 import { nodes, services, tasks, tasksByNode } from "@/api/overview";
 import { path, queryParameter } from "@/app/router";
 import { Badge, byName, counted, Empty, FilterField, formatBytes, Judged, ServiceLink, toneOf } from "@/ui";
@@ -12,6 +12,8 @@ import { TaskBlocks } from "./TaskBlocks";
 
 /** Beyond these numbers, blocks have no room for their names. */
 const MOST_NAMED_TASKS = 240;
+const MOST_ROOMY_TILES = 60;
+
 const MOST_SERVICES_IN_LEGEND = 24;
 
 /** Every node as a tile with its tasks. Nodes that need attention come first. */
@@ -25,7 +27,7 @@ export function NodeMap() {
   const hasMatchingTask = (nodeId: string) => tasksByNode.value.get(nodeId)?.some(matches);
   const shown = byName(nodes.value.values()).filter((node) => matches(node) || hasMatchingTask(node.id));
   shown.sort((left, right) => urgency(right) - urgency(left));
-  const isDense = tasks.value.size > MOST_NAMED_TASKS;
+  const isDense = tasks.value.size > MOST_NAMED_TASKS || nodes.value.size > MOST_ROOMY_TILES;
   return (
     <section class="column" aria-label="Nodes and their tasks">
       <div class="toolbar">
@@ -40,10 +42,14 @@ export function NodeMap() {
           </div>
         )}
         {shown.map((node) => (
-          <NodeTile key={node.id} node={node}>
-            <LoadMeters load={loads.get(node.id)} />
-            <TaskBlocks rows={tasksByNode.value.get(node.id)} filter={matches(node) ? "" : text} isDense={isDense} />
-          </NodeTile>
+          <SteadyTile
+            key={node.id}
+            node={node}
+            load={loads.get(node.id)}
+            rows={tasksByNode.value.get(node.id)}
+            filter={matches(node) ? "" : text}
+            isDense={isDense}
+          />
         ))}
       </div>
       {text && shown.length === 0 && !hasMatchingTask("") && <Empty title="Nothing matches the filter" />}
@@ -55,7 +61,14 @@ function urgency(node: NodeRow): number {
   return Math.max(node.judgement?.severity ?? Severity.NONE, Severity.BUSY);
 }
 
-function NodeTile({ node, children }: { node: NodeRow; children: ComponentChildren }) {
+type TileProps = ComponentProps<typeof TaskBlocks> & ComponentProps<typeof LoadMeters> & { node: NodeRow };
+
+/** A tile that is not drawn again for a change on another node. */
+function SteadyTile({ node, load, rows, filter, isDense }: TileProps) {
+  return useMemo(() => <NodeTile {...{ node, load, rows, filter, isDense }} />, [node, load, rows, filter, isDense]);
+}
+
+function NodeTile({ node, load, ...blocks }: TileProps) {
   const { nanoCpus, memoryBytes } = node.resources ?? {};
   const facts = [
     node.address,
@@ -76,7 +89,8 @@ function NodeTile({ node, children }: { node: NodeRow; children: ComponentChildr
         </div>
         <small class="truncate">{facts.filter(Boolean).join(" · ")}</small>
       </div>
-      {children}
+      <LoadMeters load={load} />
+      <TaskBlocks {...blocks} />
     </article>
   );
 }

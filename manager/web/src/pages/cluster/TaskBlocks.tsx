@@ -6,7 +6,7 @@ import { byName, serviceColour, toneOf } from "@/ui";
 
 /** The tasks of one node whose names contain `filter`, as blocks in the colours of their services. */
 export function TaskBlocks({ rows, filter, isDense }: { rows?: readonly TaskRow[]; filter: string; isDense: boolean }) {
-  // A change on one node must not draw the thousands of blocks on the others again.
+  // New readings of the load must not draw thousands of blocks again.
   return useMemo(() => {
     const shown = byName(rows ?? []).filter((task) => task.name.toLowerCase().includes(filter));
     return (

@@ -2,7 +2,7 @@
 import type { TaskRow } from "@proto/overview_pb";
 import type { RefObject } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { tasks } from "@/api/overview";
+import { tasksByNode } from "@/api/overview";
 
 /** More movements than this at once tell nothing, and make the page slow. */
 const MOST_MOVEMENTS = 60;
@@ -10,20 +10,24 @@ const wantsStillness = matchMedia("(prefers-reduced-motion: reduce)");
 
 /** Animate the blocks in `map` whose tasks got their node since it was last drawn. */
 export function useMovingBlocks(map: RefObject<HTMLElement | null>): void {
-  const current = tasks.value;
-  const drawn = useRef(current);
+  const current = tasksByNode.value;
+  const drawn = useRef<typeof current>(new Map());
   const lastNodes = useRef(new Map<string, string>());
   useLayoutEffect(() => {
-    const rows = [...current.values()];
-    const placed = rows.filter((task) => task.nodeId && drawn.current.get(task.id)?.nodeId !== task.nodeId);
-    if (map.current && placed.length <= MOST_MOVEMENTS && !wantsStillness.matches) {
-      for (const task of placed) animate(map.current, task, lastNodes.current.get(task.name));
+    const placed = [...current].flatMap(([nodeId, rows]) => (nodeId ? added(drawn.current.get(nodeId), rows) : []));
+    const isWatchable = drawn.current.size > 0 && placed.length <= MOST_MOVEMENTS && !wantsStillness.matches;
+    for (const task of placed) {
+      if (map.current && isWatchable) animate(map.current, task, lastNodes.current.get(task.name));
+      lastNodes.current.set(task.name, task.nodeId);
     }
     drawn.current = current;
-    lastNodes.current = new Map(
-      rows.map((task) => [task.name, task.nodeId || (lastNodes.current.get(task.name) ?? "")]),
-    );
   }, [current, map]);
+}
+
+function added(before: readonly TaskRow[] | undefined, after: readonly TaskRow[]): TaskRow[] {
+  if (before === after) return [];
+  const known = new Set(before?.map((task) => task.id));
+  return after.filter((task) => !known.has(task.id));
 }
 
 function animate(map: HTMLElement, task: TaskRow, lastNodeId = ""): void {
