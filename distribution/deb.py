@@ -13,7 +13,7 @@ from testbed.layout import CHECKOUT
 from testbed.process import run
 
 PYTHONS = ("3.11", "3.12", "3.13")  # of Debian 12, Ubuntu 24.04 and Debian 13
-DEPENDS = ("libstdc++6", "nftables", "iptables", "iproute2", "kmod", "mount")
+DEPENDS = ("libstdc++6", "nftables", "iptables", "iproute2", "kmod", "mount", "haproxy")
 _FILES = Path(__file__).with_name("debian")
 _NOT_COMPILED = "/pygments/lexers/"  # a fifth of all code, and hardly used
 _COMPLETIONS = {
