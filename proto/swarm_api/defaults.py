@@ -6,6 +6,7 @@ WEB_PORT = 8377  # HTTPS: the web page and the JSON API
 VXLAN_PORT = 4790  # 4789 is Docker Swarm's
 TRANSFER_PORT = 4790  # TCP: images and volumes from node to node; where it is closed, managers relay them
 WIREGUARD_PORT = 4792  # encrypted overlay traffic; network cards with RDMA keep 4791 for themselves
+PROXY_UID = 65527  # HAProxy's user and group: an id that neither Debian nor systemd gives to an account
 
 STATE_DIR = "/var/lib/raftswarm"
 RUN_DIR = "/run/raftswarm"
@@ -21,6 +22,7 @@ RESTART_GRACE_S = 30.0
 MAINTENANCE_GRACE_S = 600.0
 MAX_DRAIN_S = 60.0  # a task that has to stop waits no longer for other nodes to take it out of load balancing
 MAX_LAG_S = 10.0  # nor for a node whose daemon runs and is further behind
+MAX_REQUEST_DRAIN_S = 10.0  # nor, after that, for the requests that it has from proxies
 MAX_START_DELAY_S = 2.0  # a new task waits no longer for other nodes to learn its addresses
 ORPHAN_AFTER_S = 24 * 3600.0
 NODES_DUE_AFTER_S = 300.0  # after a restore: time to reconnect the old nodes to the new manager

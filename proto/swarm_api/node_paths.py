@@ -99,6 +99,11 @@ class NodePaths:
         return self.run_dir / "commands"
 
     @property
+    def proxy_dir(self) -> Path:
+        """The configuration, keys and sockets of the proxy, while this node routes."""
+        return self.run_dir / "proxy"
+
+    @property
     def log_dir(self) -> Path:
         """Logs of processes that run in the background."""
         return self.state_dir / "log"

@@ -44,6 +44,7 @@ from swarm_manager.core.state.times import ns
 from swarm_manager.dispatcher.admission import SessionAdmission
 from swarm_manager.dispatcher.bounds import refuse_description, shorten_reports, shorten_texts
 from swarm_manager.dispatcher.reports import Reports
+from swarm_manager.core.routes.table import route_table
 from swarm_manager.dispatcher.sessions import NodeSession, Sessions
 from swarm_manager.dispatcher.tunnels import Tunnels
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError, UnavailableError
@@ -212,6 +213,7 @@ class DispatcherRpcs:
             self._refuse_unless_leading()
             session = self._sessions.heard(node_id, heartbeat.session_id)
             session.applied(heartbeat.applied_sequence)
+            session.busy_tasks = tuple(task for task in heartbeat.busy_tasks if task in self._store.snapshot.tasks)
             if heartbeat.HasField("load"):
                 self._sessions.note_load(session, heartbeat.load)
             if heartbeat.HasField("sent_at"):
@@ -257,8 +259,12 @@ class DispatcherRpcs:
 
         snapshot, own = self._store.snapshot, caller().id
         node_ids = nodes_awaited_by_starts(snapshot, own) if request.starting else set(snapshot.nodes) - {own}
-        await self._sessions.wait_applied(node_ids, max_lag_s)
-        return WaitAppliedResponse()
+        if request.starting or not route_table(snapshot).routes:
+            await self._sessions.wait_applied(node_ids, max_lag_s)
+            return WaitAppliedResponse()
+        await self._sessions.wait_applied({*node_ids, own}, max_lag_s)  # its proxy may be behind its networking
+        busy = filter(None, map(snapshot.tasks.get, self._sessions.busy_tasks()))
+        return WaitAppliedResponse(busy_tasks=[task.id for task in busy if task.node_id == own])
 
     async def DialNode(self, request: DialNodeRequest) -> DialNodeResponse:
         """Ask a node to open a tunnel to the manager that calls; a certificate alone is not enough for that."""

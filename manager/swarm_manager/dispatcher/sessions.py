@@ -76,6 +76,7 @@ class NodeSession:
     ended: ManagerError | None = None
     load: NodeLoad | None = None
     load_at: float = -inf
+    busy_tasks: tuple[str, ...] = ()  # they have left the node's proxy, but still have requests from it
     unsent_since: float = inf  # when the first change came that has not been compared with `sent`
     #: The sequence number of each message that the node has not applied, and when its first change came.
     unapplied: deque[tuple[int, float]] = field(default_factory=lambda: deque(maxlen=_MAX_UNAPPLIED))
@@ -203,6 +204,10 @@ class Sessions:
         for session in self._sessions.values():
             if session.load is not None and session.load_at > oldest:
                 yield session.node_id, session.load
+
+    def busy_tasks(self) -> set[str]:
+        """Return the tasks that have left the proxies, but still have requests from one."""
+        return {task_id for session in self._sessions.values() for task_id in session.busy_tasks}
 
     def drop(self, node_id: str, reason: ManagerError) -> None:
         """End the node's session, if it has one."""

@@ -15,6 +15,8 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import RegistrySource
 
+_IN_MEMORY_ONLY = ("secret", "config", "registry", "certificate")
+
 
 class Verdict(Enum):
     """What happened to a session's message."""
@@ -44,6 +46,8 @@ class AssignmentSet:
         self.confirmed = False  # a leader has sent the complete set since this process started
         self.received = Position()
         self.programmed = Position()  # up to which the node's networking has applied them
+        self.proxied: Position | None = None  # up to which the node's proxy has applied them; None: it has none
+        self.busy_tasks: frozenset[str] = frozenset()  # they have left the proxy, but still have requests from it
         self.stored = Position()  # up to which the next daemon would know them
         self._must_store = Position()  # the last message that may have taken an endpoint out of load balancing
 
@@ -75,18 +79,23 @@ class AssignmentSet:
         self._merge(saved)
 
     def saved(self) -> SessionMessage:
-        """What to keep over a restart: everything except secrets, configs and logins, which stay in memory."""
+        """What to keep over a restart: everything except secrets, configs, logins and keys, which stay in memory."""
         message = SessionMessage(term=self.term, full=True)
-        kept = (item for item in self.items.values() if item.WhichOneof("item") not in ("secret", "config", "registry"))
+        kept = (item for item in self.items.values() if item.WhichOneof("item") not in _IN_MEMORY_ONLY)
         message.set.extend(kept)
+        for item in message.set:
+            if item.HasField("route"):
+                item.route.route.ClearField("basic_auth")  # its users may be from a secret
         return message
 
     def applied_in(self, session_id: str) -> int:
-        """The number of the session's last message that the networking has applied; or 0.
+        """The number of the session's last message that the networking and the proxy have applied; or 0.
 
         No crash puts an endpoint back into load balancing that these messages took out.
         """
-        reached = (self.programmed, self.stored) if self.needs_storing else (self.programmed,)
+        reached = [self.programmed, self.proxied or self.programmed]
+        if self.needs_storing:
+            reached.append(self.stored)
         return min(one.sequence if one.session_id == session_id else 0 for one in reached)
 
     @property

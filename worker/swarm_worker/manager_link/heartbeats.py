@@ -60,6 +60,7 @@ class Heartbeats:
         self._assignments = assignments
         self._has_applied = has_applied
         self._sent_sequence = 0
+        self._sent_busy_tasks: frozenset[str] = frozenset()
         self._load = load
         self._sent_load: NodeLoad | None = None
         self.overdue_at = time.monotonic() + _OVERDUE_S  # from then on, the leader may have given this node up
@@ -84,9 +85,13 @@ class Heartbeats:
         """Return after `period_s`, or when the node has applied more than the leader knows."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(period_s):
-                while self._assignments.applied_in(self._session_id) <= self._sent_sequence:
+                while not self._has_news():
                     self._has_applied.clear()
                     await self._has_applied.wait()
+
+    def _has_news(self) -> bool:
+        is_further = self._assignments.applied_in(self._session_id) > self._sent_sequence
+        return is_further or self._assignments.busy_tasks != self._sent_busy_tasks
 
     async def _exchange(self, call: "Call", timeout_s: float) -> HeartbeatResponse:
         """Send one heartbeat and wait for its answer; after each timeout, check that the manager still leads."""
@@ -109,6 +114,8 @@ class Heartbeats:
             with closed_calls_as_session_errors(self._address):
                 heartbeat = HeartbeatRequest(session_id=self._session_id, load=self._new_load())
                 heartbeat.applied_sequence = self._sent_sequence = self._assignments.applied_in(self._session_id)
+                self._sent_busy_tasks = self._assignments.busy_tasks
+                heartbeat.busy_tasks.extend(self._sent_busy_tasks)
                 heartbeat.sent_at.FromNanoseconds(time.time_ns())
                 await call.write(heartbeat)
                 answer = await call.read()

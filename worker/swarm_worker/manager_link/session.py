@@ -363,13 +363,16 @@ class Session:
             self._is_leaving = self._is_leaving and not is_last
 
 
-async def _wait_applied(session: OpenSession, *, starting: bool) -> None:
+async def _wait_applied(session: OpenSession, *, starting: bool) -> list[str]:
+    """Wait for the other nodes, and return this node's tasks that still have requests from a proxy."""
+    request = WaitAppliedRequest(session_id=session.first.session_id, starting=starting)
     try:
         with closed_calls_as_session_errors(session.address):
-            await session.stub.WaitApplied(WaitAppliedRequest(session_id=session.first.session_id, starting=starting))
+            return list((await session.stub.WaitApplied(request)).busy_tasks)
     except grpc.aio.AioRpcError as error:
         if error.code() is not grpc.StatusCode.UNIMPLEMENTED:  # an older leader cannot tell
             raise session_error(error, session.address) from error
+        return []
 
 
 async def _discard(session: OpenSession) -> None:

@@ -4,6 +4,7 @@ The plan is a value: comparing two plans tells whether anything changed.  Everyt
 of assignments give equal plans in whatever order they come.
 """
 
+import contextlib
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -13,6 +14,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address
 from typing import NamedTuple
 
 from swarm_api import naming
+from swarm_api.addresses import split_address
 from swarm_api.defaults import ENGINE_SLICE_PREFIX_LENGTH, WIREGUARD_PORT
 from swarm_api.dispatcher_pb2 import Assignment, EndpointAssignment, NetworkAssignment, PortAssignment
 from swarm_api.dual_stack import DualStack
@@ -224,6 +226,7 @@ class NetworkPlan:
     tasks: tuple[TaskView, ...] = ()  # of this node, in its networks
     macvlans: tuple[MacvlanView, ...] = ()
     family: Family = IPV4  # of the addresses in `networks` and `ports`
+    proxy_targets: frozenset[tuple[str, int]] | None = None  # (address, port); None: the node has no proxy
 
     @property
     def network_ids(self) -> frozenset[str]:
@@ -305,7 +308,8 @@ def make_plan(
         if (network := item.network).macvlan
     )
     tasks = tuple(sorted(_task(networks, macvlans, item.task) for item in items["task"] if item.task.networks))
-    return NetworkPlan(node_id, networks, ports, tuple(sorted(refused)), tasks, macvlans)
+    targets = frozenset(_proxy_targets(networks, items["route"])) if items["proxy"] else None
+    return NetworkPlan(node_id, networks, ports, tuple(sorted(refused)), tasks, macvlans, proxy_targets=targets)
 
 
 @lru_cache(maxsize=2**14)
@@ -439,6 +443,21 @@ def _task(networks: Mapping[str, NetworkView], macvlans: Iterable[MacvlanView], 
     dns = task.spec.container.dns_config
     direct = tuple(one.network_id for one in macvlans if any(a.network_id == one.network_id for a in task.networks))
     return TaskView(task.id, joined, tuple(dns.nameservers), tuple(sorted(dns.aliases.items())), direct)
+
+
+def _proxy_targets(networks: Mapping[str, NetworkView], routes: Iterable[Assignment]) -> Iterator[tuple[str, int]]:
+    """Yield the address and port of each target. Tasks that no longer serve count: the proxy learns of that later."""
+    ports: dict[str, set[int]] = defaultdict(set)  # by service id
+    for item in routes:
+        ports[item.route.service_id].add(item.route.route.port)
+        for target in item.route.addresses:
+            with contextlib.suppress(ValueError):
+                host, port = split_address(target)
+                yield _node_address(host, family_of(host)), port
+    for network in networks.values():
+        if network.ingress:
+            for endpoint in network.endpoints:
+                yield from ((endpoint.address, port) for port in ports[endpoint.service_id])
 
 
 def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: str) -> PublishedPort:

@@ -12,7 +12,7 @@ from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.runtime.latencies import Latencies
 
-from swarm_worker.core.assignments import AssignmentSet
+from swarm_worker.core.assignments import AssignmentSet, Position
 from swarm_worker.core.events import NetworksApplied
 from swarm_worker.net.errors import Problem
 from swarm_worker.net.firewall.watch import FirewallWatch
@@ -23,6 +23,9 @@ REPAIR_DELAY_S = 0.5  # after another program's change of the firewall, which ma
 NEW_PORT_DELAY_S = 0.5  # the engine makes a port before it can say whose it is
 FIREWALL_POLL_INTERVAL_S = 0.5  # where the kernel announces no changes, and while ours are among them
 STOP_TIMEOUT_S = 5.0  # a task that has to stop waits no longer than this to be taken out of load balancing
+
+#: Gets a leader's complete assignments when the networking has applied them.
+OnProgrammed = Callable[[Sequence[Assignment], Position], None]
 
 log = structlog.get_logger(__name__)
 
@@ -82,7 +85,14 @@ class _State:
 class NetworkReconciler:
     """Applies the assignments after each `trigger`, and notifies a listener of what is ready."""
 
-    def __init__(self, network: Network, assignments: AssignmentSet, notify: Callable[[NetworksApplied], None]) -> None:
+    def __init__(
+        self,
+        network: Network,
+        assignments: AssignmentSet,
+        notify: Callable[[NetworksApplied], None],
+        on_programmed: OnProgrammed = lambda *_: None,
+    ) -> None:
+        self._on_programmed = on_programmed
         self._network = network
         self._assignments = assignments
         self._notify = notify
@@ -207,10 +217,10 @@ class NetworkReconciler:
     async def _apply(self) -> None:
         """Apply the current set, and notify the listener if the outcome differs from the last one."""
         generation, items = self._assignments.generation, list(self._assignments.items.values())
-        received = self._assignments.received
+        received, confirmed = self._assignments.received, self._assignments.confirmed
         changed_at_s, self._changed_at_s = self._changed_at_s, None
         work = asyncio.ensure_future(
-            asyncio.to_thread(self._network.apply, items, confirmed=self._assignments.confirmed)
+            asyncio.to_thread(self._network.apply, items, confirmed=confirmed)
         )
         _done, pending = await asyncio.wait([work], timeout=STOP_TIMEOUT_S)
         if pending:
@@ -219,6 +229,8 @@ class NetworkReconciler:
             self._notify_if_changed(_State(generation, ready, (), self._network.condition, is_late=True))
         problems = await work
         self._assignments.programmed = received
+        if confirmed:
+            self._on_programmed(items, received)
         if changed_at_s is not None:
             self.latencies.add(time.monotonic() - changed_at_s)
         networks = (item.network.network_id for item in items if item.WhichOneof("item") == "network")

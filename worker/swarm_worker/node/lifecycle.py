@@ -36,6 +36,8 @@ from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.quorum_check import refuse_if_quorum
 from swarm_worker.node.services import EngineFactory, NodeServices
 from swarm_worker.node.storage import NodeStore
+from swarm_worker.core.assignments import AssignmentSet
+from swarm_worker.proxy.service import Proxy
 from swarm_worker.tasks.files import TaskFiles
 
 LEAD_S = 60.0  # for the first manager to lead: a busy machine loads Python's modules for long
@@ -264,6 +266,7 @@ class NodeLifecycle:
             node = None
         if node is None and not force:
             raise NodeStateError("This machine is not part of a cluster.")
+        await Proxy(self._config, AssignmentSet(), lambda _: None).leave()
         await asyncio.to_thread(TaskFiles(self._config.run_dir).close)
         await asyncio.to_thread(self._store.forget_everything)
         self._damage = ""

@@ -35,6 +35,7 @@ from swarm_worker.node.readings import NodeReadings
 from swarm_worker.node.storage import NodeStore
 from swarm_worker.node.supervisor import Supervisor
 from swarm_worker.node.systemd import is_shutting_down
+from swarm_worker.proxy.service import Proxy
 from swarm_worker.rpc.hang_up import hang_up
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
@@ -86,7 +87,9 @@ class NodeServices:
             pin_copy=self._images.pin_copy,
             identify_images=self._images.identify,
             web_problem=self._web_problem,
+            on_programmed=lambda items, position: self.proxy.follow(items, position),  # noqa: PLW0108 - made below
         )
+        self.proxy: Proxy = Proxy(config, self.agent.assignments, self.agent.on_proxy)
         self._readings = NodeReadings(
             node.node_id, lambda: self.agent.records, lambda: self.agent.description.disk.folder
         )
@@ -140,7 +143,7 @@ class NodeServices:
         return self.supervisor is not None and self._config.locked_mark.exists()
 
     async def run(self) -> None:
-        """Run the services until cancelled. Containers and the manager keep running."""
+        """Run the services until cancelled. Containers, the proxy and the manager keep running."""
         try:
             async with self._group:
                 self._match_role()
@@ -151,6 +154,7 @@ class NodeServices:
 
                     self._spawn(asyncio.to_thread(clear_noted, note))
                 self._group.create_task(self.agent.run(), name="agent")
+                self._group.create_task(self.proxy.run(), name="proxy")
                 self._group.create_task(self._certificates.run(), name="certificates")
                 self._group.create_task(self._floating.run(), name="floating")  # the agent has loaded the assignments
                 self._group.create_task(self._images.collect_garbage(), name="images")
@@ -320,6 +324,7 @@ class NodeServices:
     async def leave_tasks(self, timeout_s: float) -> bool:
         """Stop and remove all tasks, report that to the leader, and remove the networks; False: some tasks are left."""
         await self._floating.leave()
+        await self.proxy.leave()
         drained = await self.agent.drain(timeout_s)
         await self.session.report_leaving(LAST_REPORTS_S)
         if self._session_task:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import Any
 
 import structlog
-from swarm_api.defaults import MAX_DRAIN_S, MAX_PROBLEM_LENGTH, MAX_PROBLEMS, MAX_START_DELAY_S
+from swarm_api.defaults import MAX_DRAIN_S, MAX_PROBLEM_LENGTH, MAX_PROBLEMS, MAX_REQUEST_DRAIN_S, MAX_START_DELAY_S
 from swarm_api.dispatcher_pb2 import SessionMessage
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY, TASK_KEY
 from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage, Task, TaskStatus
@@ -25,7 +25,7 @@ from swarm_worker.core.machine import Machine
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.core.reports import PendingReports
 from swarm_worker.manager_link.barrier import Barrier
-from swarm_worker.net.reconciler import Network, NetworkReconciler
+from swarm_worker.net.reconciler import Network, NetworkReconciler, OnProgrammed
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.executor import FileContent, PinCopy, ProvideImage, TaskExecutor, no_copy, only_pull
 from swarm_worker.tasks.files import TaskFiles
@@ -57,6 +57,7 @@ class Agent:
         pin_copy: PinCopy = no_copy,
         identify_images: Callable[[Iterable[ReportedImage]], None] = lambda _: None,
         web_problem: Callable[[], str] = str,
+        on_programmed: OnProgrammed = lambda *_: None,
     ) -> None:
         self.assignments = AssignmentSet()
         self.reports = PendingReports()
@@ -74,7 +75,7 @@ class Agent:
         self._identify_images = identify_images
         self._web_problem = web_problem
         self._network = network
-        self._reconciler = NetworkReconciler(network, self.assignments, self._on_networks)
+        self._reconciler = NetworkReconciler(network, self.assignments, self._on_networks, on_programmed)
         self._executor = TaskExecutor(
             runtime,
             network,
@@ -93,6 +94,7 @@ class Agent:
         self._background: set[asyncio.Task[None]] = set()
         self._network_problems: list[str] = []
         self._network_condition = network.condition  # as in the description
+        self._proxy_problem = ""
         self._describes_soon = False
         self._resyncing = False
         self._unsaved = asyncio.Event()
@@ -203,6 +205,13 @@ class Agent:
         self.assignments.apply(SessionMessage(term=self.assignments.term, full=True))
         await self._reconciler.leave()
 
+    def on_proxy(self, problem: str) -> None:
+        """Have the leader learn how far the node's proxy is, and its problem if that has changed."""
+        self.has_applied.set()
+        if problem != self._proxy_problem:
+            self._proxy_problem = problem
+            self._spawn(self.describe())
+
     def _post_assignments(self, *, repeat: bool) -> None:
         current = self.assignments
         self.post(
@@ -264,6 +273,8 @@ class Agent:
     async def _await_drained(self, task_id: str) -> None:
         if not await self.drain_barrier.wait():
             log.warning("a task is stopped although other nodes may still send it connections", task_id=task_id)
+        elif not await self.drain_barrier.wait_until_idle(task_id, MAX_REQUEST_DRAIN_S):
+            log.info("a task is stopped although it still has requests from a proxy", task_id=task_id)
 
     async def _await_nodes(self, task_id: str) -> None:
         if not await self.start_barrier.wait():
@@ -338,6 +349,7 @@ class Agent:
         description.MergeFrom(self._network_condition)
         description.network_problems.extend(_without_engine_error(description.engine_error, self._network_problems))
         description.web_problem = self._web_problem()
+        description.proxy_problem = self._proxy_problem
         if _is_about_the_same(description.disk, self.description.disk):
             description.disk.CopyFrom(self.description.disk)
         if description != self.description:

@@ -38,7 +38,7 @@ class TaskFiles:
         wanted = list(_wanted(task))
         if not wanted:
             return ()
-        self._create_folder()
+        make_memory_folder(self._folder)
         folder = self._folder / task.id
         folder.mkdir(mode=0o700, exist_ok=True)
         if any(target.mode & 0o111 for _, _, target in wanted) and os.statvfs(folder).f_flag & os.ST_NOEXEC:
@@ -78,7 +78,7 @@ class TaskFiles:
         """
         for source in sources:
             if source.parent.parent == self._folder:
-                self._create_folder()
+                make_memory_folder(self._folder)
             elif source.parent != self._resolv_confs:
                 continue
             source.parent.mkdir(mode=0o700, exist_ok=True)
@@ -86,7 +86,7 @@ class TaskFiles:
 
     def remove(self, task_id: str) -> None:
         """Remove the task's files, if it has any."""
-        _remove_folder(self._folder / task_id)
+        remove_folder(self._folder / task_id)
         (self._resolv_confs / task_id).unlink(missing_ok=True)
 
     def keep_only(self, task_ids: Collection[str]) -> None:
@@ -99,14 +99,16 @@ class TaskFiles:
     def close(self) -> None:
         """Remove the files of all tasks, and the tmpfs if one was mounted for them."""
         self.keep_only(())
-        _remove_folder(self._folder)
+        remove_folder(self._folder)
         shutil.rmtree(self._resolv_confs, ignore_errors=True)
         self.binds.close()
 
-    def _create_folder(self) -> None:
-        self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        if _filesystem(self._folder) not in _MEMORY:
-            _mount_tmpfs(self._folder)
+
+def make_memory_folder(folder: Path) -> None:
+    """Make a folder whose files never reach a disk. Raises RefusedError."""
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if _filesystem(folder) not in _MEMORY:
+        _mount_tmpfs(folder)
 
 
 def _mount_tmpfs(folder: Path) -> None:
@@ -119,7 +121,8 @@ def _mount_tmpfs(folder: Path) -> None:
         )
 
 
-def _remove_folder(folder: Path) -> None:
+def remove_folder(folder: Path) -> None:
+    """Remove a folder, and the tmpfs if one was mounted on it."""
     if folder.is_mount():
         subprocess.run(["umount", "--lazy", str(folder)], capture_output=True, check=False, timeout=10)
     shutil.rmtree(folder, ignore_errors=True)

@@ -2,6 +2,7 @@
 
     sw_guard    guard.py          who may send packets to the overlays and the loopback, and connect to the manager
     sw_ports    port_rules.py     under which addresses a container may send
+    sw_proxy    proxy_targets.py  where the proxy may connect to
     sw_forward  forwarding.py     what the node forwards from and to containers
     sw_vip      virtual_ips.py    virtual IP -> endpoint
     sw_ing      ingress.py        published port -> endpoint
@@ -19,7 +20,7 @@ from swarm_api.defaults import VXLAN_PORT
 from swarm_worker.net.engine_networks import Attachment
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import FAMILIES, IPV4, IPV6, Family
-from swarm_worker.net.firewall import forwarding, guard, ingress, virtual_ips
+from swarm_worker.net.firewall import forwarding, guard, ingress, proxy_targets, virtual_ips
 from swarm_worker.net.firewall.nftables import Table
 from swarm_worker.net.firewall.port_guard import PortGuard
 from swarm_worker.net.kernel.host import overlay_bridges
@@ -38,6 +39,8 @@ class Firewall:
         self._overlay_port = VXLAN_PORT
         self._guards = {family: Table(guard.TABLE, family.nft) for family in FAMILIES}
         self._port_guard = PortGuard(driver)
+        self._proxy_table = Table(proxy_targets.TABLE, "inet")
+        self._may_have_proxy_table = True  # from an earlier worker
         self._routing = {family: _Routing(family, run_dir / f"engine-uses-{family.iptables}") for family in FAMILIES}
 
     @property
@@ -74,7 +77,16 @@ class Firewall:
             steps.run(partial(self._guards[IPV6].apply, guard.Ipv6Guard(self._cluster_ports), verify=full))
         routed = [routing.apply(plan.of_family(family), steps, full=full) for family, routing in self._routing.items()]
         steps.run(partial(self._port_guard.update, plan, full=full) if plan.networks else self._port_guard.remove)
+        steps.run(partial(self._confine_proxy, plan, full=full))
         return all(routed)
+
+    def _confine_proxy(self, plan: NetworkPlan, *, full: bool) -> None:
+        if plan.proxy_targets is not None:
+            self._may_have_proxy_table = True
+            self._proxy_table.apply(proxy_targets.ProxyTargets(plan.proxy_targets, self._overlay_port), verify=full)
+        elif self._may_have_proxy_table:
+            self._proxy_table.remove()
+            self._may_have_proxy_table = False
 
     def remove_unused(self, steps: Steps) -> None:
         """Remove the rules that protected the last network of an IP version. Call it when no container is in that."""

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from swarm_api.addresses import join_address
-from swarm_api.defaults import MAX_ROUTES, VXLAN_PORT
+from swarm_api.defaults import MAX_ROUTES, PROXY_UID, VXLAN_PORT
 from swarm_api.naming import BRIDGE_PREFIX, VXLAN_PREFIX, WIREGUARD_DEVICE, bridge_of
 
 from swarm_worker.net.families import family_of
@@ -34,11 +34,11 @@ _WIDEST_CONNECTED, _WIDEST_ROUTED, _WIDEST_IPV6 = 8, 16, 48
 
 
 def listening_ports(proc_net: Path = PROC_NET) -> set[PortKey]:
-    """The ports that programs listen on, on any address of the machine."""
+    """The ports that programs other than our proxy listen on, on any address of the machine."""
     found = set()
     for protocol in ("tcp", "udp"):
         for name in (protocol, f"{protocol}6"):
-            found |= {(protocol, port) for _, port in _listeners(proc_net / name)}
+            found |= {(protocol, port) for _, port in _listeners(proc_net / name, except_uid=PROXY_UID)}
     return found
 
 
@@ -47,15 +47,16 @@ def tcp_listeners(proc_net: Path) -> list[str]:
     return sorted({join_address(*one) for name in ("tcp", "tcp6") for one in _listeners(proc_net / name)})
 
 
-def _listeners(table: Path) -> Iterator[tuple[str, int]]:
+def _listeners(table: Path, except_uid: int | None = None) -> Iterator[tuple[str, int]]:
     if not table.exists():  # without IPv6
         return
     with table.open() as lines:
         for line in itertools.islice(lines, 1, None):
-            _, local, _, state, *_ = line.split(maxsplit=4)
+            _, local, _, state, *rest = line.split(maxsplit=8)
             if state in (_TCP_LISTEN, _UDP_UNCONNECTED):
                 address, _, port = local.partition(":")
-                yield _address(address), int(port, 16)
+                if rest[3:4] != [str(except_uid)]:
+                    yield _address(address), int(port, 16)
             elif table.name.startswith("tcp") and state not in _TCP_HALF_OPEN:
                 return  # the kernel names those that listen first; the connections may be very many
 

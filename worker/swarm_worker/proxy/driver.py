@@ -1,0 +1,190 @@
+"""Makes HAProxy serve the node's assignments.
+
+Files are written first, so that a restart or a reload at any moment finds the newest state.  The running process then
+gets the same changes as commands.  Where there is no command for a change, or one fails, HAProxy is reloaded.
+"""
+
+import resource
+import threading
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+
+import structlog
+from swarm_api.dispatcher_pb2 import Assignment
+from swarm_api.node_paths import NodePaths
+from swarm_api.routing_pb2 import RoutingConfig
+
+from swarm_worker.core.proxy.build import blamed_keys, make_plan
+from swarm_worker.core.proxy.changes import Command, commands_between, server_commands
+from swarm_worker.core.proxy.plan import CONFIG_FILE, Machine, Plan
+from swarm_worker.net.kernel.host import listening_ports
+from swarm_worker.net.kernel.sysctl import has_ipv6
+from swarm_worker.proxy.folder import ProxyFolder
+from swarm_worker.proxy.leaving import Leftovers, sweep
+from swarm_worker.proxy.process import LoadError, ProxyProcess
+from swarm_worker.proxy.program import Program, find_program
+from swarm_worker.proxy.sockets import ADMIN_SOCKET, ProxyError, ask
+from swarm_worker.tasks.runtime import RefusedError
+
+_MAX_SILENCE_S = 30.0  # after which HAProxy is replaced
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(frozen=True)
+class Status:
+    """The proxy after a call of `apply`."""
+
+    pid: int | None = None
+    is_healthy: bool = False  # it answers, and has both ports
+    has_failed: bool = False  # it does not serve the latest assignments
+    problem: str = ""
+    busy_tasks: frozenset[str] = frozenset()  # they get no new requests, but still have some
+
+
+class Driver:
+    """The state of this node's HAProxy. Methods block, and run one at a time."""
+
+    def __init__(self, paths: NodePaths, before_reload: Callable[[], object], bind_address: str = "") -> None:
+        self._folder = ProxyFolder(paths.proxy_dir)
+        self._admin_socket = paths.proxy_dir / ADMIN_SOCKET
+        self._process = ProxyProcess(paths)
+        self._before_reload = before_reload
+        self._bind_address = bind_address
+        self._lock = threading.Lock()
+        self._program: Program | None = None
+        self._running: Plan | None = None  # None: not known
+        self._inputs: tuple[Sequence[Assignment], Machine] | None = None  # of `_running`, if all of it was loaded
+        self._rejected: dict[str, Assignment] = {}  # what HAProxy refused is left out until it changes
+        self._taken_ports: frozenset[int] = frozenset()
+        self._leftovers = Leftovers()
+        self._answered_at = time.monotonic()
+
+    def apply(self, assignments: Sequence[Assignment] | None) -> Status:
+        """Start, change or end HAProxy. With None, for assignments that are not known yet, only keep it running."""
+        config = next((item.proxy.config for item in assignments or () if item.HasField("proxy")), None)
+        with self._lock:
+            failure = ""
+            try:
+                if assignments is None:
+                    self._revive()
+                elif config is None:
+                    self._remove()
+                else:
+                    self._serve(assignments, config)
+            except (ProxyError, RefusedError) as error:
+                failure = str(error)
+            except OSError as error:
+                failure = f"The proxy cannot be set up: {error}."
+            return self._status(failure)
+
+    def _revive(self) -> None:
+        if not self._process.pid and (self._folder.path / CONFIG_FILE).exists():
+            self._process.start(find_program())
+
+    def _remove(self) -> None:
+        self._process.stop()
+        self._folder.remove()
+        self._running = self._inputs = None
+        self._rejected, self._taken_ports, self._leftovers = {}, frozenset(), Leftovers()
+
+    def _serve(self, assignments: Sequence[Assignment], config: RoutingConfig) -> None:
+        if not self._process.pid:
+            self._program = self._running = self._inputs = None
+        self._program = self._program or find_program()
+        machine = self._machine(self._program, config)
+        if (assignments, machine) == self._inputs:
+            return
+        self._inputs, self._leftovers = None, replace(self._leftovers, exist=True)
+        self._rejected = {item.key: item for item in assignments if self._rejected.get(item.key) == item}
+        while plan := make_plan(assignments, machine, frozenset(self._rejected)):
+            try:
+                self._load(plan, self._program)
+                break
+            except LoadError as error:
+                blamed = set(blamed_keys(plan, error.output)) - self._rejected.keys()
+                culprits = {item.key: item for item in assignments if item.key in blamed}
+                if not culprits:
+                    raise
+                self._rejected |= culprits
+        self._inputs = assignments, machine
+
+    def _machine(self, program: Program, config: RoutingConfig) -> Machine:
+        """Describe this machine. HAProxy would refuse all ports if one were taken, so such ports are left out."""
+        in_use = listening_ports()
+        self._taken_ports = frozenset(port for port in (config.http_port, config.https_port) if ("tcp", port) in in_use)
+        return Machine(
+            directory=str(self._folder.path),
+            admin_socket=str(self._admin_socket),
+            version=program.version,
+            features=program.features - {"QUIC"} if ("udp", config.https_port) in in_use else program.features,
+            ipv6=has_ipv6(),
+            max_open_files=resource.getrlimit(resource.RLIMIT_NOFILE)[1],
+            bind_address=self._bind_address,
+            taken_ports=self._taken_ports,
+        )
+
+    def _load(self, plan: Plan, program: Program) -> None:
+        is_loaded = self._folder.is_loaded(plan.files)
+        self._folder.write(plan.files)
+        if not self._process.pid:
+            self._process.start(program)
+        elif not is_loaded and not self._change_in_place(plan):
+            self._before_reload()
+            self._process.reload()
+        self._running = plan
+        self._folder.mark_loaded()
+
+    def _change_in_place(self, plan: Plan) -> bool:
+        """Send the changes as commands, and return whether that was enough."""
+        running, self._running = self._running, None
+        if running is None:
+            return False
+        commands = commands_between(running, plan)
+        if commands is not None:
+            return all(map(self._send, commands))
+        # Tasks must come and go even if the reload is refused.
+        if all(map(self._send, server_commands(running, plan))):
+            servers = {backend: plan.servers.get(backend, old) for backend, old in running.servers.items()}
+            self._running = replace(running, servers=servers)
+        return False
+
+    def _send(self, command: Command) -> bool:
+        if command.repeat_later:
+            return True  # `sweep` deletes servers
+        answer = ask(self._admin_socket, command.text)
+        if not command.succeeded(answer):
+            log.warning("the proxy refused a command", command=command.text.splitlines()[0], answer=answer.strip())
+        return command.succeeded(answer)
+
+    def _status(self, failure: str) -> Status:
+        answers = False
+        if self._process.pid:
+            try:
+                self._check()
+                answers = True
+            except ProxyError as error:
+                failure = failure or str(error)
+        else:
+            self._leftovers = Leftovers()
+        taken = [
+            f"Another program listens on port {port}: stop it, or choose other ports or nodes with "
+            "'swarm-cli route config'."
+            for port in sorted(self._taken_ports)
+        ]
+        left_out = sorted(self._running.problems.values()) if self._running else []
+        problem = " ".join([failure, *taken, *left_out]).strip()
+        return Status(self._process.pid, answers and not taken, bool(failure), problem, self._leftovers.busy_tasks)
+
+    def _check(self) -> None:
+        """Raise ProxyError unless HAProxy answers. One that hangs is ended, so that the next call starts another."""
+        try:
+            ask(self._admin_socket, "show version")
+        except ProxyError:
+            if time.monotonic() - self._answered_at > _MAX_SILENCE_S:
+                self._process.stop()
+            raise
+        self._answered_at = time.monotonic()
+        if self._running and self._leftovers.exist:
+            self._leftovers = sweep(self._process, self._running.servers)

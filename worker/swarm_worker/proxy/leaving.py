@@ -1,0 +1,44 @@
+"""Servers that have left their routes: HAProxy keeps them until their last request has ended."""
+
+import csv
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+
+from swarm_worker.proxy.process import ProxyProcess
+
+
+@dataclass(frozen=True)
+class Leftovers:
+    """What a sweep could not remove."""
+
+    exist: bool = False
+    busy_tasks: frozenset[str] = frozenset()  # those that still have requests
+
+
+def sweep(haproxy: ProxyProcess, wanted: Mapping[str, Collection[str]]) -> Leftovers:
+    """Delete idle servers that are not among the `wanted` ones of their backend, and find the busy ones."""
+    processes = haproxy.processes()
+    busy: set[str] = set()
+    is_clean = True
+    for pid in (processes.current, *processes.old):
+        for backend, server, is_connected in _servers(haproxy, pid):
+            if server in wanted.get(backend, ()):
+                continue
+            if is_connected and _has_requests(haproxy, pid, backend, server):
+                busy.add(server)
+            elif pid == processes.current and backend in wanted:  # refused while it has idle connections
+                is_clean &= "deleted" in haproxy.ask(pid, f"del server {backend}/{server}")
+    return Leftovers(bool(busy) or not is_clean, frozenset(busy))
+
+
+def _servers(haproxy: ProxyProcess, pid: int) -> Iterator[tuple[str, str, bool]]:
+    """Yield each server's backend and name, and whether it has connections in use. This is cheaper than `show stat`."""
+    for row in csv.DictReader(haproxy.ask(pid, "show servers conn").removeprefix("# ").splitlines(), delimiter=" "):
+        if row.get("used_cur"):
+            backend, _, server = row["bkname/svname"].partition("/")
+            yield backend, server, row["used_cur"] != "0"
+
+
+def _has_requests(haproxy: ProxyProcess, pid: int, backend: str, server: str) -> bool:
+    rows = csv.DictReader(haproxy.ask(pid, f"show stat {backend} 4 -1").splitlines())  # 4: only servers
+    return any(row.get("svname") == server and row["scur"] != "0" for row in rows)
