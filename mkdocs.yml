@@ -43,6 +43,7 @@ nav:
       - operate/web.md
       - operate/floating-address.md
       - operate/node-network.md
+      - operate/proxy.md
       - operate/certificates.md
   - Secure:
       - secure/model.md

@@ -4,6 +4,7 @@ Files are written first, so that a restart or a reload at any moment finds the n
 gets the same changes as commands.  Where there is no command for a change, or one fails, HAProxy is reloaded.
 """
 
+import os
 import resource
 import threading
 import time
@@ -121,6 +122,7 @@ class Driver:
             features=program.features - {"QUIC"} if ("udp", config.https_port) in in_use else program.features,
             ipv6=has_ipv6(),
             max_open_files=resource.getrlimit(resource.RLIMIT_NOFILE)[1],
+            cores=len(os.sched_getaffinity(0)),
             bind_address=self._bind_address,
             taken_ports=self._taken_ports,
         )
@@ -128,27 +130,27 @@ class Driver:
     def _load(self, plan: Plan, program: Program) -> None:
         is_loaded = self._folder.is_loaded(plan.files)
         self._folder.write(plan.files)
+        running, self._running = self._running, None
         if not self._process.pid:
             self._process.start(program)
-        elif not is_loaded and not self._change_in_place(plan):
-            self._before_reload()
-            self._process.reload()
+        elif not is_loaded:
+            commands = commands_between(running, plan) if running else None
+            if commands is None:
+                self._reload(plan, running)
+            elif not all(map(self._send, commands)):
+                self._reload(plan, None)
         self._running = plan
         self._folder.mark_loaded()
 
-    def _change_in_place(self, plan: Plan) -> bool:
-        """Send the changes as commands, and return whether that was enough."""
-        running, self._running = self._running, None
-        if running is None:
-            return False
-        commands = commands_between(running, plan)
-        if commands is not None:
-            return all(map(self._send, commands))
-        # Tasks must come and go even if the reload is refused.
-        if all(map(self._send, server_commands(running, plan))):
-            servers = {backend: plan.servers.get(backend, old) for backend, old in running.servers.items()}
-            self._running = replace(running, servers=servers)
-        return False
+    def _reload(self, plan: Plan, running: Plan | None) -> None:
+        """Load the plan's files. If HAProxy refuses them, the routes that it has still get the plan's servers."""
+        self._before_reload()
+        try:
+            self._process.reload()
+        except LoadError:
+            if running and all(map(self._send, server_commands(running, plan))):
+                self._running = replace(running, servers={name: plan.servers.get(name, {}) for name in running.servers})
+            raise
 
     def _send(self, command: Command) -> bool:
         if command.repeat_later:
@@ -174,7 +176,7 @@ class Driver:
             for port in sorted(self._taken_ports)
         ]
         left_out = sorted(self._running.problems.values()) if self._running else []
-        problem = " ".join([failure, *taken, *left_out]).strip()
+        problem = " ".join([failure, *taken, *(f"{text[0].upper()}{text[1:]}." for text in left_out)]).strip()
         return Status(self._process.pid, answers and not taken, bool(failure), problem, self._leftovers.busy_tasks)
 
     def _check(self) -> None:

@@ -1,0 +1,214 @@
+"""The worker's supervision of a real HAProxy, on loopback."""
+
+import asyncio
+import contextlib
+import http.client
+import os
+import shutil
+import signal
+import socket
+import tempfile
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+from swarm_api.defaults import PROXY_UID
+from swarm_api.dispatcher_pb2 import Assignment
+from swarm_api.node_paths import NodePaths
+from swarm_api.routing_pb2 import Route
+from swarm_worker.core.assignments import AssignmentSet, Position
+from swarm_worker.net.kernel.host import listening_ports
+from swarm_worker.proxy.process import LoadError, ProxyProcess
+from swarm_worker.proxy.service import Proxy
+from swarm_worker.proxy.sockets import ADMIN_SOCKET, ask
+
+from tests.ports import free_ports
+from tests.unit.worker.waiting import until
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("haproxy"), reason="needs root and haproxy")
+TASKS = {"first": "127.0.0.1", "second": "127.0.0.2"}
+
+
+class Node:
+    """A worker's proxy, and two tasks that answer with their names."""
+
+    def __init__(self, folder: Path) -> None:
+        self.paths = NodePaths(folder / "state", folder / "run")
+        self.haproxy = ProxyProcess(self.paths)
+        self.http_port, self.https_port, self.task_port = free_ports(3)
+        self.slow_request_came, self.slow_request_may_end = asyncio.Event(), asyncio.Event()
+        self._position = Position("session")
+        self._start_worker()
+
+    def _start_worker(self) -> None:
+        self.assignments = AssignmentSet()
+        self.proxy = Proxy(self.paths, self.assignments, lambda _: None, bind_address="127.0.0.1")
+        self.worker = asyncio.create_task(self.proxy.run())
+
+    async def restart_worker(self) -> None:
+        self.worker.cancel()
+        self._start_worker()
+        await until(lambda: self.proxy.is_healthy)
+
+    def send(self, *sites: str, serving: str = "first") -> None:
+        proxy, network = Assignment(key="proxy"), Assignment(key="network/ingress")
+        proxy.proxy.config.http_port, proxy.proxy.config.https_port = self.http_port, self.https_port
+        proxy.proxy.cluster_id, proxy.proxy.cookie_key = "cluster", "key"
+        network.network.network_id, network.network.ingress = "ingress", True
+        items = [proxy, network]
+        for task, address in TASKS.items():
+            endpoint = {"network_id": "ingress", "service_id": "web", "task_id": task, "address": address}
+            items.append(Assignment(key=f"endpoint/{task}", endpoint=endpoint | {"serving": task == serving}))
+        for site in sites:
+            route = Route(hosts=[f"{site}.test"], port=self.task_port, schemes=Route.SCHEMES_HTTP)
+            items.append(Assignment(key=f"route/{site}", route={"id": site, "service_id": "web", "route": route}))
+        self._position = self.assignments.programmed = Position("session", self._position.sequence + 1)
+        self.proxy.follow(items if sites else [], self._position)
+
+    async def assign(self, *sites: str, serving: str = "first") -> None:
+        """Send assignments, and wait until a heartbeat would confirm them."""
+        self.send(*sites, serving=serving)
+        await until(lambda: self.assignments.applied_in("session") == self._position.sequence, 60)
+
+    @contextlib.asynccontextmanager
+    async def connection(self, site: str) -> AsyncIterator[Callable[[str], Awaitable[str]]]:
+        def get(path: str) -> str:
+            client.request("GET", path, headers={"Host": f"{site}.test"})
+            return client.getresponse().read().decode()
+
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.http_port, timeout=40)) as client:
+            yield lambda path: asyncio.to_thread(get, path)
+
+    async def get(self, site: str, path: str = "/") -> str:
+        async with self.connection(site) as get:
+            return await get(path)
+
+    async def answer(self, request: web.BaseRequest) -> web.Response:
+        own_address = request.get_extra_info("sockname")[0]
+        if request.path == "/slow":
+            self.slow_request_came.set()
+            await self.slow_request_may_end.wait()
+        return web.Response(text=next(task for task, address in TASKS.items() if address == own_address))
+
+    def ask(self, command: str) -> str:
+        return ask(self.paths.proxy_dir / ADMIN_SOCKET, command)
+
+
+@pytest.fixture
+async def node() -> AsyncIterator[Node]:
+    with tempfile.TemporaryDirectory() as folder:  # the proxy's user cannot enter pytest's folders
+        Path(folder).chmod(0o755)
+        made = Node(Path(folder))
+        tasks = web.ServerRunner(web.Server(made.answer))
+        await tasks.setup()
+        for address in TASKS.values():
+            await web.TCPSite(tasks, address, made.task_port).start()
+        yield made
+        made.slow_request_may_end.set()
+        await made.proxy.leave()
+        made.worker.cancel()
+        await tasks.cleanup()
+
+
+async def test_it_runs_without_root_from_the_first_route_to_the_last(node: Node) -> None:
+    await node.assign()
+    assert not node.paths.proxy_dir.exists()
+    await node.assign("shop")
+    assert (node.proxy.problem, node.proxy.is_healthy) == ("", True)
+    assert await node.get("shop") == "first"
+    for pid in (node.haproxy.pid, node.haproxy.processes().current):
+        assert f"Uid:\t{PROXY_UID}\t{PROXY_UID}\t{PROXY_UID}" in Path(f"/proc/{pid}/status").read_text()
+    assert node.paths.proxy_dir.stat().st_mode & 0o007 == 0
+    assert ("tcp", node.http_port) not in listening_ports()
+    await node.assign()
+    assert not node.paths.proxy_dir.exists()
+    with pytest.raises(ConnectionRefusedError):
+        await node.get("shop")
+
+
+async def test_the_next_worker_adopts_it_and_changes_tasks_without_a_reload(node: Node) -> None:
+    await node.assign("shop")
+    before = node.haproxy.processes()
+    await node.restart_worker()
+    await node.assign("shop")
+    await node.assign("shop", serving="second")
+    assert "first" not in node.ask("show servers state shop")
+    assert (await node.get("shop"), node.haproxy.processes()) == ("second", before)
+
+
+@pytest.mark.parametrize("victim", ["master", "current"])
+async def test_it_is_restarted_with_its_latest_tasks_without_a_manager(node: Node, victim: str) -> None:
+    await node.assign("shop")
+    await node.assign("shop", serving="second")
+    await node.restart_worker()
+    master = node.haproxy.pid
+    assert master
+    node.proxy.is_healthy = False
+    os.kill(master if victim == "master" else node.haproxy.processes().current, signal.SIGKILL)
+    await until(lambda: node.haproxy.pid not in (None, master) and node.proxy.is_healthy, 60)
+    assert await node.get("shop") == "second"
+
+
+async def test_changes_during_a_reload_are_not_lost(node: Node) -> None:
+    await node.assign("shop")
+    node.send("shop", "blog")
+    await until(lambda: "backend blog" in (node.paths.proxy_dir / "haproxy.cfg").read_text())
+    await node.assign("shop", "blog", "wiki", serving="second")
+    assert [await node.get(site) for site in ("shop", "blog", "wiki")] == ["second"] * 3
+
+
+@pytest.mark.parametrize("sites", [["shop"], ["shop", "blog"]], ids=["in place", "with a reload"])
+async def test_a_task_that_left_gets_no_request_and_is_busy_until_its_last_ends(node: Node, sites: list[str]) -> None:
+    await node.assign("shop")
+    async with node.connection("shop") as get_on_kept_connection:
+        assert await get_on_kept_connection("/") == "first"
+        slow = asyncio.create_task(node.get("shop", "/slow"))
+        await until(node.slow_request_came.is_set)
+        await node.assign(*sites, serving="second")
+        assert node.assignments.busy_tasks == {"first"}
+        node.slow_request_may_end.set()
+        assert await slow == "first"
+        await until(lambda: not node.assignments.busy_tasks)
+        assert await get_on_kept_connection("/") == "second"
+
+
+async def test_a_held_request_gets_a_task_that_came_after_a_reload(node: Node) -> None:
+    await node.assign("shop", serving="")
+    held = asyncio.create_task(node.get("shop"))
+    await until(lambda: "proto=tcp" in node.ask("show sess"))
+    await node.assign("shop", "blog", serving="")
+    await node.assign("shop", "blog", serving="second")
+    assert await held == "second"
+
+
+async def test_a_taken_port_is_not_shared_and_the_other_one_serves(node: Node) -> None:
+    with socket.create_server(("127.0.0.1", node.http_port), reuse_port=True):
+        await node.assign("shop")
+        assert node.proxy.problem.startswith(f"Another program listens on port {node.http_port}:")
+        assert not node.proxy.is_healthy
+        socket.create_connection(("127.0.0.1", node.https_port)).close()
+    await node.assign("shop")
+    assert (node.proxy.problem, await node.get("shop")) == ("", "first")
+
+
+async def test_a_refused_reload_says_why_and_leaves_it_serving(node: Node) -> None:
+    await node.assign("shop")
+    (node.paths.proxy_dir / "haproxy.cfg").write_text("global\n  nonsense\n")
+    with pytest.raises(LoadError, match="unknown keyword 'nonsense'"):
+        node.haproxy.reload()
+    assert await node.get("shop") == "first"
+    await node.assign("shop", "blog")
+    assert await node.get("blog") == "first"
+
+
+async def test_a_missing_or_old_haproxy_is_reported_and_retried(node: Node, tmp_path: Path) -> None:
+    with pytest.MonkeyPatch.context() as environment:
+        environment.setenv("PATH", str(tmp_path))
+        await node.assign("shop")
+        assert node.proxy.problem == "HAProxy is not installed: install the package haproxy."
+        (tmp_path / "haproxy").write_text("#!/bin/sh\necho HA-Proxy version 2.2.9\n")
+        (tmp_path / "haproxy").chmod(0o755)
+        await until(lambda: "2.2 is too old" in node.proxy.problem)
+    await until(lambda: node.proxy.is_healthy, 60)
+    assert (node.proxy.problem, await node.get("shop")) == ("", "first")
