@@ -15,7 +15,16 @@ from testbed.process import run
 
 # The oldest release: a machine's own nft must be able to read the rules that ours writes.
 _RELEASE, _PYTHON = "bookworm", "3.11"
-_PACKAGES = (f"python{_PYTHON}", "base-files", "dash", "coreutils", "util-linux", "wireguard-tools", "wireguard-go", *deb.DEPENDS)
+_PACKAGES = (
+    f"python{_PYTHON}",
+    "base-files",
+    "dash",
+    "coreutils",
+    "util-linux",
+    "wireguard-tools",
+    "wireguard-go",
+    *deb.DEPENDS,
+)
 _LEFT_OUT = re.compile(
     r"""\./(
         dev/ | var/(run|cache|lib/apt) | etc/(apt|hostname|resolv\.conf)

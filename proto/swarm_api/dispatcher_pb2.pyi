@@ -791,6 +791,7 @@ class HeartbeatRequest(_message.Message):
     SENT_AT_FIELD_NUMBER: _builtins.int
     APPLIED_SEQUENCE_FIELD_NUMBER: _builtins.int
     LOAD_FIELD_NUMBER: _builtins.int
+    BUSY_TASKS_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     applied_sequence: _builtins.int
     """of the last message of this session whose assignments the node's networking has applied;"""
@@ -804,6 +805,10 @@ class HeartbeatRequest(_message.Message):
         set when the node has a new reading
         """
 
+    @_builtins.property
+    def busy_tasks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """ids of tasks that have left the node's proxy, but still have requests from it"""
+
     def __init__(
         self,
         *,
@@ -811,10 +816,11 @@ class HeartbeatRequest(_message.Message):
         sent_at: _timestamp_pb2.Timestamp | None = ...,
         applied_sequence: _builtins.int = ...,
         load: _readings_pb2.NodeLoad | None = ...,
+        busy_tasks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["load", b"load", "sent_at", b"sent_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_sequence", b"applied_sequence", "load", b"load", "sent_at", b"sent_at", "session_id", b"session_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_sequence", b"applied_sequence", "busy_tasks", b"busy_tasks", "load", b"load", "sent_at", b"sent_at", "session_id", b"session_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -944,12 +950,19 @@ Global___WaitAppliedRequest: _TypeAlias = WaitAppliedRequest  # noqa: Y015
 class WaitAppliedResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    BUSY_TASKS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def busy_tasks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """ids of the caller's tasks that have left the proxies, but still have requests from one"""
+
     def __init__(
         self,
+        *,
+        busy_tasks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["busy_tasks", b"busy_tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

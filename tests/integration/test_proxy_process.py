@@ -34,6 +34,7 @@ class Node:
     """A worker's proxy, and two tasks that answer with their names."""
 
     def __init__(self, folder: Path) -> None:
+        folder.chmod(0o755)
         self.paths = NodePaths(folder / "state", folder / "run")
         self.haproxy = ProxyProcess(self.paths)
         self.http_port, self.https_port, self.task_port = free_ports(3)
@@ -95,10 +96,13 @@ class Node:
         return ask(self.paths.proxy_dir / ADMIN_SOCKET, command)
 
 
+def user_ids(pid: int | None) -> set[int]:
+    return set(map(int, Path(f"/proc/{pid}/status").read_text().partition("Uid:")[2].split()[:4]))
+
+
 @pytest.fixture
 async def node() -> AsyncIterator[Node]:
     with tempfile.TemporaryDirectory() as folder:  # the proxy's user cannot enter pytest's folders
-        Path(folder).chmod(0o755)
         made = Node(Path(folder))
         tasks = web.ServerRunner(web.Server(made.answer))
         await tasks.setup()
@@ -118,7 +122,7 @@ async def test_it_runs_without_root_from_the_first_route_to_the_last(node: Node)
     assert (node.proxy.problem, node.proxy.is_healthy) == ("", True)
     assert await node.get("shop") == "first"
     for pid in (node.haproxy.pid, node.haproxy.processes().current):
-        assert f"Uid:\t{PROXY_UID}\t{PROXY_UID}\t{PROXY_UID}" in Path(f"/proc/{pid}/status").read_text()
+        assert user_ids(pid) == {PROXY_UID}
     assert node.paths.proxy_dir.stat().st_mode & 0o007 == 0
     assert ("tcp", node.http_port) not in listening_ports()
     await node.assign()

@@ -38,13 +38,13 @@ from swarm_manager.ca.rotation import trusted
 from swarm_manager.core.cluster.heartbeats import period_ns, until_next_ns
 from swarm_manager.core.dispatch import NOTHING, Assignments, nodes_awaited_by_starts
 from swarm_manager.core.node_changes.impact import cost_of_leaving
+from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
 from swarm_manager.dispatcher.admission import SessionAdmission
 from swarm_manager.dispatcher.bounds import refuse_description, shorten_reports, shorten_texts
 from swarm_manager.dispatcher.reports import Reports
-from swarm_manager.core.routes.table import route_table
 from swarm_manager.dispatcher.sessions import NodeSession, Sessions
 from swarm_manager.dispatcher.tunnels import Tunnels
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError, UnavailableError

@@ -219,9 +219,7 @@ class NetworkReconciler:
         generation, items = self._assignments.generation, list(self._assignments.items.values())
         received, confirmed = self._assignments.received, self._assignments.confirmed
         changed_at_s, self._changed_at_s = self._changed_at_s, None
-        work = asyncio.ensure_future(
-            asyncio.to_thread(self._network.apply, items, confirmed=confirmed)
-        )
+        work = asyncio.ensure_future(asyncio.to_thread(self._network.apply, items, confirmed=confirmed))
         _done, pending = await asyncio.wait([work], timeout=STOP_TIMEOUT_S)
         if pending:
             log.warning("networking is slow; tasks are stopped without waiting for it", generation=generation)

@@ -27,6 +27,7 @@ from swarm_api.node_pb2 import (
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_worker.config import Config
+from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.errors import ManagerError, NodeStateError, StateError, WorkerError
 from swarm_worker.net.encryption.support import kernel_has_wireguard, missing_support
 from swarm_worker.node import join, manager_command, preflight, rejoin
@@ -36,7 +37,6 @@ from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.quorum_check import refuse_if_quorum
 from swarm_worker.node.services import EngineFactory, NodeServices
 from swarm_worker.node.storage import NodeStore
-from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.proxy.service import Proxy
 from swarm_worker.tasks.files import TaskFiles
 

@@ -87,7 +87,7 @@ class NodeServices:
             pin_copy=self._images.pin_copy,
             identify_images=self._images.identify,
             web_problem=self._web_problem,
-            on_programmed=lambda items, position: self.proxy.follow(items, position),  # noqa: PLW0108 - made below
+            on_programmed=lambda items, position: self.proxy.follow(items, position),
         )
         self.proxy: Proxy = Proxy(config, self.agent.assignments, self.agent.on_proxy)
         self._readings = NodeReadings(
