@@ -51,6 +51,7 @@ from swarm_manager.leader.address_mover import AddressMover
 from swarm_manager.leader.announcement import Announcement
 from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.ca_rotation import CaRotator
+from swarm_manager.leader.certificate_keeper import CertificateKeeper
 from swarm_manager.leader.data_finder import DataFinder
 from swarm_manager.leader.image_keeper import ImageKeeper
 from swarm_manager.leader.loops import LeaderLoops
@@ -336,6 +337,7 @@ class Manager:
                 "data": DataFinder(store, self._tunnels).run,
                 "images": self._image_keeper.run,
                 "ca": CaRotator(store).run,
+                "certificates": CertificateKeeper(store).run,
                 "managers": ManagerReconciler(store, store, sessions).run,
             },
             leadership=lambda: store.leadership,

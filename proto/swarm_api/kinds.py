@@ -26,9 +26,12 @@ from swarm_api.objects_pb2 import (
     User,
     Volume,
 )
+from swarm_api.route_certificates_pb2 import Certificate
 
 #: Any one object that is kept in the state.
-Stored = Node | Service | Task | Network | Secret | Config | Stack | Cluster | User | Group | Role | Volume
+Stored = (
+    Node | Service | Task | Network | Secret | Config | Stack | Cluster | User | Group | Role | Volume | Certificate
+)
 O_co = TypeVar("O_co", bound=Stored, covariant=True)
 O = TypeVar("O", bound=Stored)  # noqa: E741 - an object
 
@@ -57,6 +60,8 @@ CLUSTER = Kind(
         "root_ca.limited_tokens",
         "unlock_key",
         "oidc",
+        "route_ca",
+        "acme",
     ),
 )
 NODE = Kind(ObjectKind.OBJECT_KIND_NODE, "node", "nodes", Node)
@@ -74,11 +79,18 @@ USER = Kind(ObjectKind.OBJECT_KIND_USER, "user", "users", User, unique_names=Tru
 GROUP = Kind(ObjectKind.OBJECT_KIND_GROUP, "group", "groups", Group, unique_names=True)
 ROLE = Kind(ObjectKind.OBJECT_KIND_ROLE, "role", "roles", Role, unique_names=True)
 TASK = Kind(ObjectKind.OBJECT_KIND_TASK, "task", "tasks", Task)
+CERTIFICATE = Kind(
+    ObjectKind.OBJECT_KIND_CERTIFICATE,
+    "certificate",
+    "certificates",
+    Certificate,
+    confidential=("cluster", "acme", "secret", "order"),
+)
 
 #: By number, in the order in which snapshots hold them.
 KINDS: dict[int, Kind[Any]] = {
     kind.number: kind
-    for kind in (CLUSTER, NODE, NETWORK, SECRET, CONFIG, STACK, USER, GROUP, ROLE, VOLUME, SERVICE, TASK)
+    for kind in (CLUSTER, NODE, NETWORK, SECRET, CONFIG, STACK, USER, GROUP, ROLE, VOLUME, CERTIFICATE, SERVICE, TASK)
 }
 
 KIND_OF_NOUN: dict[str, Kind[Any]] = {kind.noun: kind for kind in KINDS.values()}

@@ -11,6 +11,7 @@ from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarm_api import floating_pb2 as _floating_pb2
+from swarm_api import route_certificates_pb2 as _route_certificates_pb2
 from swarm_api import specs_pb2 as _specs_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
@@ -60,6 +61,7 @@ class _ObjectKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ObjectKind
     OBJECT_KIND_GROUP: _ObjectKind.ValueType  # 10
     OBJECT_KIND_ROLE: _ObjectKind.ValueType  # 11
     OBJECT_KIND_VOLUME: _ObjectKind.ValueType  # 12
+    OBJECT_KIND_CERTIFICATE: _ObjectKind.ValueType  # 340
 
 class ObjectKind(_ObjectKind, metaclass=_ObjectKindEnumTypeWrapper): ...
 
@@ -76,6 +78,7 @@ OBJECT_KIND_USER: ObjectKind.ValueType  # 9
 OBJECT_KIND_GROUP: ObjectKind.ValueType  # 10
 OBJECT_KIND_ROLE: ObjectKind.ValueType  # 11
 OBJECT_KIND_VOLUME: ObjectKind.ValueType  # 12
+OBJECT_KIND_CERTIFICATE: ObjectKind.ValueType  # 340
 Global___ObjectKind: _TypeAlias = ObjectKind  # noqa: Y015
 
 @_typing.final
@@ -2628,6 +2631,9 @@ class Cluster(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     MANAGER_KEYS_FIELD_NUMBER: _builtins.int
     OIDC_FIELD_NUMBER: _builtins.int
+    ROUTE_CA_FIELD_NUMBER: _builtins.int
+    ACME_FIELD_NUMBER: _builtins.int
+    ROUTE_KEY_GENERATION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.str
     """With autolock: the key that encrypts the managers' data keys on disk. Only GetUnlockKey returns it."""
@@ -2635,6 +2641,8 @@ class Cluster(_message.Message):
     """A compromised node knew the CA's key, the join tokens and the unlock key: the leader replaces them once it is out of Raft."""
     version: _builtins.str
     """The release whose formats and features the cluster uses, such as "0.2"; empty: 0.1. Only FinalizeUpgrade raises it."""
+    route_key_generation: _builtins.int
+    """raised when a compromised node is removed: older keys of routes are replaced"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -2661,6 +2669,14 @@ class Cluster(_message.Message):
     def oidc(self) -> Global___OidcConfig:
         """set while single sign-on is on; only GetOidc returns it"""
 
+    @_builtins.property
+    def route_ca(self) -> _route_certificates_pb2.CertifiedKey:
+        """issues certificates for routes; only GetRouteCa returns its root"""
+
+    @_builtins.property
+    def acme(self) -> _route_certificates_pb2.AcmeAccount:
+        """set while ACME is on; only GetAcme returns its settings"""
+
     def __init__(
         self,
         *,
@@ -2676,10 +2692,13 @@ class Cluster(_message.Message):
         version: _builtins.str = ...,
         manager_keys: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         oidc: Global___OidcConfig | None = ...,
+        route_ca: _route_certificates_pb2.CertifiedKey | None = ...,
+        acme: _route_certificates_pb2.AcmeAccount | None = ...,
+        route_key_generation: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2741,6 +2760,7 @@ class Object(_message.Message):
     GROUP_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def node(self) -> Global___Node: ...
     @_builtins.property
@@ -2765,6 +2785,10 @@ class Object(_message.Message):
     def role(self) -> Global___Role: ...
     @_builtins.property
     def volume(self) -> Global___Volume: ...
+    @_builtins.property
+    def certificate(self) -> _route_certificates_pb2.Certificate:
+        """only in the managers' own data"""
+
     def __init__(
         self,
         *,
@@ -2780,12 +2804,13 @@ class Object(_message.Message):
         group: Global___Group | None = ...,
         role: Global___Role | None = ...,
         volume: Global___Volume | None = ...,
+        certificate: _route_certificates_pb2.Certificate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["node", "service", "task", "network", "secret", "config", "stack", "cluster", "user", "group", "role", "volume"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["node", "service", "task", "network", "secret", "config", "stack", "cluster", "user", "group", "role", "volume", "certificate"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 

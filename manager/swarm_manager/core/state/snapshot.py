@@ -35,6 +35,7 @@ from swarm_api.objects_pb2 import (
     User,
     Volume,
 )
+from swarm_api.route_certificates_pb2 import Certificate
 from swarm_api.store_pb2 import RememberedRequest
 from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN, TASK_STATE_RUNNING
 
@@ -69,6 +70,7 @@ class View:
     groups: Map[str, Group] = field(default_factory=Map)
     roles: Map[str, Role] = field(default_factory=Map)
     volumes: Map[str, Volume] = field(default_factory=Map)
+    certificates: Map[str, Certificate] = field(default_factory=Map)
 
     # Remembered requests: by id, and their ids in the order they came (a queue: its first and next number).
     requests: Map[str, RememberedRequest] = field(default_factory=Map)

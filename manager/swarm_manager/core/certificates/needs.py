@@ -1,0 +1,104 @@
+"""Which host needs which certificate, and which one it shows meanwhile."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from hashlib import sha256
+
+from swarm_api.addresses import is_ip
+from swarm_api.route_certificates_pb2 import AcmeConfig, Certificate, CertifiedKey
+from swarm_api.routing_pb2 import Route
+
+from swarm_manager.core.routes.table import route_table
+from swarm_manager.core.state.snapshot import View
+
+#: Where a certificate comes from. Each is also a field of `Certificate`.
+CLUSTER, ACME, SECRET = "cluster", "acme", "secret"
+
+_PRIVATE_SUFFIXES = (
+    ".internal", ".test", ".example", ".invalid", ".local", ".localdomain", ".lan", ".home", ".corp", ".intranet",
+    ".private", ".arpa",
+)  # fmt: skip
+_ATTEMPTS_KEPT_S = 7 * 86400
+_REMINDER_S = 14 * 86400
+
+
+@dataclass(frozen=True, slots=True)
+class Need:
+    """The certificate that a host should have. For a public name that is ACME's, also while no CA is named."""
+
+    origin: str
+    secret: str = ""
+
+
+def certificate_id(host: str) -> str:
+    """Return the id of a host's certificate."""
+    return sha256(host.encode()).hexdigest()[:25]
+
+
+def host_of(certificate: Certificate) -> str:
+    """Return the host that a certificate is for."""
+    return certificate.spec.annotations.name
+
+
+def needs_of(view: View) -> Mapping[str, Need]:
+    """Return the need of each host with HTTPS. Where its routes differ, a secret wins, then the cluster's CA."""
+    config = AcmeConfig() if view.cluster is None else view.cluster.acme.config
+    routes = [effective.route for effective in route_table(view).routes.values()]
+    needs: dict[str, Need] = {}
+    for route in sorted(routes, key=lambda route: (route.certificate_secret, route.cluster_certificate)):
+        if route.schemes != Route.SCHEMES_HTTP:
+            needs.update((host, _need(route, host, config)) for host in route.hosts)
+    return needs
+
+
+def _need(route: Route, host: str, config: AcmeConfig) -> Need:
+    if route.certificate_secret:
+        return Need(SECRET, route.certificate_secret)
+    return Need(ACME if can_order(host, config) and not route.cluster_certificate else CLUSTER)
+
+
+def can_order(host: str, config: AcmeConfig) -> bool:
+    """Return whether the ACME CA can certify the host. Only a private CA certifies private names."""
+    if "." not in host.removeprefix("*.") or host.endswith(".localhost") or is_ip(host):
+        return False
+    return bool(config.ca_pem) or not host.endswith(_PRIVATE_SUFFIXES)
+
+
+def origin_to_show(certificate: Certificate, need: Need, now_s: float) -> str:
+    """Return the best of a host's certificates that has not expired. The cluster can always issue one."""
+    if need.origin == SECRET and certificate.secret.ends_s > now_s:
+        return SECRET
+    return ACME if need.origin != CLUSTER and certificate.acme.ends_s > now_s else CLUSTER
+
+
+def shown_key(certificate: Certificate) -> CertifiedKey:
+    """Return the certificate and key that the proxies show."""
+    return {ACME: certificate.acme, SECRET: certificate.secret}.get(certificate.shown, certificate.cluster)
+
+
+def renewal_s(key: CertifiedKey, generation: int) -> int:
+    """Return when a certificate is to be replaced: at once if there is none, or if a compromised node had it."""
+    return key.renew_s if key.generation == generation else 0
+
+
+def is_worth_keeping(certificate: Certificate, now_s: float) -> bool:
+    """Return whether a route that comes back would find a valid ACME certificate or a back-off here."""
+    order = certificate.order
+    return now_s < max(certificate.acme.ends_s, order.retry_after_s, order.not_before_s + _ATTEMPTS_KEPT_S)
+
+
+def ends_soon(key: CertifiedKey, now_s: float) -> bool:
+    """Return whether it is time to remind the owner of a certificate that the cluster cannot renew."""
+    return now_s > max(key.renew_s, key.ends_s - _REMINDER_S)
+
+
+def blank_certificate(host: str) -> Certificate:
+    """Return the object of a host that has no certificate yet."""
+    certificate = Certificate(id=certificate_id(host))
+    certificate.spec.annotations.name = host
+    return certificate
+
+
+def shelved(stored: Certificate) -> Certificate:
+    """Return what is kept for a host that no route has any more."""
+    return Certificate(id=stored.id, meta=stored.meta, spec=stored.spec, acme=stored.acme, order=stored.order)
