@@ -9,6 +9,7 @@ from swarm_api.addresses import AddressError, is_ip, raft_address, split_address
 from swarm_api.daemon_settings import DaemonSettings, SettingsError, load_settings
 from swarm_api.metrics.endpoint import Endpoint, EndpointError, endpoint_at
 from swarm_api.node_file import NodeFile, NodeFileError
+from swarm_api.syntax.quantities import parse_duration_ns
 
 from swarm_manager.errors import StartError
 
@@ -20,6 +21,16 @@ class Settings(DaemonSettings):
     listen_address: str = ""  # empty: as node.json says, or all interfaces at the advertised port
     metrics_address: str = ""
     audit_export: str = ""  # a file, or `syslog`; empty: the audit log is only in the cluster's state
+    acme_dns_hook: str = ""  # the program that sets DNS records for wildcard certificates; empty: none
+    acme_dns_wait: str = "60s"  # for such a record to reach all name servers
+
+    def __post_init__(self) -> None:
+        if self.acme_dns_hook and not Path(self.acme_dns_hook).is_absolute():
+            raise SettingsError(f"acme_dns_hook must be the absolute path of a program, not {self.acme_dns_hook!r}")
+        try:
+            parse_duration_ns(self.acme_dns_wait)
+        except ValueError as error:
+            raise SettingsError(f"acme_dns_wait: {error}") from error
 
     @property
     def key_dir(self) -> Path:

@@ -25,6 +25,7 @@ from swarm_api.metrics.endpoint import Endpoint
 from swarm_api.runtime.latencies import Latencies
 from swarm_api.security.identity import ROLE_MANAGER, CertificateError
 
+from swarm_manager.acme_client.dns_hook import DnsHook
 from swarm_manager.audit import confidential_reads
 from swarm_manager.audit.export import Exporter, target_of
 from swarm_manager.audit.refusals import RECORD_CALLS, Refusals, changes_of
@@ -38,6 +39,7 @@ from swarm_manager.control.floating_addresses import FloatingAddressRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
+from swarm_manager.control.route_certificates import CertificateRpcs
 from swarm_manager.control.routes import RouteRpcs
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
 from swarm_manager.dispatcher.reports import Reports
@@ -52,6 +54,7 @@ from swarm_manager.leader.announcement import Announcement
 from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.ca_rotation import CaRotator
 from swarm_manager.leader.certificate_keeper import CertificateKeeper
+from swarm_manager.leader.certificate_orderer import CertificateOrderer
 from swarm_manager.leader.data_finder import DataFinder
 from swarm_manager.leader.image_keeper import ImageKeeper
 from swarm_manager.leader.loops import LeaderLoops
@@ -261,6 +264,7 @@ class Manager:
             "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "FloatingAddresses": FloatingAddressRpcs(self._store),
             "Ca": CaRpcs(self._store),
+            "Certificates": CertificateRpcs(self._store),
             "Oidc": OidcRpcs(self._store),
             "RaftMembership": MembershipRpcs(self._store, self._store),
             "Builds": BuildRpcs(self._store, self._tunnels, self._record_calls),
@@ -338,6 +342,7 @@ class Manager:
                 "images": self._image_keeper.run,
                 "ca": CaRotator(store).run,
                 "certificates": CertificateKeeper(store).run,
+                "acme": CertificateOrderer(store, DnsHook.of(self._settings)).run,
                 "managers": ManagerReconciler(store, store, sessions).run,
             },
             leadership=lambda: store.leadership,

@@ -925,12 +925,21 @@ class RemoveCompromisedNodeResponse(_message.Message):
     USERS_FIELD_NUMBER: _builtins.int
     UNLOCK_KEY_CHANGES_FIELD_NUMBER: _builtins.int
     OIDC_ISSUER_FIELD_NUMBER: _builtins.int
+    ROUTE_KEYS_CHANGE_FIELD_NUMBER: _builtins.int
+    ROUTE_CA_CHANGES_FIELD_NUMBER: _builtins.int
+    ACME_DIRECTORY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     was_manager: _builtins.bool
     unlock_key_changes: _builtins.bool
     oidc_issuer: _builtins.str
     """single sign-on with this provider was turned off"""
+    route_keys_change: _builtins.bool
+    """the certificates of routes are replaced, except those from secrets"""
+    route_ca_changes: _builtins.bool
+    """clients must trust a new root for private names"""
+    acme_directory: _builtins.str
+    """the account at this CA was given up, so ACME is off"""
     @_builtins.property
     def secrets(self) -> _containers.RepeatedCompositeFieldContainer[Global___ExposedSecret]:
         """a manager could read all, a worker those of its tasks, as far as the state remembers them"""
@@ -954,10 +963,13 @@ class RemoveCompromisedNodeResponse(_message.Message):
         users: _abc.Iterable[_builtins.str] | None = ...,
         unlock_key_changes: _builtins.bool = ...,
         oidc_issuer: _builtins.str = ...,
+        route_keys_change: _builtins.bool = ...,
+        route_ca_changes: _builtins.bool = ...,
+        acme_directory: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "oidc_issuer", b"oidc_issuer", "registries", b"registries", "secrets", b"secrets", "unlock_key_changes", b"unlock_key_changes", "users", b"users", "was_manager", b"was_manager"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_directory", b"acme_directory", "id", b"id", "name", b"name", "oidc_issuer", b"oidc_issuer", "registries", b"registries", "route_ca_changes", b"route_ca_changes", "route_keys_change", b"route_keys_change", "secrets", b"secrets", "unlock_key_changes", b"unlock_key_changes", "users", b"users", "was_manager", b"was_manager"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -233,6 +233,7 @@ class AcmeConfig(_message.Message):
     EMAIL_FIELD_NUMBER: _builtins.int
     CA_PEM_FIELD_NUMBER: _builtins.int
     SKIP_NAME_CHECK_FIELD_NUMBER: _builtins.int
+    PRIVATE_NAMES_FIELD_NUMBER: _builtins.int
     directory: _builtins.str
     """its URL; a request may also say "letsencrypt" or "letsencrypt-staging" """
     email: _builtins.str
@@ -241,6 +242,8 @@ class AcmeConfig(_message.Message):
     """the roots that a private CA's HTTPS is checked with; empty: the CA is public"""
     skip_name_check: _builtins.bool
     """order without checking that the name leads to the cluster"""
+    private_names: _builtins.bool
+    """the CA also certifies names such as *.internal and *.test"""
     def __init__(
         self,
         *,
@@ -248,10 +251,11 @@ class AcmeConfig(_message.Message):
         email: _builtins.str = ...,
         ca_pem: _builtins.str = ...,
         skip_name_check: _builtins.bool = ...,
+        private_names: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pem", b"ca_pem", "directory", b"directory", "email", b"email", "skip_name_check", b"skip_name_check"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pem", b"ca_pem", "directory", b"directory", "email", b"email", "private_names", b"private_names", "skip_name_check", b"skip_name_check"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

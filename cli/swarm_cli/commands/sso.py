@@ -1,25 +1,21 @@
 """`swarm-cli sso`: login to the web page through a provider of OpenID Connect."""
 
-import re
 from collections.abc import Iterable
 
 import click
-from swarm_api.files.bounded_file import read_bounded
 from swarm_api.objects_pb2 import OidcConfig, OidcMapping
 from swarm_api.oidc_pb2 import GetOidcResponse
-from swarm_api.spec.oidc import MAX_SETTINGS_BYTES
 from swarm_api.specs_pb2 import RoleBinding
 
 from swarm_cli.commands.users import roles_text
-from swarm_cli.errors import CliError, InputError
+from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option
 from swarm_cli.flags.param_type import ParamType
 from swarm_cli.local.consent import ask, yes_option
+from swarm_cli.local.credential_files import read_certificates, read_text
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
-
-_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
 Pairs = tuple[tuple[str, str], ...]
 
@@ -95,9 +91,9 @@ def set_(
     if not config.issuer or not config.client_id:
         raise click.UsageError("single sign-on needs --issuer and --client-id")
     if client_secret_file:
-        config.client_secret = _read(client_secret_file, "client secret")
+        config.client_secret = read_text(client_secret_file, "client secret")
     if ca_file is not None:
-        config.ca_pem = ca_file and _read_certificates(ca_file)
+        config.ca_pem = ca_file and read_certificates(ca_file)
     if scopes is not None:
         config.scopes[:] = scopes.replace(",", " ").split()
     _unmap(config, unmap)
@@ -140,27 +136,6 @@ def _map(config: OidcConfig, roles: Pairs, groups: Pairs) -> None:
 def _mapping_of(config: OidcConfig, provider_group: str) -> OidcMapping:
     known = next((mapping for mapping in config.mappings if mapping.provider_group == provider_group), None)
     return known or config.mappings.add(provider_group=provider_group)
-
-
-def _read(file: str, what: str) -> str:
-    try:
-        data = read_bounded(file, MAX_SETTINGS_BYTES)
-        text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").strip()
-    except OSError as error:
-        raise InputError(f"The {what} cannot be read from {file}: {error.strerror}.") from error
-    except UnicodeError as error:
-        raise InputError(f"The {what} in {file} is not text.") from error
-    if not text:
-        raise InputError(f"The {what} in {file} is empty.")
-    return text
-
-
-def _read_certificates(file: str) -> str:
-    """Return only the certificates, because such files often hold a key, too."""
-    certificates = _CERTIFICATE.findall(_read(file, "CA"))
-    if not certificates:
-        raise InputError(f"The file {file} has no certificate in PEM format.")
-    return "\n".join(certificates).replace("\r\n", "\n")
 
 
 def _show_settings() -> None:

@@ -22,6 +22,10 @@ def _replaced(removed: RemoveCompromisedNodeResponse) -> Iterator[tuple[str, str
     yield "join tokens", "Being replaced: 'swarm-cli join-token worker' prints the new one."
     if removed.unlock_key_changes:
         yield "unlock key", "Being replaced: store what 'swarm-cli unlock-key' prints."
+    if removed.route_keys_change:
+        yield "keys of routes", "Being replaced, but not revoked: the old certificates are valid until they expire."
+    if removed.route_ca_changes:
+        yield "CA of routes", "Being replaced: remove its root from clients, and add what 'swarm-cli route ca' prints."
     for user in removed.users:
         yield f"access of {user}", "Revoked: 'swarm-cli context create' and 'token create' give a new one."
     if not removed.users:
@@ -37,6 +41,9 @@ def _left(removed: RemoveCompromisedNodeResponse) -> Iterator[tuple[str, str]]:
         yield f"registry {registry}", "Change the password, if the machine had one for it."
     if removed.oidc_issuer:
         yield "single sign-on", f"Turned off: get a new secret from {removed.oidc_issuer}, and run 'swarm-cli sso set'."
+    if removed.acme_directory:
+        command = f"swarm-cli route acme --ca {removed.acme_directory} --accept-terms"
+        yield "ACME account", f"Turned off; its certificates are replaced after '{command}'."
     if removed.was_manager:
         yield "web page", "Check its URLs, proxies and certificate in 'swarm-cli cluster inspect' before you log in."
     yield "other files", "Change what else was on the machine: contexts, SSH keys, passwords in volumes."

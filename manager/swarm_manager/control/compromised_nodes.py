@@ -13,14 +13,16 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.images.image_names import DOCKER_HUB, parse_image
 from swarm_api.images.registry_logins import REGISTRY_LABEL
-from swarm_api.kinds import NODE
-from swarm_api.objects_pb2 import Node
+from swarm_api.kinds import NODE, SECRET
+from swarm_api.objects_pb2 import Cluster, Node
 from swarm_api.types_pb2 import NodeRole
 
 from swarm_manager.control.nodes import revoking
 from swarm_manager.control.references import users_of
 from swarm_manager.control.writes import write
 from swarm_manager.core.access.registries import is_labelled_builder, login_of, sources_of
+from swarm_manager.core.routes.nodes import is_routing
+from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import timestamp
@@ -52,6 +54,7 @@ class CompromisedNodeRpcs(ServicerBase):
             if answer.was_manager:  # it knew the client secret, and may have named a provider of its own
                 answer.oidc_issuer = cluster.oidc.issuer
                 cluster.ClearField("oidc")
+            _replace_route_keys(snapshot, cluster, answer)
             changes.update(cluster)
             changes.delete(node)
             answer.unlock_key_changes = bool(cluster.unlock_key)
@@ -60,6 +63,17 @@ class CompromisedNodeRpcs(ServicerBase):
             return answer
 
         return await write(self._store, request, RemoveCompromisedNodeResponse, decide)
+
+
+def _replace_route_keys(view: View, cluster: Cluster, answer: RemoveCompromisedNodeResponse) -> None:
+    """Have the keys of routes replaced after any node, because the state does not remember which ones once routed."""
+    if view.certificates:
+        cluster.route_key_generation += 1
+        answer.route_keys_change = True
+    if answer.was_manager:  # it may also have named an ACME CA of its own
+        answer.route_ca_changes, answer.acme_directory = cluster.HasField("route_ca"), cluster.acme.config.directory
+        cluster.ClearField("route_ca")
+        cluster.ClearField("acme")
 
 
 def _revoke_people(snapshot: Snapshot, changes: ChangeSetBuilder) -> Iterator[str]:
@@ -87,6 +101,10 @@ def _exposed(view: View, node: Node, *, was_manager: bool) -> RemoveCompromisedN
         used.update(login.id for one in sources if (login := login_of(view, service, one.host)))
     if is_labelled_builder(node):
         used.update(one.id for one in view.secrets.values() if REGISTRY_LABEL in one.spec.annotations.labels)
+    if is_routing(view, node.id):
+        routes = [effective.route for effective in route_table(view).routes.values()]
+        names = {name for route in routes for name in (route.certificate_secret, route.basic_auth.secret)}
+        used.update(secret.id for name in names if (secret := view.named(SECRET, name)))
     secrets = [secret for secret in view.secrets.values() if was_manager or secret.id in used]
     return RemoveCompromisedNodeResponse(
         id=node.id,

@@ -79,6 +79,7 @@ __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "repl
 
 # These are imported when they are used: every command of swarm-cli would wait for them.
 if TYPE_CHECKING:
+    from swarm_api.client.certificates import Certificates
     from swarm_api.client.floating_addresses import FloatingAddresses
     from swarm_api.client.images import Images
     from swarm_api.client.log_merge import LogOptions
@@ -168,6 +169,13 @@ class Client:
         from swarm_api.client.registries import Registries
 
         return Registries(self.connection)
+
+    @cached_property
+    def certificates(self) -> "Certificates":
+        """Requests about the certificates of routes."""
+        from swarm_api.client.certificates import Certificates
+
+        return Certificates(self.connection)
 
     @cached_property
     def routes(self) -> "Routes":

@@ -20,6 +20,7 @@ from swarm_manager.control.floating_addresses import FloatingAddressRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
+from swarm_manager.control.route_certificates import CertificateRpcs
 from swarm_manager.control.routes import RouteRpcs
 from swarm_manager.core.dispatch import Assignments
 from swarm_manager.core.invariants import index_drift, violations
@@ -125,6 +126,7 @@ def handlers_of(
         "Images": ImageRpcs(store, nodes or tunnels, record),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),
         "FloatingAddresses": FloatingAddressRpcs(store),
+        "Certificates": CertificateRpcs(store),
         "Oidc": OidcRpcs(store),
         "RaftMembership": MembershipRpcs(store, _Members()),
         "Builds": BuildRpcs(store, nodes or tunnels, record),

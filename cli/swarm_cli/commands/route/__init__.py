@@ -3,6 +3,7 @@
 import click
 
 from swarm_cli.commands.route.address import address
+from swarm_cli.commands.route.certificates import acme, ca, renew
 from swarm_cli.commands.route.config import config
 from swarm_cli.commands.route.show import inspect, ls
 
@@ -13,6 +14,9 @@ def route() -> None:
 
 
 route.add_command(address)
+route.add_command(acme)
+route.add_command(ca)
 route.add_command(config)
+route.add_command(renew)
 route.add_command(inspect)
 route.add_command(ls)

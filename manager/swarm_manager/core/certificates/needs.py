@@ -58,10 +58,10 @@ def _need(route: Route, host: str, config: AcmeConfig) -> Need:
 
 
 def can_order(host: str, config: AcmeConfig) -> bool:
-    """Return whether the ACME CA can certify the host. Only a private CA certifies private names."""
+    """Return whether the ACME CA can certify the host."""
     if "." not in host.removeprefix("*.") or host.endswith(".localhost") or is_ip(host):
         return False
-    return bool(config.ca_pem) or not host.endswith(_PRIVATE_SUFFIXES)
+    return config.private_names or not host.endswith(_PRIVATE_SUFFIXES)
 
 
 def origin_to_show(certificate: Certificate, need: Need, now_s: float) -> str:

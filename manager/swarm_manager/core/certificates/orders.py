@@ -4,12 +4,13 @@ An attempt is stored as a failure, with its back-off, before the CA hears of it.
 more orders than one that fails. Once the order's URL is stored, the next leader continues it without waiting.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from swarm_api.objects_pb2 import Cluster
-from swarm_api.route_certificates_pb2 import AcmeOrder, Certificate, CertifiedKey
+from swarm_api.route_certificates_pb2 import AcmeConfig, AcmeOrder, Certificate, CertifiedKey
 
-from swarm_manager.core.certificates.needs import renewal_s
+from swarm_manager.core.certificates.needs import ACME, can_order, host_of, renewal_s
+from swarm_manager.core.state.snapshot import View
 
 # Let's Encrypt allows five failed validations of a name in an hour, and 300 orders of an account in three hours.
 BACKOFFS_S = (10, 60, 300, 1200, 3600, 7200, 21600)
@@ -21,6 +22,16 @@ _MAX_RETRY_AFTER_S = 8 * 86400
 _MIN_ASK_S, _MAX_ASK_S = 60, 86400
 
 
+def agenda(view: View) -> Iterator[tuple[str, float]]:
+    """Yield the id of each certificate that the ACME CA is to provide, and when the CA is next needed for it."""
+    cluster = view.cluster
+    if cluster is None or not cluster.acme.url or cluster.keys_exposed:
+        return
+    for certificate in view.certificates.values():
+        if certificate.needed == ACME and can_order(host_of(certificate), cluster.acme.config):
+            yield certificate.id, min(next_order_s(certificate, cluster), _next_question_s(certificate, cluster))
+
+
 def next_order_s(certificate: Certificate, cluster: Cluster) -> int:
     """Return when an order is to be made or continued."""
     order, directory = certificate.order, cluster.acme.config.directory
@@ -30,7 +41,7 @@ def next_order_s(certificate: Certificate, cluster: Cluster) -> int:
     return 0 if is_under_way(order, cluster) else max(due_s, order.not_before_s, order.retry_after_s)
 
 
-def next_question_s(certificate: Certificate, cluster: Cluster) -> float:
+def _next_question_s(certificate: Certificate, cluster: Cluster) -> float:
     """Return when to ask the CA for the time of renewal. Once the renewal is due, its answer no longer matters."""
     key = certificate.acme
     matters = key.source == cluster.acme.config.directory and key.ask_s < key.renew_s
@@ -53,6 +64,16 @@ def recheck_after_s(failing_for_s: float) -> float:
     return min(max(failing_for_s / 10, 1), 30)
 
 
+def challenge_port(config: AcmeConfig, http_port: int) -> int:
+    """Return the port that the CA connects to. Only a private one can be set to use another than 80."""
+    return http_port if config.ca_pem else 80
+
+
+def hold(certificate: Certificate, obstacle: str) -> None:
+    """Record why no attempt is made, or that nothing is in the way any more. That causes no back-off."""
+    certificate.order.obstacle = obstacle
+
+
 def begin(certificate: Certificate, cluster: Cluster, key_pem: bytes, now_s: int) -> None:
     """Record an attempt. An order that an outage of the CA interrupted keeps its URL and its key."""
     order, directory = certificate.order, cluster.acme.config.directory
@@ -63,7 +84,12 @@ def begin(certificate: Certificate, cluster: Cluster, key_pem: bytes, now_s: int
     order.attempts_s[:] = [*(at_s for at_s in order.attempts_s if at_s > now_s - ORDER_WINDOW_S), now_s]
     order.failures += 1
     order.not_before_s = now_s + _backoff_s(order.failures)
-    order.problem = order.obstacle = ""
+    order.problem = ""
+
+
+def place(certificate: Certificate, url: str) -> None:
+    """Record that the CA has taken the order."""
+    certificate.order.url = url
 
 
 def fail(certificate: Certificate, problem: str, now_s: int, *, is_outage: bool, retry_after_s: int) -> None:

@@ -13,7 +13,7 @@ from swarm_manager.core.state.snapshot import View
 
 _Verdict = tuple[Judgement, Remedy | None]
 _VALID = Judgement(severity=SEVERITY_OK, state="valid")
-_NAME_A_CA = Remedy(
+NAME_A_CA = Remedy(
     action="Name an ACME CA and accept its terms.",
     cli="name one with 'swarm-cli route acme --ca letsencrypt --accept-terms'",
     rpc="SetAcme",
@@ -65,7 +65,7 @@ def _judge_without_ca(certificate: Certificate) -> _Verdict:
         state, reason = "not renewed", "The certificate will not be renewed, because no ACME CA is named."
     else:
         state, reason = "untrusted", "Browsers do not trust the cluster's own certificate, and no ACME CA is named."
-    return Judgement(severity=SEVERITY_WARNING, state=state, reason=reason), _NAME_A_CA
+    return Judgement(severity=SEVERITY_WARNING, state=state, reason=reason), NAME_A_CA
 
 
 def _judge_order(certificate: Certificate) -> _Verdict:
