@@ -38,6 +38,7 @@ NEW_FEATURES: dict[str, str] = {
     "GetRouteCaRequest": "A certificate for routes",
     "ListServicePortsRequest": "Listing the ports of a service",
     "Mount.inherited": "An inherited volume",
+    "ObjectKind.OBJECT_KIND_CERTIFICATE": "A certificate for routes",
     "PlaceVolumeRequest": "Placing a volume",
     "PreviewNodeChangesRequest": "Asking what a change of nodes would strand",
     "Protocol.PROTOCOL_GRPC": "Routing by host name",

@@ -5,8 +5,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import Assignment
-from swarm_api.routing_pb2 import ProxyAssignment, RouteAssignment
+from swarm_api.routing_pb2 import CertificateAssignment, ProxyAssignment, RouteAssignment
 
+from swarm_manager.core.certificates.needs import host_of, shown_key
 from swarm_manager.core.dispatch.assignment_set import Part, piece_of
 from swarm_manager.core.routes.nodes import routing_config, routing_nodes
 from swarm_manager.core.routes.table import WEB_ROUTE, route_table
@@ -41,10 +42,19 @@ def _routes(view: View) -> Iterator[Assignment]:
         yield Assignment(key=f"route/{route.id}", route=item)
 
 
+def _certificates(view: View) -> Iterator[Assignment]:
+    for stored in view.certificates.values():
+        if stored.shown:
+            key = shown_key(stored)
+            item = CertificateAssignment(id=stored.id, hosts=[host_of(stored)], pem=key.chain_pem + key.key_pem)
+            yield Assignment(key=f"certificate/{stored.id}", certificate=item)
+
+
 def _proxy(view: View) -> Iterator[Assignment]:
     table = route_table(view)
     if table.routes and view.cluster is not None:
         item = ProxyAssignment(config=table.config, cluster_id=view.cluster.id)
+        item.acme_thumbprint = view.cluster.acme.thumbprint
         # The cluster's id is public, the nanosecond of its creation is not, and neither ever changes.
         item.cookie_key = hmac.digest(view.cluster.meta.created_at.SerializeToString(), b"cookies", "sha256").hex()
         yield Assignment(key="proxy", proxy=item)
@@ -53,6 +63,7 @@ def _proxy(view: View) -> Iterator[Assignment]:
 #: By the name of the field of `Assignment` that the items have: a worker finds the part of an item by it.
 SHARED = {
     "route": Source(lambda view: (route_table(view).routes, special_targets(view), proxy_proof(view.cluster)), _routes),
+    "certificate": Source(lambda view: (view.certificates,), _certificates),
     "proxy": Source(lambda view: tuple(_proxy(view)), _proxy),
 }
 

@@ -13,11 +13,12 @@ from swarm_api.overview_pb2 import (
     SEVERITY_WARNING,
     Judgement,
 )
-from swarm_api.routes_pb2 import CertificateStatus, ProxyStatus, RouteStatus, RouteTarget
+from swarm_api.routes_pb2 import ProxyStatus, RouteStatus, RouteTarget
 from swarm_api.routing.text import without_hashes
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import NODE_STATE_READY, Remedy
 
+from swarm_manager.core.certificates.status import certificate_statuses
 from swarm_manager.core.orchestrate.progress import progress
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.routes.declared import EffectiveRoute, declared, with_hosts
@@ -65,7 +66,7 @@ def route_statuses(
 
 def route_status(view: View, route: EffectiveRoute, now_ns: int) -> RouteStatus:
     """Describe a route of the table. Its judgement is the first of its most severe findings."""
-    targets, certificates = _targets(view, route), list[CertificateStatus]()
+    targets, certificates = _targets(view, route), certificate_statuses(view, route)
     findings = list(_of_proxies.get((view.cluster, view.nodes), lambda: list(_proxy_findings(view))))
     if route.closed:
         findings.append((_error("closed", route.closed), _way_to_open(route)))
