@@ -706,6 +706,7 @@ class LogSelection(_message.Message):
     FOLLOW_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     NETWORK_FIELD_NUMBER: _builtins.int
+    ROUTES_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     """all services of the stack"""
     follow: _builtins.bool
@@ -724,6 +725,10 @@ class LogSelection(_message.Message):
     def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """names or ids; of ReadNodeLogs"""
 
+    @_builtins.property
+    def routes(self) -> Global___RouteSelection:
+        """of ReadRouteLogs"""
+
     def __init__(
         self,
         *,
@@ -733,14 +738,39 @@ class LogSelection(_message.Message):
         follow: _builtins.bool = ...,
         nodes: _abc.Iterable[_builtins.str] | None = ...,
         network: _builtins.bool = ...,
+        routes: Global___RouteSelection | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["routes", b"routes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "network", b"network", "nodes", b"nodes", "services", b"services", "stack", b"stack", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "network", b"network", "nodes", b"nodes", "routes", b"routes", "services", b"services", "stack", b"stack", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LogSelection: _TypeAlias = LogSelection  # noqa: Y015
+
+@_typing.final
+class RouteSelection(_message.Message):
+    """Whose requests are wanted."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as for ListRoutes; none: all routes whose logs the caller may read"""
+
+    def __init__(
+        self,
+        *,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouteSelection: _TypeAlias = RouteSelection  # noqa: Y015
 
 @_typing.final
 class LogRead(_message.Message):
@@ -756,6 +786,7 @@ class LogRead(_message.Message):
     WITHOUT_STDOUT_FIELD_NUMBER: _builtins.int
     WITHOUT_STDERR_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    ROUTE_IDS_FIELD_NUMBER: _builtins.int
     log: _builtins.str
     """LogSource.id"""
     tail: _builtins.int
@@ -772,6 +803,10 @@ class LogRead(_message.Message):
 
     @_builtins.property
     def until(self) -> _timestamp_pb2.Timestamp: ...
+    @_builtins.property
+    def route_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of an access log; the manager sets them for the node"""
+
     def __init__(
         self,
         *,
@@ -783,10 +818,11 @@ class LogRead(_message.Message):
         without_stdout: _builtins.bool = ...,
         without_stderr: _builtins.bool = ...,
         details: _builtins.bool = ...,
+        route_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_tail", b"_tail", "since", b"since", "tail", b"tail", "until", b"until"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_tail", b"_tail", "details", b"details", "follow", b"follow", "log", b"log", "since", b"since", "tail", b"tail", "until", b"until", "without_stderr", b"without_stderr", "without_stdout", b"without_stdout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_tail", b"_tail", "details", b"details", "follow", b"follow", "log", b"log", "route_ids", b"route_ids", "since", b"since", "tail", b"tail", "until", b"until", "without_stderr", b"without_stderr", "without_stdout", b"without_stdout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__tail: _TypeAlias = _typing.Literal["tail"]  # noqa: Y015
     _WhichOneofArgType__tail: _TypeAlias = _typing.Literal["_tail", b"_tail"]  # noqa: Y015

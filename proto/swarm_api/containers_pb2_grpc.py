@@ -110,6 +110,11 @@ class ContainersStub:
                 request_serializer=swarm__api_dot_containers__pb2.ReadLogsRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_containers__pb2.ReadLogsResponse.FromString,
                 _registered_method=True)
+        self.ReadRouteLogs = channel.stream_stream(
+                '/swarm.v1.Containers/ReadRouteLogs',
+                request_serializer=swarm__api_dot_containers__pb2.ReadLogsRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.ReadLogsResponse.FromString,
+                _registered_method=True)
         self.WatchUsage = channel.unary_stream(
                 '/swarm.v1.Containers/WatchUsage',
                 request_serializer=swarm__api_dot_containers__pb2.WatchUsageRequest.SerializeToString,
@@ -234,6 +239,13 @@ class ContainersServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadRouteLogs(self, request_iterator, context):
+        """The same for the access log of routes: one log for each routing node.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def WatchUsage(self, request, context):
         """What the containers of tasks use, as their nodes measure it: each answer is from one node. The manager asks the nodes that have such
         tasks, later also those that get one. A node that cannot be asked is named with the reason, and asked again after a while.
@@ -324,6 +336,11 @@ def add_ContainersServicer_to_server(servicer, server):
             ),
             'ReadNodeLogs': grpc.stream_stream_rpc_method_handler(
                     servicer.ReadNodeLogs,
+                    request_deserializer=swarm__api_dot_containers__pb2.ReadLogsRequest.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.ReadLogsResponse.SerializeToString,
+            ),
+            'ReadRouteLogs': grpc.stream_stream_rpc_method_handler(
+                    servicer.ReadRouteLogs,
                     request_deserializer=swarm__api_dot_containers__pb2.ReadLogsRequest.FromString,
                     response_serializer=swarm__api_dot_containers__pb2.ReadLogsResponse.SerializeToString,
             ),
@@ -741,6 +758,33 @@ class Containers:
             request_iterator,
             target,
             '/swarm.v1.Containers/ReadNodeLogs',
+            swarm__api_dot_containers__pb2.ReadLogsRequest.SerializeToString,
+            swarm__api_dot_containers__pb2.ReadLogsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadRouteLogs(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/swarm.v1.Containers/ReadRouteLogs',
             swarm__api_dot_containers__pb2.ReadLogsRequest.SerializeToString,
             swarm__api_dot_containers__pb2.ReadLogsResponse.FromString,
             options,

@@ -74,6 +74,8 @@ class ContainersStub:
     """
     ReadNodeLogs: _grpc.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]
     """The same for what the worker and the manager on nodes log."""
+    ReadRouteLogs: _grpc.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]
+    """The same for the access log of routes: one log for each routing node."""
     WatchUsage: _grpc.UnaryStreamMultiCallable[_containers_pb2.WatchUsageRequest, _containers_pb2.NodeUsage]
     """What the containers of tasks use, as their nodes measure it: each answer is from one node. The manager asks the nodes that have such
     tasks, later also those that get one. A node that cannot be asked is named with the reason, and asked again after a while.
@@ -121,6 +123,8 @@ class ContainersAsyncStub(ContainersStub):
     """
     ReadNodeLogs: _aio.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]  # type: ignore[assignment]
     """The same for what the worker and the manager on nodes log."""
+    ReadRouteLogs: _aio.StreamStreamMultiCallable[_containers_pb2.ReadLogsRequest, _containers_pb2.ReadLogsResponse]  # type: ignore[assignment]
+    """The same for the access log of routes: one log for each routing node."""
     WatchUsage: _aio.UnaryStreamMultiCallable[_containers_pb2.WatchUsageRequest, _containers_pb2.NodeUsage]  # type: ignore[assignment]
     """What the containers of tasks use, as their nodes measure it: each answer is from one node. The manager asks the nodes that have such
     tasks, later also those that get one. A node that cannot be asked is named with the reason, and asked again after a while.
@@ -255,6 +259,14 @@ class ContainersServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_containers_pb2.ReadLogsResponse], _abc.AsyncIterator[_containers_pb2.ReadLogsResponse]]:
         """The same for what the worker and the manager on nodes log."""
+
+    @_abc_1.abstractmethod
+    def ReadRouteLogs(
+        self,
+        request_iterator: _MaybeAsyncIterator[_containers_pb2.ReadLogsRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_containers_pb2.ReadLogsResponse], _abc.AsyncIterator[_containers_pb2.ReadLogsResponse]]:
+        """The same for the access log of routes: one log for each routing node."""
 
     @_abc_1.abstractmethod
     def WatchUsage(

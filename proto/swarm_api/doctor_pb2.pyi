@@ -182,6 +182,7 @@ class ClusterFacts(_message.Message):
     DATA_PATH_ADDRESS_FIELD_NUMBER: _builtins.int
     CLUSTER_VERSION_FIELD_NUMBER: _builtins.int
     WEB_PORT_FIELD_NUMBER: _builtins.int
+    PROXY_PORTS_FIELD_NUMBER: _builtins.int
     version: _builtins.str
     """of the manager that answers"""
     vxlan_port: _builtins.int
@@ -199,6 +200,10 @@ class ClusterFacts(_message.Message):
     def subnets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of overlay networks"""
 
+    @_builtins.property
+    def proxy_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """of HTTP and HTTPS, if the machine serves routes"""
+
     def __init__(
         self,
         *,
@@ -210,10 +215,11 @@ class ClusterFacts(_message.Message):
         data_path_address: _builtins.str = ...,
         cluster_version: _builtins.str = ...,
         web_port: _builtins.int = ...,
+        proxy_ports: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "data_path_address", b"data_path_address", "subnets", b"subnets", "uses_vxlan_port", b"uses_vxlan_port", "uses_wireguard_port", b"uses_wireguard_port", "version", b"version", "vxlan_port", b"vxlan_port", "web_port", b"web_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "data_path_address", b"data_path_address", "proxy_ports", b"proxy_ports", "subnets", b"subnets", "uses_vxlan_port", b"uses_vxlan_port", "uses_wireguard_port", b"uses_wireguard_port", "version", b"version", "vxlan_port", b"vxlan_port", "web_port", b"web_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -50,7 +50,7 @@ class DoctorServicer:
     """Missing associated documentation comment in .proto file."""
 
     def CheckNodes(self, request, context):
-        """Checks nodes, and has other nodes probe the cluster's ports on them. Each answer is about one node.
+        """Checks nodes, and has other nodes probe the cluster's ports on them. Each answer is about one node, or about "routes".
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -32,7 +32,7 @@ class DoctorStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> DoctorAsyncStub: ...
     CheckNodes: _grpc.UnaryStreamMultiCallable[_doctor_pb2.CheckNodesRequest, _doctor_pb2.CheckList]
-    """Checks nodes, and has other nodes probe the cluster's ports on them. Each answer is about one node."""
+    """Checks nodes, and has other nodes probe the cluster's ports on them. Each answer is about one node, or about "routes"."""
     PrepareJoin: _grpc.UnaryUnaryMultiCallable[_doctor_pb2.PrepareJoinRequest, _doctor_pb2.PrepareJoinResponse]
     """What the cluster expects of a machine that is about to join. It does not count as a use of the token."""
 
@@ -40,7 +40,7 @@ class DoctorStub:
 class DoctorAsyncStub(DoctorStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     CheckNodes: _aio.UnaryStreamMultiCallable[_doctor_pb2.CheckNodesRequest, _doctor_pb2.CheckList]  # type: ignore[assignment]
-    """Checks nodes, and has other nodes probe the cluster's ports on them. Each answer is about one node."""
+    """Checks nodes, and has other nodes probe the cluster's ports on them. Each answer is about one node, or about "routes"."""
     PrepareJoin: _aio.UnaryUnaryMultiCallable[_doctor_pb2.PrepareJoinRequest, _doctor_pb2.PrepareJoinResponse]  # type: ignore[assignment]
     """What the cluster expects of a machine that is about to join. It does not count as a use of the token."""
 
@@ -51,7 +51,7 @@ class DoctorServicer(metaclass=_abc_1.ABCMeta):
         request: _doctor_pb2.CheckNodesRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_doctor_pb2.CheckList], _abc.AsyncIterator[_doctor_pb2.CheckList]]:
-        """Checks nodes, and has other nodes probe the cluster's ports on them. Each answer is about one node."""
+        """Checks nodes, and has other nodes probe the cluster's ports on them. Each answer is about one node, or about "routes"."""
 
     @_abc_1.abstractmethod
     def PrepareJoin(

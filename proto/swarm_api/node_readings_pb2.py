@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarm_api import readings_pb2 as swarm__api_dot_readings__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dswarm_api/node_readings.proto\x12\x08swarm.v1\x1a\x18swarm_api/readings.proto\"$\n\x15\x46ollowReadingsRequest\x12\x0b\n\x03ids\x18\x01 \x03(\t\"X\n\x0cReadingsPart\x12\x11\n\tlast_step\x18\x01 \x01(\x03\x12%\n\x06points\x18\x02 \x01(\x0b\x32\x15.swarm.v1.UsagePoints\x12\x0e\n\x06now_ms\x18\x03 \x01(\x03\x32[\n\x0cNodeReadings\x12K\n\x0e\x46ollowReadings\x12\x1f.swarm.v1.FollowReadingsRequest\x1a\x16.swarm.v1.ReadingsPart0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dswarm_api/node_readings.proto\x12\x08swarm.v1\x1a\x18swarm_api/readings.proto\"8\n\x15\x46ollowReadingsRequest\x12\x0b\n\x03ids\x18\x01 \x03(\t\x12\x12\n\tof_routes\x18\xe8\x02 \x01(\x08\"X\n\x0cReadingsPart\x12\x11\n\tlast_step\x18\x01 \x01(\x03\x12%\n\x06points\x18\x02 \x01(\x0b\x32\x15.swarm.v1.UsagePoints\x12\x0e\n\x06now_ms\x18\x03 \x01(\x03\x32[\n\x0cNodeReadings\x12K\n\x0e\x46ollowReadings\x12\x1f.swarm.v1.FollowReadingsRequest\x1a\x16.swarm.v1.ReadingsPart0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,9 +33,9 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.node_readings_pb2
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_FOLLOWREADINGSREQUEST']._serialized_start=69
-  _globals['_FOLLOWREADINGSREQUEST']._serialized_end=105
-  _globals['_READINGSPART']._serialized_start=107
-  _globals['_READINGSPART']._serialized_end=195
-  _globals['_NODEREADINGS']._serialized_start=197
-  _globals['_NODEREADINGS']._serialized_end=288
+  _globals['_FOLLOWREADINGSREQUEST']._serialized_end=125
+  _globals['_READINGSPART']._serialized_start=127
+  _globals['_READINGSPART']._serialized_end=215
+  _globals['_NODEREADINGS']._serialized_start=217
+  _globals['_NODEREADINGS']._serialized_end=308
 # @@protoc_insertion_point(module_scope)

@@ -27,7 +27,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarm_api/readings.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\"\x17\n\x15WatchNodeLoadsRequest\"|\n\tNodeLoads\x12-\n\x05loads\x18\x01 \x03(\x0b\x32\x1e.swarm.v1.NodeLoads.LoadsEntry\x1a@\n\nLoadsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12!\n\x05value\x18\x02 \x01(\x0b\x32\x12.swarm.v1.NodeLoad:\x02\x38\x01\"\x8e\x01\n\x08NodeLoad\x12\x16\n\x0eused_millicpus\x18\x01 \x01(\r\x12\x0c\n\x04\x63pus\x18\x02 \x01(\r\x12\x19\n\x11used_memory_bytes\x18\x03 \x01(\x04\x12\x14\n\x0cmemory_bytes\x18\x04 \x01(\x04\x12\x17\n\x0fused_disk_bytes\x18\x05 \x01(\x04\x12\x12\n\ndisk_bytes\x18\x06 \x01(\x04\"i\n\x18WatchUsageHistoryRequest\x12\x0f\n\x05stack\x18\x01 \x01(\tH\x00\x12\x11\n\x07service\x18\x02 \x01(\tH\x00\x12\x0e\n\x04task\x18\x03 \x01(\tH\x00\x12\x0e\n\x04node\x18\x04 \x01(\tH\x00\x42\t\n\x07subject\"\xe0\x01\n\x0cUsageHistory\x12)\n\x05since\x18\x01 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\'\n\x04step\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12%\n\x06points\x18\x03 \x01(\x0b\x32\x15.swarm.v1.UsagePoints\x12\x11\n\tcpu_limit\x18\x04 \x01(\x01\x12\x1a\n\x12memory_limit_bytes\x18\x05 \x01(\x04\x12&\n\x07missing\x18\x06 \x03(\x0b\x32\x15.swarm.v1.MissingNode\"6\n\x0bUsagePoints\x12\x11\n\tmillicpus\x18\x01 \x03(\x12\x12\x14\n\x0cmemory_bytes\x18\x02 \x03(\x12\"7\n\x0bMissingNode\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t2\xd7\x01\n\x08Readings\x12\x62\n\x0eWatchNodeLoads\x12\x1f.swarm.v1.WatchNodeLoadsRequest\x1a\x13.swarm.v1.NodeLoads\"\x18\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x08get node0\x01\x12g\n\x11WatchUsageHistory\x12\".swarm.v1.WatchUsageHistoryRequest\x1a\x16.swarm.v1.UsageHistory\"\x14\xa2\xbb\x18\x04user\xb2\xbb\x18\x08get task0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarm_api/readings.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\"\x17\n\x15WatchNodeLoadsRequest\"|\n\tNodeLoads\x12-\n\x05loads\x18\x01 \x03(\x0b\x32\x1e.swarm.v1.NodeLoads.LoadsEntry\x1a@\n\nLoadsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12!\n\x05value\x18\x02 \x01(\x0b\x32\x12.swarm.v1.NodeLoad:\x02\x38\x01\"\x8e\x01\n\x08NodeLoad\x12\x16\n\x0eused_millicpus\x18\x01 \x01(\r\x12\x0c\n\x04\x63pus\x18\x02 \x01(\r\x12\x19\n\x11used_memory_bytes\x18\x03 \x01(\x04\x12\x14\n\x0cmemory_bytes\x18\x04 \x01(\x04\x12\x17\n\x0fused_disk_bytes\x18\x05 \x01(\x04\x12\x12\n\ndisk_bytes\x18\x06 \x01(\x04\"{\n\x18WatchUsageHistoryRequest\x12\x0f\n\x05stack\x18\x01 \x01(\tH\x00\x12\x11\n\x07service\x18\x02 \x01(\tH\x00\x12\x0e\n\x04task\x18\x03 \x01(\tH\x00\x12\x0e\n\x04node\x18\x04 \x01(\tH\x00\x12\x10\n\x05route\x18\xe8\x02 \x01(\tH\x00\x42\t\n\x07subject\"\xe0\x01\n\x0cUsageHistory\x12)\n\x05since\x18\x01 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\'\n\x04step\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12%\n\x06points\x18\x03 \x01(\x0b\x32\x15.swarm.v1.UsagePoints\x12\x11\n\tcpu_limit\x18\x04 \x01(\x01\x12\x1a\n\x12memory_limit_bytes\x18\x05 \x01(\x04\x12&\n\x07missing\x18\x06 \x03(\x0b\x32\x15.swarm.v1.MissingNode\"p\n\x0bUsagePoints\x12\x11\n\tmillicpus\x18\x01 \x03(\x12\x12\x14\n\x0cmemory_bytes\x18\x02 \x03(\x12\x12\x11\n\x08requests\x18\xe8\x02 \x03(\x12\x12\x0f\n\x06\x65rrors\x18\xe9\x02 \x03(\x12\x12\x14\n\x0bresponse_ms\x18\xea\x02 \x03(\x12\"7\n\x0bMissingNode\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t2\xd7\x01\n\x08Readings\x12\x62\n\x0eWatchNodeLoads\x12\x1f.swarm.v1.WatchNodeLoadsRequest\x1a\x13.swarm.v1.NodeLoads\"\x18\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x08get node0\x01\x12g\n\x11WatchUsageHistory\x12\".swarm.v1.WatchUsageHistoryRequest\x1a\x16.swarm.v1.UsageHistory\"\x14\xa2\xbb\x18\x04user\xb2\xbb\x18\x08get task0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -49,13 +49,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_NODELOAD']._serialized_start=277
   _globals['_NODELOAD']._serialized_end=419
   _globals['_WATCHUSAGEHISTORYREQUEST']._serialized_start=421
-  _globals['_WATCHUSAGEHISTORYREQUEST']._serialized_end=526
-  _globals['_USAGEHISTORY']._serialized_start=529
-  _globals['_USAGEHISTORY']._serialized_end=753
-  _globals['_USAGEPOINTS']._serialized_start=755
-  _globals['_USAGEPOINTS']._serialized_end=809
-  _globals['_MISSINGNODE']._serialized_start=811
-  _globals['_MISSINGNODE']._serialized_end=866
-  _globals['_READINGS']._serialized_start=869
-  _globals['_READINGS']._serialized_end=1084
+  _globals['_WATCHUSAGEHISTORYREQUEST']._serialized_end=544
+  _globals['_USAGEHISTORY']._serialized_start=547
+  _globals['_USAGEHISTORY']._serialized_end=771
+  _globals['_USAGEPOINTS']._serialized_start=773
+  _globals['_USAGEPOINTS']._serialized_end=885
+  _globals['_MISSINGNODE']._serialized_start=887
+  _globals['_MISSINGNODE']._serialized_end=942
+  _globals['_READINGS']._serialized_start=945
+  _globals['_READINGS']._serialized_end=1160
 # @@protoc_insertion_point(module_scope)

@@ -132,6 +132,7 @@ class WatchUsageHistoryRequest(_message.Message):
     SERVICE_FIELD_NUMBER: _builtins.int
     TASK_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
+    ROUTE_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     """its name: the sum of those of its services whose tasks the caller may see"""
     service: _builtins.str
@@ -140,6 +141,8 @@ class WatchUsageHistoryRequest(_message.Message):
     """its id"""
     node: _builtins.str
     """name or id: the whole machine"""
+    route: _builtins.str
+    """its id: requests in place of CPU and memory"""
     def __init__(
         self,
         *,
@@ -147,12 +150,13 @@ class WatchUsageHistoryRequest(_message.Message):
         service: _builtins.str = ...,
         task: _builtins.str = ...,
         node: _builtins.str = ...,
+        route: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "service", b"service", "stack", b"stack", "subject", b"subject", "task", b"task"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "route", b"route", "service", b"service", "stack", b"stack", "subject", b"subject", "task", b"task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "service", b"service", "stack", b"stack", "subject", b"subject", "task", b"task"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "route", b"route", "service", b"service", "stack", b"stack", "subject", b"subject", "task", b"task"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_subject: _TypeAlias = _typing.Literal["stack", "service", "task", "node"]  # noqa: Y015
+    _WhichOneofReturnType_subject: _TypeAlias = _typing.Literal["stack", "service", "task", "node", "route"]  # noqa: Y015
     _WhichOneofArgType_subject: _TypeAlias = _typing.Literal["subject", b"subject"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_subject) -> _WhichOneofReturnType_subject | None: ...
 
@@ -210,12 +214,15 @@ Global___UsageHistory: _TypeAlias = UsageHistory  # noqa: Y015
 
 @_typing.final
 class UsagePoints(_message.Message):
-    """Readings at regular times. Both lists have the same length. A negative number is a gap: nothing ran, or nothing is known."""
+    """Readings at regular times. The lists that apply have the same length. A negative number is a gap: nothing ran, or nothing is known."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     MILLICPUS_FIELD_NUMBER: _builtins.int
     MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    RESPONSE_MS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def millicpus(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """thousandths of a processor, on average since the point before"""
@@ -224,15 +231,30 @@ class UsagePoints(_message.Message):
     def memory_bytes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """without what the kernel can take back at once"""
 
+    @_builtins.property
+    def requests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """to a route, since the point before"""
+
+    @_builtins.property
+    def errors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """those of them with a status from 500 to 599"""
+
+    @_builtins.property
+    def response_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """the sum of their response times, estimated from a sliding average"""
+
     def __init__(
         self,
         *,
         millicpus: _abc.Iterable[_builtins.int] | None = ...,
         memory_bytes: _abc.Iterable[_builtins.int] | None = ...,
+        requests: _abc.Iterable[_builtins.int] | None = ...,
+        errors: _abc.Iterable[_builtins.int] | None = ...,
+        response_ms: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["memory_bytes", b"memory_bytes", "millicpus", b"millicpus"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "memory_bytes", b"memory_bytes", "millicpus", b"millicpus", "requests", b"requests", "response_ms", b"response_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,6 +1,7 @@
-"""Adds up series of CPU and memory readings that have gaps. Nodes add up their services, and managers the nodes."""
+"""Adds up series of readings that have gaps. Nodes add up their services, and managers the nodes."""
 
 from collections.abc import Sequence
+from operator import add
 from typing import NamedTuple
 
 from swarm_api.readings_pb2 import UsagePoints
@@ -20,18 +21,27 @@ class Point(NamedTuple):
         return Point(self.millicpus + millicpus, self.memory_bytes + memory_bytes)
 
 
+class RequestPoint(NamedTuple):
+    """What a route answered in one step."""
+
+    requests: int = 0
+    errors: int = 0
+    response_ms: int = 0
+
+
 class PointSums:
     """A sum for each step. A step is a gap only if it is one in every series."""
 
-    def __init__(self) -> None:
-        self._sums: dict[int, Point] = {}
+    def __init__(self, quantities: Sequence[str]) -> None:
+        self.quantities = quantities  # the fields of the points, and of UsagePoints
+        self._sums: dict[int, tuple[int, ...]] = {}
 
-    def add(self, millicpus: Sequence[int], memory_bytes: Sequence[int], last_step: int, first_step: int) -> None:
-        """Add a series that ends at `last_step`, without its points before `first_step`."""
-        steps, nothing = range(last_step, first_step - 1, -1), Point()
-        for step, cpu, memory in zip(steps, reversed(millicpus), reversed(memory_bytes), strict=False):
-            if cpu >= 0 and memory >= 0:
-                self._sums[step] = self._sums.get(step, nothing).plus(cpu, memory)
+    def add(self, series: Sequence[Sequence[int]], last_step: int, first_step: int) -> None:
+        """Add the values of each quantity, which end at `last_step`, without those before `first_step`."""
+        steps, nothing = range(last_step, first_step - 1, -1), (0,) * len(series)
+        for step, *point in zip(steps, *map(reversed, series), strict=False):
+            if min(point) >= 0:
+                self._sums[step] = tuple(map(add, self._sums.get(step, nothing), point))
 
     def forget_before(self, first_step: int) -> None:
         """Drop the sums of earlier steps."""
@@ -39,9 +49,8 @@ class PointSums:
 
     def between(self, first_step: int, last_step: int) -> UsagePoints:
         """Return a point or a gap for each of these steps, including both."""
-        gap = Point(GAP, GAP)
+        gap, found = (GAP,) * len(self.quantities), UsagePoints()
         points = [self._sums.get(step, gap) for step in range(first_step, last_step + 1)]
-        return UsagePoints(
-            millicpus=[min(point.millicpus, _LARGEST) for point in points],
-            memory_bytes=[min(point.memory_bytes, _LARGEST) for point in points],
-        )
+        for index, quantity in enumerate(self.quantities):
+            getattr(found, quantity).extend(min(point[index], _LARGEST) for point in points)
+        return found

@@ -13,8 +13,10 @@ from swarm_manager.http.cluster import ClusterCollector
 from swarm_manager.http.metrics import LeaderCollector, Measured, RequestCollector
 from swarm_manager.http.raft import RaftCollector
 from swarm_manager.http.task_history import TaskHistory
+from swarm_worker.core.proxy.counters import RouteCounters
 from swarm_worker.node.machine_metrics import MachineCollector
 from swarm_worker.node.metrics import ContainerCollector, WorkerCollector
+from swarm_worker.node.route_metrics import RouteCollector
 from swarm_worker.tasks.usage import UsageReader
 
 from tests.unit.manager.stores import MemoryStore
@@ -41,7 +43,7 @@ async def test_the_page_lists_what_there_is(tmp_path: Path) -> None:
     )
     async with at_work(tmp_path) as worker:
         node = (ContainerCollector(worker.agent, UsageReader()), WorkerCollector(worker.agent, asyncio.Event()))
-        there = names(manager) | names(node) | names([MachineCollector(tuple)])
+        there = names(manager) | names(node) | names([MachineCollector(tuple), RouteCollector(RouteCounters(), dict)])
     first_cells = [line.split(" | ")[0] for line in PAGE.read_text().splitlines() if line.startswith("| `")]
     documented = set(re.findall(r"`((?:raftswarm|container|node)_\w+)", "".join(first_cells)))
     assert documented == there

@@ -69,8 +69,8 @@ def show_logs(
     for lines in stream:
         writer.write(lines)
     if stream.missing:
-        count = len(stream.missing)
-        raise IncompleteError(f"The lines of {count} task{'' if count == 1 else 's'} are missing; see the warnings.")
+        count, noun = len(stream.missing), "node" if selection.HasField("routes") else "task"
+        raise IncompleteError(f"The lines of {count} {noun}{'' if count == 1 else 's'} are missing; see the warnings.")
 
 
 def _parse_tail(text: str) -> int | None:

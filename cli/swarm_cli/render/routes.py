@@ -41,10 +41,10 @@ def print_urls(routes: Iterable[RouteStatus]) -> None:
     """Print each URL with its service, and below it what a visitor would run into."""
     for route in routes:
         for url, certificate in _urls(route):
-            states = [] if route.judgement.severity == SEVERITY_OK else [route.judgement.state]
+            states = [route.judgement.state] if _has_own_trouble(route) else []
             if certificate.judgement.severity >= SEVERITY_BUSY:
                 states.append(f"certificate {certificate.judgement.state}")
-            echo(f"{route.service}: {url}" + (f" ({', '.join(dict.fromkeys(states))})" if states else ""))
+            echo(f"{route.service}: {url}" + (f" ({', '.join(states)})" if states else ""))
             for explanation in _explanations(route, certificate):
                 echo(f"  {explanation}")
 
@@ -86,7 +86,14 @@ def _urls(route: RouteStatus) -> Iterator[tuple[str, CertificateStatus]]:
         yield url, certificates.get(host, CertificateStatus())
 
 
-def _explanations(*statuses: RouteStatus | CertificateStatus) -> list[str]:
+def _has_own_trouble(route: RouteStatus) -> bool:
+    """A route's judgement may only repeat that of one host's certificate."""
+    repeats = any(route.judgement == certificate.judgement for certificate in route.certificates)
+    return route.judgement.severity != SEVERITY_OK and not repeats
+
+
+def _explanations(route: RouteStatus, certificate: CertificateStatus) -> list[str]:
+    statuses: list[RouteStatus | CertificateStatus] = [route, certificate] if _has_own_trouble(route) else [certificate]
     troubled = [status for status in statuses if status.judgement.severity != SEVERITY_OK]
     sentences = (text for status in troubled for text in (status.judgement.reason, _remedy(status)) if text)
     return list(dict.fromkeys(sentences))

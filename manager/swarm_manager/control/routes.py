@@ -1,6 +1,6 @@
 """The state of HTTP routes, as far as the caller may see it."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from swarm_api.routes_pb2 import ListRoutesRequest, ListRoutesResponse
 
@@ -24,8 +24,7 @@ class RouteRpcs(ServicerBase):
     async def ListRoutes(self, request: ListRoutesRequest) -> ListRoutesResponse:
         """Describe the selected routes and the routing nodes. A name that matches no route is not an error."""
         names = list(request.names)
-        if len(names) > _MAX_NAMES or any(len(name) > _MAX_NAME_LENGTH for name in names):
-            raise BadRequestError(f"Select routes by at most {_MAX_NAMES} names of {_MAX_NAME_LENGTH} characters.")
+        check_names(names)
         view = await self._view(stale=request.stale)
         may_see, may_see_route = sees(view), sees_route(view)
 
@@ -37,6 +36,12 @@ class RouteRpcs(ServicerBase):
             routes=route_statuses(view, ns(self._store.clock.read().now), is_wanted),
             proxies=sorted(proxies, key=lambda proxy: proxy.node),
         )
+
+
+def check_names(names: Sequence[str]) -> None:
+    """Raise BadRequestError for a selection that would take long to match."""
+    if len(names) > _MAX_NAMES or any(len(name) > _MAX_NAME_LENGTH for name in names):
+        raise BadRequestError(f"Select routes by at most {_MAX_NAMES} names of {_MAX_NAME_LENGTH} characters.")
 
 
 def sees_route(view: View) -> Callable[[EffectiveRoute], bool]:

@@ -12,6 +12,7 @@ from swarm_api.states import state_name
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeState
 
+from swarm_manager.core.certificates.needs import host_of, needs_of, shown_key
 from swarm_manager.core.cluster.image_copies import reported_shortages
 from swarm_manager.core.cluster.warnings import problems
 from swarm_manager.core.orchestrate.progress import progress
@@ -36,10 +37,20 @@ class ClusterCollector:
         yield gauges("raftswarm_nodes", "Nodes by state", "state", nodes)
         yield from _task_metrics(view)
         yield from _service_metrics(view)
+        yield _certificate_metric(view)
         found = problems(view, health(self._store.raft), time.time_ns(), self._store.clock.problems)
         kinds = Counter(problem.kind for problem in found)
         kinds.update("image_copy" for _ in reported_shortages(view, view.services.values()))
         yield gauges("raftswarm_problems", "What 'swarm-cli info' warns of, by kind", "kind", kinds)
+
+
+def _certificate_metric(view: View) -> Metric:
+    name, text = "raftswarm_route_certificate_expiry_timestamp_seconds", "When the certificate of a routed host ends"
+    family, routed = GaugeMetricFamily(name, text, labels=["host", "origin"]), needs_of(view)
+    for certificate in view.certificates.values():
+        if certificate.shown and host_of(certificate) in routed:
+            family.add_metric([host_of(certificate), certificate.shown], shown_key(certificate).ends_s)
+    return family
 
 
 def _task_metrics(view: View) -> Iterator[Metric | None]:

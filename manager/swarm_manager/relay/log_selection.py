@@ -1,6 +1,6 @@
 """Which logs a caller has asked for, and may read."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Protocol
 
 from swarm_api.containers_pb2 import LogSelection, LogSource
@@ -25,6 +25,8 @@ _MIN_TASK_ID = 6  # characters: a missing service `db` must not mean a task whos
 class Selection(Protocol):
     """Some logs.  To make one raises NotFoundError, DeniedError, and BadRequestError when nothing is selected."""
 
+    route_ids: Sequence[str]  # whose requests an access log may show
+
     @property
     def things(self) -> list[Stored]:
         """What the caller named."""
@@ -44,6 +46,8 @@ class Selection(Protocol):
 
 class TaskLogs:
     """The logs of the containers of services or tasks."""
+
+    route_ids: Sequence[str] = ()
 
     def __init__(self, view: View, wanted: LogSelection) -> None:
         self._stack = wanted.stack
@@ -91,6 +95,8 @@ class TaskLogs:
 
 class NodeLogs:
     """The logs of Raftswarm's own programs.  They may name anything, so they are for those who run the nodes."""
+
+    route_ids: Sequence[str] = ()
 
     def __init__(self, view: View, wanted: LogSelection) -> None:
         self._nodes = [find(view, NODE, name) for name in wanted.nodes]

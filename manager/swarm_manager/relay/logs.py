@@ -96,6 +96,7 @@ class LogCall:
             source = self._named.get(read.log)
             if source is None:
                 raise BadRequestError("it is not among those that were named")
+            read.route_ids[:] = self._selection.route_ids
             had_ended = self._selection.has_ended(self._store.snapshot, read.log)
             async with self._parts.call(source.node_id, method(), ReadLogsRequest(read=read)) as chunks:
                 async for chunk in chunks:

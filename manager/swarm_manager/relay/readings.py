@@ -14,6 +14,7 @@ from google.protobuf.message import DecodeError
 from swarm_api.defaults import LOAD_PERIOD_S, USAGE_STEP_S
 from swarm_api.node_readings_pb2 import FollowReadingsRequest, ReadingsPart
 from swarm_api.readings_pb2 import NodeLoads, UsageHistory, WatchNodeLoadsRequest, WatchUsageHistoryRequest
+from swarm_api.usage_points import Point, RequestPoint
 
 from swarm_manager.control.permitted import sees
 from swarm_manager.core.cluster.usage_sum import UsageSum
@@ -73,7 +74,7 @@ class _HistoryCall:
         self._index = store.snapshot.index
         self._subject = subject_of(store.snapshot, request, time.time())
         self._ids = self._subject.ids
-        self._sum = UsageSum()
+        self._sum = UsageSum(RequestPoint._fields if request.route else Point._fields)
         self._followers: dict[str, asyncio.Task[None]] = {}  # by node
         self._problems: dict[str, str] = {}  # by node
         self._has_news = asyncio.Event()
@@ -130,7 +131,7 @@ class _HistoryCall:
     async def _add_answers(self, node_id: str) -> None:
         if reason := why_lost(self._store.snapshot, node_id):
             raise reason
-        request = serialized(FollowReadingsRequest(ids=self._ids))
+        request = serialized(FollowReadingsRequest(ids=self._ids, of_routes=bool(self._request.route)))
         async with aclosing(self._nodes.call(node_id, "FollowReadings", request)) as answers:
             while True:
                 async with asyncio.timeout(_SILENCE_S):

@@ -48,6 +48,7 @@ from swarm_manager.relay.entry import require_entry
 from swarm_manager.relay.log_selection import NodeLogs, Selection, TaskLogs
 from swarm_manager.relay.logs import LogCall
 from swarm_manager.relay.one_off import one_off_spec, wait_until_ready
+from swarm_manager.relay.route_logs import RouteLogs
 from swarm_manager.relay.signals import SignalCall
 from swarm_manager.relay.targets import find_service, find_task
 from swarm_manager.relay.trace.walk import Trace
@@ -193,6 +194,12 @@ class ContainerRpcs:
         """What Raftswarm's own programs log."""
         wanted = (await _first(requests)).selection
         async for answer in self._logs(NodeLogs(await self._store.catch_up(), wanted), requests):
+            yield answer
+
+    async def ReadRouteLogs(self, requests: AsyncIterator[ReadLogsRequest]) -> AsyncIterator[ReadLogsResponse | bytes]:
+        """The requests that routes have answered."""
+        wanted = (await _first(requests)).selection
+        async for answer in self._logs(RouteLogs(await self._store.catch_up(), wanted), requests):
             yield answer
 
     async def WatchUsage(self, request: WatchUsageRequest) -> AsyncIterator[NodeUsage]:

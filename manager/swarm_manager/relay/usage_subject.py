@@ -12,8 +12,10 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING, Resourc
 
 from swarm_manager.control.permitted import find, require
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.routes.nodes import routing_nodes
+from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.errors import BadRequestError
+from swarm_manager.errors import BadRequestError, NotFoundError
 from swarm_manager.rpc.authorization import grants
 
 #: The state forgets tasks that were scaled away, and only their nodes remember them. Up to so many are all asked.
@@ -42,9 +44,19 @@ def subject_of(view: View, request: WatchUsageHistoryRequest, now_s: float) -> S
         service = find(view, SERVICE, request.service)
         require(view, ["get"], "task", permission_name(service))
         return _of_services(view, [service], now_s)
+    if request.route:
+        return _of_route(view, request.route)
     if request.stack:
         return _of_services(view, _services_of_stack(view, request.stack), now_s)
     raise BadRequestError("whose usage? name a stack, a service, a task or a node")
+
+
+def _of_route(view: View, route_id: str) -> Subject:
+    route = route_table(view).routes.get(route_id)
+    if route is None or not grants(view).may("get", "service", route.service):
+        raise NotFoundError("There is no route with this id.")
+    require(view, ["get"], "task", route.service)
+    return Subject(frozenset([route_id]), frozenset(routing_nodes(view)), Resources())
 
 
 def _services_of_stack(view: View, stack: str) -> list[Service]:

@@ -82,6 +82,8 @@ class _Call:
         self._on_answer = on_answer
         self.send(ReadLogsRequest(selection=selection))
         read = stub.ReadNodeLogs if selection.nodes else stub.ReadLogs
+        if selection.HasField("routes"):
+            read = stub.ReadRouteLogs
         self._call = read(iter(self._requests.get, None))
         threading.Thread(target=self._take, name="logs", daemon=True).start()
 

@@ -29,6 +29,8 @@ HARMLESS: set[str] = {
     "EventFilter.min_severity",  # these three only choose what is read
     "ReadAuditRequest.tail",
     "ReadEventsRequest.tail",
+    "LogRead.route_ids",  # these two belong to a new RPC
+    "LogSelection.routes",
     "BuildStart.base_images",  # the build says which base it lacks
     "BuildStart.context_digest",  # it is built again
     "CreateServiceRequest.await_images",  # these three: an old manager waits for no registry

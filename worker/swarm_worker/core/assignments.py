@@ -12,6 +12,7 @@ from typing import NamedTuple
 from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, SessionMessage
 from swarm_api.naming import CONFIG_KEY, OWN_PART, REGISTRY_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Task
+from swarm_api.routing_pb2 import RouteAssignment
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import RegistrySource
 
@@ -107,6 +108,10 @@ class AssignmentSet:
         """The assigned tasks by id."""
         found = (item.task for item in self.items.values() if item.WhichOneof("item") == "task")
         return {task.id: task for task in found}
+
+    def routes(self) -> dict[str, RouteAssignment]:
+        """Return the assigned routes by id."""
+        return {item.route.id: item.route for item in self.items.values() if item.HasField("route")}
 
     def registry_sources(self, task_id: str) -> Sequence[RegistrySource]:
         """Where a task's image is pulled from; empty: from its registry, without a login of the cluster."""

@@ -16,9 +16,11 @@ from swarm_api.metrics.server import serve as serve_http
 from swarm_api.node_paths import NodePaths
 from swarm_api.states import state_name
 
+from swarm_worker.core.proxy.counters import RouteCounters
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.manager_link.session import Session
 from swarm_worker.node.machine_metrics import MachineCollector
+from swarm_worker.node.route_metrics import RouteCollector
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.usage import Usage, UsageReader, usage_of
 
@@ -123,13 +125,14 @@ class WorkerCollector:
         yield histogram("raftswarm_worker_network_programming_duration_seconds", text, agent.programming)
 
 
-async def serve(endpoint: Endpoint, paths: NodePaths, agent: Agent, session: Session) -> None:
+async def serve(endpoint: Endpoint, paths: NodePaths, agent: Agent, session: Session, routes: RouteCounters) -> None:
     """Answer Prometheus until cancelled."""
     lag = LoopLag()
     collectors = (
         ContainerCollector(agent, UsageReader()),
         MachineCollector(lambda: ("/", str(paths.state_dir), agent.description.disk.folder or "/")),
         WorkerCollector(agent, session.connected),
+        RouteCollector(routes, agent.assignments.routes),
         lag,
         PROCESS_COLLECTOR,
     )

@@ -2,14 +2,14 @@
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 
 import structlog
 from swarm_api.defaults import LOAD_PERIOD_S, USAGE_POINTS, USAGE_STEP_S
 from swarm_api.node_readings_pb2 import FollowReadingsRequest, ReadingsPart
 from swarm_api.readings_pb2 import NodeLoad
-from swarm_api.usage_points import Point
+from swarm_api.usage_points import Point, RequestPoint
 
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.core.usage_history import UsageHistory
@@ -27,7 +27,9 @@ class NodeReadings:
         records: Callable[[], Sequence[TaskRecord]],
         engine_folder: Callable[[], str],
         proc: Path = Path("/proc"),
+        take_requests: Callable[[], Awaitable[Mapping[str, RequestPoint]]] | None = None,
     ) -> None:
+        self._take_requests = take_requests
         self._node_id = node_id
         self._records = records
         self._engine_folder = engine_folder
@@ -35,6 +37,7 @@ class NodeReadings:
         # This clock never jumps, and yet all nodes whose clocks were right take their steps together.
         self._clock_offset_s = time.time() - time.monotonic()
         self._history = UsageHistory(self._step() - 1)
+        self._requests = UsageHistory(self._history.last_step, RequestPoint._fields)
         self._recorded = asyncio.Condition()
         self.load: NodeLoad | None = None
 
@@ -54,17 +57,19 @@ class NodeReadings:
         """Read the load, and the points of this step if it is a new one."""
         self.load = await asyncio.to_thread(self._load_meter.read, self._engine_folder())
         if step > self._history.last_step:
+            if self._take_requests:
+                self._requests.record(step, await self._take_requests())
             self._history.record(step, await asyncio.to_thread(self._points, self._records()))
             async with self._recorded:
                 self._recorded.notify_all()
 
     async def FollowReadings(self, request: FollowReadingsRequest) -> AsyncGenerator[ReadingsPart, None]:  # noqa: N802
         """Yield the last hour, and then each new point."""
-        last_step = 0
+        history, last_step = self._requests if request.of_routes else self._history, 0
         while True:
             first_step = max(last_step, self._history.last_step - USAGE_POINTS) + 1
             last_step = self._history.last_step
-            points = self._history.sum_of(request.ids, first_step).between(first_step, last_step)
+            points = history.sum_of(request.ids, first_step).between(first_step, last_step)
             yield ReadingsPart(last_step=last_step, points=points, now_ms=round(self._now_s() * 1000))
             async with self._recorded:
                 while self._history.last_step == last_step:

@@ -36,6 +36,8 @@ from swarm_worker.node.storage import NodeStore
 from swarm_worker.node.supervisor import Supervisor
 from swarm_worker.node.systemd import is_shutting_down
 from swarm_worker.proxy.service import Proxy
+from swarm_worker.proxy.sockets import ADMIN_SOCKET
+from swarm_worker.proxy.traffic import Traffic
 from swarm_worker.rpc.hang_up import hang_up
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
@@ -89,9 +91,15 @@ class NodeServices:
             web_problem=self._web_problem,
             on_programmed=lambda items, position: self.proxy.follow(items, position),
         )
-        self.proxy: Proxy = Proxy(config, self.agent.assignments, self.agent.on_proxy)
+        self._traffic = Traffic(config.proxy_dir / ADMIN_SOCKET)
+        self.proxy: Proxy = Proxy(
+            config, self.agent.assignments, self.agent.on_proxy, before_reload=self._traffic.track
+        )
         self._readings = NodeReadings(
-            node.node_id, lambda: self.agent.records, lambda: self.agent.description.disk.folder
+            node.node_id,
+            lambda: self.agent.records,
+            lambda: self.agent.description.disk.folder,
+            take_requests=lambda: self._traffic.take_points(self.agent.assignments.routes()),
         )
         self._containers: ContainerService | None = None
         self._tunnels = Tunnels(lambda address: open_tunnel_channel(address, identity.credentials), self._answer)
@@ -159,11 +167,12 @@ class NodeServices:
                 self._group.create_task(self._floating.run(), name="floating")  # the agent has loaded the assignments
                 self._group.create_task(self._images.collect_garbage(), name="images")
                 self._group.create_task(self._readings.run(), name="readings")
+                self._group.create_task(self._traffic.run(), name="traffic")
                 self._session_task = self._group.create_task(self.session.run(), name="session")
                 if endpoint := metrics_endpoint(self._config):
                     from swarm_worker.node.metrics import serve  # most nodes do without, and it takes 10 MB
 
-                    serving = serve(endpoint, self._config, self.agent, self.session)
+                    serving = serve(endpoint, self._config, self.agent, self.session, self._traffic.counters)
                     self._group.create_task(serving, name="metrics")
         finally:
             await self._tunnels.close()
@@ -174,6 +183,10 @@ class NodeServices:
             from swarm_worker.node.checkup import NodeDoctor  # most nodes are never asked
 
             answers = call_method(NodeDoctor(self._config, self.identity), method, requests)
+        elif rpc == "ReadRouteLogs":
+            from swarm_worker.rpc.route_logs import READ_ROUTE_LOGS, AccessLogRpcs  # most nodes have no routes
+
+            answers = call_method(AccessLogRpcs(self._traffic), READ_ROUTE_LOGS, requests)
         elif rpc in IMAGE_RPCS:
             answers = self._images.answer(rpc, requests)
         elif method := _READINGS.methods_by_name.get(rpc):

@@ -5,6 +5,7 @@ import click
 from swarm_cli.commands.route.address import address
 from swarm_cli.commands.route.certificates import acme, ca, renew
 from swarm_cli.commands.route.config import config
+from swarm_cli.commands.route.logs import logs
 from swarm_cli.commands.route.show import inspect, ls
 
 
@@ -19,4 +20,5 @@ route.add_command(ca)
 route.add_command(config)
 route.add_command(renew)
 route.add_command(inspect)
+route.add_command(logs)
 route.add_command(ls)

@@ -4,10 +4,12 @@ Nodes answer at different times, and may answer again after a lost connection. E
 newest step is held back until all nodes that still answer have sent it: else every sum would end in a dip.
 """
 
+from collections.abc import Sequence
+
 from swarm_api.defaults import USAGE_POINTS, USAGE_STEP_S
 from swarm_api.node_readings_pb2 import ReadingsPart
 from swarm_api.readings_pb2 import UsageHistory
-from swarm_api.usage_points import PointSums
+from swarm_api.usage_points import Point, PointSums
 
 _LATE_STEPS = 2  # a node that is further behind is not waited for
 
@@ -15,8 +17,8 @@ _LATE_STEPS = 2  # a node that is further behind is not waited for
 class UsageSum:
     """The sum for one caller. Its memory hardly grows with the number of nodes."""
 
-    def __init__(self) -> None:
-        self._sums = PointSums()
+    def __init__(self, quantities: Sequence[str] = Point._fields) -> None:
+        self._sums = PointSums(quantities)
         self._last_steps: dict[str, int] = {}  # by node
         self._shifts: dict[str, int] = {}  # by node: the steps by which its clock is behind
         self._first_unsent = 0
@@ -27,7 +29,7 @@ class UsageSum:
         last_step = min(part.last_step + self._shift(node_id, now_s - part.now_ms / 1000), now_step + 1)
         first_step = max(self._last_steps.get(node_id, 0), now_step - USAGE_POINTS) + 1
         if last_step >= first_step:
-            self._sums.add(part.points.millicpus, part.points.memory_bytes, last_step, first_step)
+            self._sums.add([getattr(part.points, name) for name in self._sums.quantities], last_step, first_step)
             self._last_steps[node_id] = last_step
             self._first_unsent = min(self._first_unsent, first_step)
 

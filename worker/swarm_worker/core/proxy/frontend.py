@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from swarm_api.routing_pb2 import ProxyAssignment, Route, RoutingConfig
 
-from swarm_worker.core.proxy.access_log import LOG_FORMAT
+from swarm_worker.core.proxy.access_log import LOG_FORMAT, RING_BYTES
 from swarm_worker.core.proxy.backends import IDLE_TIMEOUT_MS, RESPONSE_TIMEOUT_MS
 from swarm_worker.core.proxy.clients import client_rules, connection_rules
 from swarm_worker.core.proxy.handover import dispatch_rules, handover_socket, successor_backend, takeover_rules
@@ -53,7 +53,7 @@ def shared_sections(proxy: ProxyAssignment, machine: Machine, routes: Iterable[R
     redirect = f"http-request redirect location https://%[req.fhdr(host),field(1,:)]{port}%[pathq] code 308"
     return (
         section("global", _process(config, machine))
-        + section("ring access", ["format raw", "maxlen 1024", "size 4194304"])
+        + section("ring access", ["format raw", "maxlen 1024", f"size {RING_BYTES}"])
         + section("defaults", _defaults())
         + (section("frontend public.ports", public) if listeners else "")
         + section("frontend older.processes", private)

@@ -1,0 +1,148 @@
+"""What HAProxy's processes have counted and logged.
+
+Theory of operation
+    Each process has counters and a ring of log lines in its own memory. After a reload the socket leads to the new
+    process, while the old one finishes its requests. So the worker keeps a connection to every process, which also
+    keeps an old one alive. Once that has no client left, its counters and its ring are read a last time, and the
+    connection is closed. The ring is kept as it is: lines are only looked at for a reader.
+"""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Container
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from swarm_api.usage_points import RequestPoint
+
+from swarm_worker.core.proxy.access_log import RING_BYTES, SHOW_LOG, latest_lines
+from swarm_worker.core.proxy.counters import SHOW_BACKENDS, Counts, RouteCounters, parse_counts
+
+MAX_FOLLOWERS = 32  # each has a connection to the admin socket, which the worker needs too
+NO_TIMEOUT = "set timeout cli 20d"
+_POLL_S = 1.0
+_ANSWER_S = 10.0
+_PROMPT = b"\n> "
+_LOST = (OSError, EOFError, asyncio.LimitOverrunError, ValueError, LookupError)
+
+
+@dataclass(eq=False)
+class _Process:
+    """A connection to one of HAProxy's processes."""
+
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+    pid: str = ""
+    is_old: bool = False
+    counts: dict[str, Counts] = field(default_factory=dict)
+
+    async def ask(self, command: str) -> bytes:
+        try:
+            async with asyncio.timeout(_ANSWER_S):
+                self.writer.write(f"{command}\n".encode())
+                return (await self.reader.readuntil(_PROMPT)).removesuffix(_PROMPT)
+        except BaseException:
+            self.writer.close()  # the rest of this answer would pass for the next one
+            raise
+
+    async def info(self) -> dict[str, str]:
+        return dict(line.partition(": ")[::2] for line in (await self.ask("show info")).decode().splitlines())
+
+    async def read_counts(self) -> dict[str, Counts]:
+        return parse_counts((await self.ask(SHOW_BACKENDS)).decode())
+
+
+class Traffic:
+    """The counters and the access log of this node's proxy. No method fails because HAProxy does."""
+
+    def __init__(self, admin_socket: Path) -> None:
+        self.admin_socket = admin_socket
+        self.counters = RouteCounters()
+        self.followers = asyncio.Semaphore(MAX_FOLLOWERS)
+        self._processes: list[_Process] = []
+        self._ended_log = b""  # of processes that have ended
+        self._lost: _Process | None = None  # it may only have been slow, and must not be counted twice
+        self._began_s = time.monotonic()
+        self._turn = asyncio.Lock()
+
+    @property
+    def pids(self) -> list[str]:
+        """The processes that still have work, the newest last."""
+        return [process.pid for process in self._processes]
+
+    async def run(self) -> None:
+        """Keep track of the processes until cancelled."""
+        try:
+            while True:
+                await self.track()
+                await asyncio.sleep(_POLL_S)
+        finally:
+            for process in self._processes:
+                process.writer.close()
+
+    async def track(self) -> None:
+        """Release old processes that are done, and connect to a new one. Call it before each reload, too."""
+        async with self._turn:
+            for process in list(self._processes):
+                try:
+                    await self._release_if_done(process)
+                except _LOST:
+                    self._release(process)
+                    self._lost = process
+            if all(process.is_old for process in self._processes) and self.admin_socket.exists():
+                with contextlib.suppress(*_LOST):
+                    await self._connect()
+
+    async def take_points(self, routes: Container[str]) -> dict[str, RequestPoint]:
+        """Bring the counters up to date, and return their growth since the last call."""
+        async with self._turn:
+            for process in self._processes:
+                with contextlib.suppress(*_LOST):
+                    await self._count(process)
+            return self.counters.take_points(routes)
+
+    async def log(self, without_pid: str = "") -> bytes:
+        """Return the latest lines of all processes."""
+        # A reader that leaves must not break a connection in the middle of an answer.
+        return await asyncio.shield(self._read_log(without_pid))
+
+    async def _read_log(self, without_pid: str) -> bytes:
+        async with self._turn:
+            log = self._ended_log
+            for process in self._processes:
+                if process.pid != without_pid:
+                    with contextlib.suppress(*_LOST):
+                        log = latest_lines(log) + await process.ask(SHOW_LOG)
+            return log
+
+    async def _connect(self) -> None:
+        process = _Process(*await asyncio.open_unix_connection(self.admin_socket, limit=4 * RING_BYTES))
+        await process.ask("prompt")
+        await process.ask(NO_TIMEOUT)
+        info = await process.info()
+        process.pid = info["Pid"]
+        if self._lost and self._lost.pid == process.pid:
+            process.counts = self._lost.counts
+        elif int(info["Uptime_sec"]) > time.monotonic() - self._began_s + 1:
+            process.counts = await process.read_counts()  # an earlier worker has counted these
+        if process.pid in self.pids:
+            process.writer.close()
+        else:
+            self._processes.append(process)
+
+    async def _release_if_done(self, process: _Process) -> None:
+        info = await process.info()
+        process.is_old = info["Stopping"] == "1"
+        if process.is_old and info["CurrConns"] == "0":
+            await self._count(process)
+            self._ended_log = latest_lines(self._ended_log + await process.ask(SHOW_LOG))
+            self._release(process)
+
+    def _release(self, process: _Process) -> None:
+        process.writer.close()
+        self._processes.remove(process)
+
+    async def _count(self, process: _Process) -> None:
+        before, process.counts = process.counts, await process.read_counts()
+        self.counters.add(before, process.counts)
