@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import secrets
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Collection, Iterator
 from ipaddress import ip_address
 
 import structlog
@@ -28,6 +28,7 @@ from swarm_api.naming import node_name
 from swarm_api.node_doctor_pb2 import ExamineRequest, ExamineResponse, Prober, SendProbesRequest, SendProbesResponse
 from swarm_api.objects_pb2 import Node
 from swarm_api.releases import VERSION, cluster_version
+from swarm_api.routes_pb2 import RouteStatus
 from swarm_api.runtime.background_tasks import BackgroundTasks
 from swarm_api.security.identity import JOINER_MANAGER
 from swarm_api.spec.networks import is_macvlan
@@ -35,12 +36,23 @@ from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.spec.web import web_port
 from swarm_api.types_pb2 import NodeState
 
+from swarm_manager.acme_client.name_check import resolve_name
 from swarm_manager.ca import limited_tokens
 from swarm_manager.control.permitted import find, may_change, require, visible
+from swarm_manager.control.routes import sees_route
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.allocate.port_ledger import vxlan_port
 from swarm_manager.core.cluster.warnings import Problem, problems
+from swarm_manager.core.overview.route_checks import (
+    dns_checks,
+    names_to_resolve,
+    proxy_checks,
+    proxy_ports,
+    route_checks,
+)
+from swarm_manager.core.overview.route_status import route_statuses
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
 from swarm_manager.errors import BadRequestError, ManagerError, RefusedError, UnavailableError
 from swarm_manager.relay.fan_out import FanOut
@@ -53,6 +65,7 @@ from swarm_manager.store.managers import cluster_of
 _NODES_AT_ONCE = 8
 _NEIGHBOURS = 8  # that probe a node; in a cluster of up to nine, all others do
 _PROBE_TIMEOUT_S, _NODE_TIMEOUT_S = 15.0, 120.0
+_LOOKUP_TIMEOUT_S = 15.0
 _JOINERS_PROBED, _JOINER_INTERVAL_S = 16, 5.0  # at most so many in this time
 _NO_ANSWER = (ManagerError, StatusError, TimeoutError, DecodeError)
 
@@ -80,9 +93,12 @@ class DoctorRpcs:
         calls: FanOut[CheckList] = FanOut(self._store, self._nodes)
 
         async def check(node: Node) -> None:
+            expected = ClusterFacts(proxy_ports=proxy_ports(view, node.id))
+            expected.MergeFrom(facts)
             try:
                 async with self._turns, asyncio.timeout(_NODE_TIMEOUT_S):
-                    found = await self._examine(calls, node, _probers(everyone, node), facts)
+                    found = await self._examine(calls, node, _probers(everyone, node), expected)
+                found += proxy_checks(view, node.id)
             except _NO_ANSWER as error:
                 finding = f"It cannot be checked from here. {str(error) or 'It does not answer in time.'}"
                 found = [
@@ -97,6 +113,8 @@ class DoctorRpcs:
 
         for node in chosen or filter(may_change(view), everyone):
             calls.start(check, node)
+        if not chosen and (routes := route_statuses(view, ns(self._store.clock.read().now), sees_route(view))):
+            calls.start(_check_routes, calls, view, routes)
         async with contextlib.aclosing(calls.answers()) as answers:
             async for answer in answers:
                 yield answer
@@ -184,6 +202,19 @@ class DoctorRpcs:
             subnets=sorted(subnet for one in overlays for subnet in (one.subnet, one.ipv6_subnet) if subnet),
             data_path_address=own.status.address,
         )
+
+
+async def _check_routes(calls: FanOut[CheckList], view: View, routes: list[RouteStatus]) -> None:
+    names = names_to_resolve(routes)
+    resolved = dict(zip(names, await asyncio.gather(*map(_addresses_of, names.values())), strict=True))
+    await calls.send(check_list("routes", [*route_checks(routes), *dns_checks(view, resolved)]))
+
+
+async def _addresses_of(name: str) -> Collection[str] | None:
+    try:
+        return await asyncio.wait_for(resolve_name(name), _LOOKUP_TIMEOUT_S)
+    except TimeoutError:
+        return None
 
 
 def _probers(nodes: list[Node], target: Node) -> list[Node]:

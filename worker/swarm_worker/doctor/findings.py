@@ -74,6 +74,11 @@ class Machine:
         return Port(number, "tcp", is_needed=False) if self.is_manager and number else None
 
     @property
+    def proxy_ports(self) -> list[Port]:
+        """The ports of HTTP and HTTPS, if this machine serves routes."""
+        return [Port(number, "tcp") for number in self.cluster.proxy_ports]
+
+    @property
     def tunnel_ports(self) -> list[Port]:
         """The ports that carry the cluster's networks between nodes."""
         used = {self.vxlan_port: self.cluster.uses_vxlan_port, self.wireguard_port: self.cluster.uses_wireguard_port}

@@ -18,7 +18,7 @@ def firewall(machine: Machine) -> Findings:
     """Whether other nodes may use the cluster's ports, and containers the node's resolver."""
     interfaces = interface_addresses()
     packets = []
-    for port in machine.ports:
+    for port in (*machine.ports, *machine.proxy_ports):
         address = machine.address if port.protocol == "tcp" else machine.overlay_address
         if port == machine.vxlan_port and not machine.cluster.uses_vxlan_port:
             packets.append((IPV4, port, Packet(port.protocol, port.number, WIREGUARD_DEVICE)))

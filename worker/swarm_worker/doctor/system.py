@@ -58,6 +58,8 @@ def programs(machine: Machine) -> Findings:
         yield failure(
             f"The cluster has encrypted networks. {error}", remedy, only_if=not machine.cluster.uses_vxlan_port
         )
+    if machine.proxy_ports and not is_installed("haproxy"):
+        yield failure("This machine should serve routes, and lacks haproxy.", install("haproxy"))
     yield ok(f"{listed(_PROGRAMS)} are installed.")
 
 

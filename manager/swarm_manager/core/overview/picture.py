@@ -23,6 +23,7 @@ from swarm_manager.core.overview.floating import floating_problems
 from swarm_manager.core.overview.managers import Managers, cluster_row, manager_problems
 from swarm_manager.core.overview.nodes import node_problems, node_row
 from swarm_manager.core.overview.problems import Finding, Scope, found, worst_first
+from swarm_manager.core.overview.route_problems import route_problems
 from swarm_manager.core.overview.service_problems import rollback_news_ends_ns, service_problems
 from swarm_manager.core.overview.services import service_row
 from swarm_manager.core.overview.tasks import TaskJudge
@@ -100,6 +101,7 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
             *floating_problems(view),
             *cluster_problems(view, managers, now_ns + wall_ahead_ns),
             *service_warnings(view, now_ns),
+            *route_problems(view, now_ns),
         ]
     nodes = _nodes(Picture() if affects_nodes else before, moment, warnings)
     services = _services(before, moment, moved, is_review=is_review)
