@@ -22,7 +22,7 @@ const RETRY_MS = 2000;
 const SHORTEST_TAIL = 20;
 
 export interface LogChoice {
-  selection: Pick<MessageInitShape<typeof LogSelectionSchema>, "stack" | "services" | "tasks" | "nodes">;
+  selection: Pick<MessageInitShape<typeof LogSelectionSchema>, "stack" | "services" | "tasks" | "nodes" | "routes">;
   /** Narrows the selection. */
   includes: (source: LogSource) => boolean;
 }
@@ -77,10 +77,9 @@ export class LogReader {
   async read(signal: AbortSignal, onNews: () => void): Promise<void> {
     if (this.isOver) return;
     const { selection } = this.choice;
-    const call = new Call(
-      selection.nodes?.length ? Containers.method.readNodeLogs : Containers.method.readLogs,
-      signal,
-    );
+    const { readLogs, readNodeLogs, readRouteLogs } = Containers.method;
+    const ofPrograms = selection.nodes?.length ? readNodeLogs : readLogs;
+    const call = new Call(selection.routes ? readRouteLogs : ofPrograms, signal);
     for (const log of this.logs.values()) log.owed = 0;
     this.send = (request) => void call.send(request);
     this.send({ selection: { ...selection, follow: this.options.follow } });

@@ -21,11 +21,23 @@ interface Subject {
   slot?: string;
   task?: string;
   node?: string;
+  route?: string;
 }
 
 /** Logs merged by time and followed. `fallback` is shown if there are no lines. */
-export function LogView({ stack, service, slot, task, node, fallback }: Subject & { fallback?: ComponentChildren }) {
-  const choice = useMemo(() => choiceOf({ stack, service, slot, task, node }), [stack, service, slot, task, node]);
+export function LogView({
+  stack,
+  service,
+  slot,
+  task,
+  node,
+  route,
+  fallback,
+}: Subject & { fallback?: ComponentChildren }) {
+  const choice = useMemo(
+    () => choiceOf({ stack, service, slot, task, node, route }),
+    [stack, service, slot, task, node, route],
+  );
   const [search, setSearch] = queryParameter("search");
   const [wholeSearch, setWholeSearch] = useState("");
   const [showsTimes, setShowsTimes] = useState(true);
@@ -33,7 +45,7 @@ export function LogView({ stack, service, slot, task, node, fallback }: Subject 
   const searchesAll = search === wholeSearch;
   const log = useLog(choice, searchesAll ? search : "");
   const lines = matching(log.lines, search);
-  const fileName = [stack, service, slot, task, node, "log"].filter(Boolean).join(".");
+  const fileName = [stack, service, slot, task, node, route, "log"].filter(Boolean).join(".");
   return (
     <div class="logs column">
       {connected.value && <ErrorNotice error={log.error} />}
@@ -67,10 +79,16 @@ export function LogView({ stack, service, slot, task, node, fallback }: Subject 
   );
 }
 
-function choiceOf({ stack, service, slot, task, node }: Subject): LogChoice {
+function choiceOf({ stack, service, slot, task, node, route }: Subject): LogChoice {
   const listed = (name?: string) => (name ? [name] : []);
   return {
-    selection: { stack, services: listed(service), tasks: listed(task), nodes: listed(node) },
+    selection: {
+      stack,
+      services: listed(service),
+      tasks: listed(task),
+      nodes: listed(node),
+      routes: route ? { names: [route] } : undefined,
+    },
     includes: (source) => !slot || slot === String(source.slot || source.nodeId),
   };
 }

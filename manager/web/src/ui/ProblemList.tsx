@@ -44,8 +44,8 @@ function ProblemNotice({ problem }: { problem: Problem }) {
       )}
     </>
   );
-  // What helps a service can be done on its page.
-  const command = problem.serviceId ? "" : problem.remedy?.cli;
+  // What helps a service can be done on its page, except for certificates.
+  const command = problem.serviceId && problem.kind !== "route_certificate" ? "" : problem.remedy?.cli;
   const actions = linksOf(problem)
     .filter(([, href]) => href !== address.value.pathname)
     .map(([text, href]) => (

@@ -16,7 +16,7 @@ interface TimeChartProps {
   values: (number | null)[];
   /** Drawn as a dashed line; 0 is none. */
   limit?: number;
-  limitName: string;
+  limitName?: string;
   /** Shown while there are no values. */
   placeholder: string;
 }

@@ -46,7 +46,8 @@ export function UsageCharts(props: { stack?: string; service?: string; task?: st
   );
 }
 
-function MissingNodes({ missing }: { missing: MissingNode[] }) {
+/** Names the nodes whose share the charts lack. */
+export function MissingNodes({ missing }: { missing: MissingNode[] }) {
   if (missing.length === 0) return null;
   const others = missing.length - NAMED_NODES;
   return (

@@ -12,6 +12,7 @@ import { useReading } from "@/api/hooks";
 import { services } from "@/api/overview";
 import { path } from "@/app/router";
 import { Button, Card, Judged, Loaded, Notice, ProblemList, ServiceLink, Table } from "@/ui";
+import { OwnRoutes } from "../routes/listing";
 import { Ports } from "../services/Ports";
 import { taskCount } from "../services/ServiceTable";
 import { UpdateNotice } from "../services/UpdateNotice";
@@ -59,6 +60,7 @@ export function Progress({ stack, plan, result }: ProgressProps) {
           { title: "Ports", cell: (row) => <Ports services={[row]} /> },
         ]}
       />
+      <OwnRoutes owner="stack" name={stack} />
     </Card>
   );
 }

@@ -10,6 +10,7 @@ import { Empty, Inspect, Judged, Loaded, Page, ProblemList, Tabs } from "@/ui";
 import { UsageCharts } from "@/usage/UsageCharts";
 import { EventList } from "../events/EventList";
 import { Runs } from "../jobs/Runs";
+import { OwnRoutes } from "../routes/listing";
 import { Ports } from "./Ports";
 import { ServiceActions } from "./ServiceActions";
 import { ServiceFacts } from "./ServiceFacts";
@@ -82,6 +83,7 @@ function View({ tab, row, service }: { tab: string; row: ServiceRow; service: Se
   return (
     <>
       {isScheduled && <Runs service={service} seesTasks={seesTasks} />}
+      <OwnRoutes owner="service" name={row.name} />
       {seesTasks && !isScheduled && <PresentTasks services={[row]} />}
       {!row.job && <UsageCharts service={row.name} />}
       <ServiceFacts row={row} service={service} />

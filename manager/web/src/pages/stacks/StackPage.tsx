@@ -11,6 +11,7 @@ import { Ago, CodeBlock, counted, DialogButton, Empty, Judged, Loaded, Page, Pro
 import { UsageCharts } from "@/usage/UsageCharts";
 import { EditButton } from "../deploy/DeployButton";
 import { EventList } from "../events/EventList";
+import { OwnRoutes } from "../routes/listing";
 import { RunButtons } from "../services/RunButtons";
 import { ServiceTable } from "../services/ServiceTable";
 import { PresentTasks } from "../services/ServiceTasks";
@@ -86,6 +87,7 @@ function View({ name, tab, stack, rows }: PageProps & { stack: Stack; rows: Serv
   return (
     <>
       <ServiceTable rows={rows} />
+      <OwnRoutes owner="stack" name={name} />
       <UsageCharts stack={name} />
       {may(Control.method.listTasks, name) && <PresentTasks services={rows} />}
     </>
