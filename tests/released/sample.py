@@ -47,6 +47,7 @@ service create --name api --network lan --secret token --config conf -e A=1 --up
 recover --force-new-cluster --even-with-quorum --yes
 rejoin --from-own-data
 service update --env-add B=2 api
+service update --route-add api.test api
 service create -d --name agent --mode global --constraint node.labels.zone==b --limit-memory 64M {_IDLE}
 service create -d --name leap --mode replicated-job --schedule '0 3 29 2 *' --time-zone Europe/Berlin {_IDLE}
 stack deploy -c /run/shop/compose.yaml shop
@@ -101,6 +102,9 @@ LISTINGS = (
     "node ps n1",
     "registry ls",
     "role inspect restarter",
+    "route address ls",
+    "route inspect api.test",
+    "route ls",
     "secret inspect token",
     "service diff api",
     "service inspect api",
