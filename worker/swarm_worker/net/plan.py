@@ -449,7 +449,7 @@ def _proxy_targets(networks: Mapping[str, NetworkView], routes: Iterable[Assignm
     """Yield the address and port of each target. Tasks that no longer serve count: the proxy learns of that later."""
     ports: dict[str, set[int]] = defaultdict(set)  # by service id
     for item in routes:
-        ports[item.route.service_id].add(item.route.route.port)
+        ports[item.route.service_id].update([item.route.route.port, *item.route.ports.values()])
         for target in item.route.addresses:
             with contextlib.suppress(ValueError):
                 host, port = split_address(target)
