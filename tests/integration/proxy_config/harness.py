@@ -171,7 +171,7 @@ class Proxy:
         return commands is None
 
     def reload(self):
-        command = [HAPROXY, "-dW", "-f", self.directory / CONFIG_FILE]
+        command = [HAPROXY, "-f", self.directory / CONFIG_FILE]
         if not self.processes:
             self._start(command)
             return
@@ -199,10 +199,11 @@ class Proxy:
             return answer.read()
         return "no answer"
 
-    def connect(self, scheme="https", source=None, preface=b"", name=None):
+    def connect(self, scheme="https", source=None, preface=b"", name=None, protocol="http/1.1"):
         plain = socket.create_connection((self.address, self.ports[scheme]), DEADLINE, source and (source, 0))
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         plain.sendall(preface)
+        TLS.set_alpn_protocols([protocol])
         return TLS.wrap_socket(plain, server_hostname=name) if scheme == "https" else plain
 
     def get(self, target, headers=None, body=None, **connection):

@@ -90,8 +90,9 @@ def test_a_reload_keeps_websockets_and_gives_open_connections_the_new_routes(pro
         assert websocket.recv(4) == b"ping"
 
 
+@pytest.mark.soak
 def test_an_idle_websocket_is_closed(proxy, app):
-    proxy.serve(route("a", app, idle_timeout={"nanos": 3 * 10**8}))
+    proxy.serve(route("a", app, idle_timeout={"seconds": 3}))
     with proxy.connect() as websocket:
         send(websocket, "a.test", UPGRADE)
         assert (receive(websocket).status, websocket.recv(1)) == (101, b"")

@@ -129,7 +129,7 @@ class _Draft:
 
     def _shared_files(self) -> dict[str, str]:
         maps = map_files(self._routes) | hold_files(self._routes)
-        routes = (assigned.route for assigned in self._routes)
+        routes = [assigned.route for assigned in self._routes]
         config = shared_sections(self._proxy, self._machine, routes, matching_rules(maps))
         if lists := {backend.users for backend in self._backends.values() if backend.users}:
             config += checker_sections(lists, self._machine, checker_thread(self._machine))

@@ -1,6 +1,6 @@
 """The sections that all routes share: the process's settings, the defaults and the public ports."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from swarm_api.routing_pb2 import ProxyAssignment, Route, RoutingConfig
 
@@ -31,13 +31,15 @@ _ERRORS = {
 
 
 def checker_thread(machine: Machine) -> int:
-    """Return the number of the last thread, which checks passwords. The others carry requests."""
+    """Return the number of the extra thread that checks passwords. Those before it carry requests."""
     return min(machine.cores, _MAX_THREADS) + 1
 
 
-def shared_sections(proxy: ProxyAssignment, machine: Machine, routes: Iterable[Route], matching: Iterable[str]) -> str:
+def shared_sections(proxy: ProxyAssignment, machine: Machine, routes: Sequence[Route], matching: Iterable[str]) -> str:
     """Write all that comes before the routes' backends."""
     config = proxy.config
+    has_passwords = any(route.HasField("basic_auth") for route in routes)
+    threads = checker_thread(machine) if has_passwords else checker_thread(machine) - 1
     settings = [
         f"maxconn {_max_connections(machine)}",
         f"timeout client {_client_timeout(routes)}",
@@ -52,7 +54,7 @@ def shared_sections(proxy: ProxyAssignment, machine: Machine, routes: Iterable[R
     port = "" if _https_port(config) == 443 else f":{_https_port(config)}"
     redirect = f"http-request redirect location https://%[req.fhdr(host),field(1,:)]{port}%[pathq] code 308"
     return (
-        section("global", _process(config, machine))
+        section("global", [f"nbthread {threads}", *_process(config, machine)])
         + section("ring access", ["format raw", "maxlen 1024", f"size {RING_BYTES}"])
         + section("defaults", _defaults())
         + (section("frontend public.ports", public) if listeners else "")
@@ -66,7 +68,6 @@ def shared_sections(proxy: ProxyAssignment, machine: Machine, routes: Iterable[R
 def _process(config: RoutingConfig, machine: Machine) -> Iterator[str]:
     yield "default-path config"
     yield f"crt-base {word(machine.directory)}"
-    yield f"nbthread {checker_thread(machine)}"
     yield f"stats socket {word(machine.admin_socket)} mode 600 level admin expose-fd listeners {_threads(machine)}"
     yield f"maxconn {_max_connections(machine) + 50}"  # the rest is for the checker of passwords
     yield "stats maxconn 64"
@@ -98,6 +99,8 @@ def _defaults() -> Iterator[str]:
     yield "retries 10"
     yield "retry-on conn-failure empty-response"
     yield "timeout connect 1s"
+    # These find the open connections to a node that has died.
+    yield from ("option srvtcpka", "srvtcpka-idle 5s", "srvtcpka-intvl 2s", "srvtcpka-cnt 3")
     yield "timeout http-request 15s"
     yield "timeout http-keep-alive 75s"  # longer than the minute that is usual for outside balancers
     yield f"timeout client {_CLIENT_TIMEOUT_MS}"
