@@ -31,6 +31,7 @@ nav:
       - use/jobs.md
       - use/routes.md
       - use/router-labels.md
+      - use/route-requests.md
       - use/networks.md
       - use/containers.md
       - use/container-options.md
