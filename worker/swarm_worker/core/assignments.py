@@ -85,8 +85,9 @@ class AssignmentSet:
         kept = (item for item in self.items.values() if item.WhichOneof("item") not in _IN_MEMORY_ONLY)
         message.set.extend(kept)
         for item in message.set:
-            if item.HasField("route"):
-                item.route.route.ClearField("basic_auth")  # its users may be from a secret
+            if item.route.route.HasField("basic_auth"):  # its users may be from a secret
+                item.route.route.ClearField("basic_auth")
+                item.route.closed = True
         return message
 
     def applied_in(self, session_id: str) -> int:
