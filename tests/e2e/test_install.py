@@ -84,6 +84,17 @@ def test_each_form_serves_the_web_page(testbed: Testbed, swarm: Swarm) -> None:
         assert "preact" in session.fetch("/licenses.txt")
 
 
+def test_each_form_serves_routes(swarm: Swarm) -> None:
+    site = ("--name", "site", "--init", "--route", "site.internal")
+    swarm.cli("service", "create", *site, "busybox:local", "httpd", "-f", "-h", "/etc")
+    for name in ("site", "added"):  # the second name needs a reload
+        if name == "added":
+            swarm.cli("service", "update", "--route-add", "added.internal", "site")
+        for host in swarm.hosts:
+            curl = ["curl", "-fksm5", "--connect-to", f"::{host.address}:", f"https://{name}.internal/hostname"]
+            swarm.wait(lambda curl=curl: bool(swarm.hosts[0].run(curl).stdout), f"the route on {host.name}", WAIT_S)
+
+
 def test_each_form_can_make_all_checks(swarm: Swarm) -> None:
     assert not failures(doctor(swarm.hosts[0]))
 
@@ -128,7 +139,7 @@ def test_the_unit_confines_the_daemon(nodes: list[Node], swarm: Swarm) -> None:
     for node in one_of_each(nodes, "package", "wheel"):
         lines = node.machine.shell("cat /proc/$(cat /run/raftswarm/worker.pid)/status").stdout.splitlines()
         status = dict(line.split(":", 1) for line in lines)
-        assert (int(status["CapEff"], 16).bit_count(), int(status["Seccomp"])) == (12, 2)  # no machine has SYS_MODULE
+        assert (int(status["CapEff"], 16).bit_count(), int(status["Seccomp"])) == (14, 2)  # no machine has SYS_MODULE
 
 
 def test_the_container_names_the_option_that_it_lacks(nodes: list[Node], swarm: Swarm) -> None:
@@ -191,5 +202,5 @@ def test_removal_leaves_nothing(nodes: list[Node], swarm: Swarm) -> None:
             assert shell("systemctl is-enabled raftswarm", check=False).stdout == "disabled\n"
         shell(remove)
         left = shell("find /etc /usr /opt /run /var/lib -xdev -name '*raftswarm*' -o -name 'swarm-*'", check=False)
-        assert (left.stdout, shell("pgrep -af 'swarm[-_][wm]'", check=False).stdout) == ("", "")
+        assert (left.stdout, shell("pgrep -af 'swarm[-_][wm]|raftswarm/[p]roxy'", check=False).stdout) == ("", "")
         assert node.machine.engine.containers() == []
