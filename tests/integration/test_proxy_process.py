@@ -19,10 +19,11 @@ from swarm_api.node_paths import NodePaths
 from swarm_api.routing_pb2 import Route
 from swarm_worker.core.assignments import AssignmentSet, Position
 from swarm_worker.net.kernel.host import listening_ports
-from swarm_worker.proxy.process import LoadError, ProxyProcess
+from swarm_worker.proxy.process import MAX_OLD_PROCESSES, LoadError, ProxyProcess
 from swarm_worker.proxy.service import Proxy
 from swarm_worker.proxy.sockets import ADMIN_SOCKET, ask
 
+from testbed.process import run
 from tests.ports import free_ports
 from tests.unit.worker.waiting import until
 
@@ -39,6 +40,8 @@ class Node:
         self.haproxy = ProxyProcess(self.paths)
         self.http_port, self.https_port, self.task_port = free_ports(3)
         self.slow_request_came, self.slow_request_may_end = asyncio.Event(), asyncio.Event()
+        self.tasks = dict(TASKS)
+        self.certificates: list[Assignment] = []
         self._position = Position("session")
         self._start_worker()
 
@@ -57,8 +60,8 @@ class Node:
         proxy.proxy.config.http_port, proxy.proxy.config.https_port = self.http_port, self.https_port
         proxy.proxy.cluster_id, proxy.proxy.cookie_key = "cluster", "key"
         network.network.network_id, network.network.ingress = "ingress", True
-        items = [proxy, network]
-        for task, address in TASKS.items():
+        items = [proxy, network, *self.certificates]
+        for task, address in self.tasks.items():
             endpoint = {"network_id": "ingress", "service_id": "web", "task_id": task, "address": address}
             items.append(Assignment(key=f"endpoint/{task}", endpoint=endpoint | {"serving": task == serving}))
         for site in sites:
@@ -216,3 +219,44 @@ async def test_a_missing_or_old_haproxy_is_reported_and_retried(node: Node, tmp_
         await until(lambda: "2.2 is too old" in node.proxy.problem)
     await until(lambda: node.proxy.is_healthy, 60)
     assert (node.proxy.problem, await node.get("shop")) == ("", "first")
+
+
+async def test_a_certificate_that_haproxy_refuses_is_left_out(node: Node) -> None:
+    await node.assign("shop")
+    pem = run(["openssl", "req", "-x509", "-newkey", "rsa:512", "-nodes", "-keyout", "-", "-subj", "/CN=a"]).stdout
+    weak = {"id": "weak", "hosts": ["shop.test"], "pem": pem.encode()}
+    node.certificates.append(Assignment(key="certificate/weak", certificate=weak))
+    await node.assign("shop", "blog", serving="second")
+    assert node.proxy.problem == "The certificate for shop.test is not used: HAProxy refuses it."
+    assert [await node.get(site) for site in ("shop", "blog")] == ["second"] * 2
+
+
+@pytest.mark.soak
+async def test_requests_to_a_lost_task_are_ended(node: Node) -> None:
+    await node.assign("shop")
+    slow = asyncio.create_task(node.get("shop", "/slow"))
+    await until(node.slow_request_came.is_set)
+    del node.tasks["first"]
+    await node.assign("shop", serving="second")
+    await until(lambda: "first" not in node.ask("show servers state shop"), 30)
+    with contextlib.suppress(ConnectionError):
+        assert await slow != "first"
+
+
+@pytest.mark.soak
+async def test_old_processes_are_bounded(node: Node) -> None:
+    async with contextlib.AsyncExitStack() as connections:
+        for number in range(MAX_OLD_PROCESSES + 3):
+            await node.assign("shop", f"site{number}")
+            get = await connections.enter_async_context(node.connection("shop"))
+            assert await get("/") == "first"
+        await until(lambda: 0 < len(node.haproxy.processes().old) <= MAX_OLD_PROCESSES)
+
+
+@pytest.mark.soak
+async def test_it_is_replaced_when_it_hangs(node: Node) -> None:
+    await node.assign("shop")
+    os.kill(node.haproxy.processes().current, signal.SIGSTOP)
+    await until(lambda: "does not answer" in node.proxy.problem, 60)
+    await until(lambda: node.proxy.is_healthy, 90)
+    assert await node.get("shop") == "first"

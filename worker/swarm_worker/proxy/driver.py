@@ -29,6 +29,7 @@ from swarm_worker.proxy.sockets import ADMIN_SOCKET, ProxyError, ask
 from swarm_worker.tasks.runtime import RefusedError
 
 _MAX_SILENCE_S = 30.0  # after which HAProxy is replaced
+_LOST_AFTER_S = 3.0  # until then, requests that are still connecting move to other tasks
 
 log = structlog.get_logger(__name__)
 
@@ -60,6 +61,7 @@ class Driver:
         self._rejected: dict[str, Assignment] = {}  # what HAProxy refused is left out until it changes
         self._taken_ports: frozenset[int] = frozenset()
         self._leftovers = Leftovers()
+        self._ended_at: dict[str, float] = {}  # by the id of a busy task
         self._answered_at = time.monotonic()
 
     def apply(self, assignments: Sequence[Assignment] | None) -> Status:
@@ -78,6 +80,9 @@ class Driver:
                 failure = str(error)
             except OSError as error:
                 failure = f"The proxy cannot be set up: {error}."
+            except Exception:  # the node's tasks and networks must not depend on the proxy
+                log.exception("the proxy failed unexpectedly")
+                failure = "The proxy failed unexpectedly: see 'swarm-cli node logs'."
             return self._status(failure)
 
     def _revive(self) -> None:
@@ -189,4 +194,13 @@ class Driver:
             raise
         self._answered_at = time.monotonic()
         if self._running and self._leftovers.exist:
-            self._leftovers = sweep(self._process, self._running.servers)
+            self._leftovers = sweep(self._process, self._running.servers, self._lost_tasks())
+
+    def _lost_tasks(self) -> set[str]:
+        """Return the tasks that still have requests although they ended a while ago."""
+        if self._inputs is None:
+            return set()
+        now = time.monotonic()
+        ended = self._leftovers.busy_tasks - {item.endpoint.task_id for item in self._inputs[0]}
+        self._ended_at = {task_id: self._ended_at.get(task_id, now) for task_id in ended}
+        return {task_id for task_id, ended_at in self._ended_at.items() if now - ended_at > _LOST_AFTER_S}

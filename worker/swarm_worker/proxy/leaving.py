@@ -15,8 +15,11 @@ class Leftovers:
     busy_tasks: frozenset[str] = frozenset()  # those that still have requests
 
 
-def sweep(haproxy: ProxyProcess, wanted: Mapping[str, Collection[str]]) -> Leftovers:
-    """Delete idle servers that are not among the `wanted` ones of their backend, and find the busy ones."""
+def sweep(haproxy: ProxyProcess, wanted: Mapping[str, Collection[str]], lost_tasks: Collection[str]) -> Leftovers:
+    """Delete idle servers that are not among the `wanted` ones of their backend, and find the busy ones.
+
+    Requests to `lost_tasks` are ended: no answer will come from a machine that is gone.
+    """
     processes = haproxy.processes()
     busy: set[str] = set()
     is_clean = True
@@ -26,6 +29,8 @@ def sweep(haproxy: ProxyProcess, wanted: Mapping[str, Collection[str]]) -> Lefto
                 continue
             if is_connected and _has_requests(haproxy, pid, backend, server):
                 busy.add(server)
+                if server in lost_tasks:
+                    haproxy.ask(pid, f"shutdown sessions server {backend}/{server}")
             elif pid == processes.current and backend in wanted:  # refused while it has idle connections
                 is_clean &= "deleted" in haproxy.ask(pid, f"del server {backend}/{server}")
     return Leftovers(bool(busy) or not is_clean, frozenset(busy))
