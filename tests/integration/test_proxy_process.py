@@ -223,7 +223,9 @@ async def test_a_missing_or_old_haproxy_is_reported_and_retried(node: Node, tmp_
 
 async def test_a_certificate_that_haproxy_refuses_is_left_out(node: Node) -> None:
     await node.assign("shop")
-    pem = run(["openssl", "req", "-x509", "-newkey", "rsa:512", "-nodes", "-keyout", "-", "-subj", "/CN=a"]).stdout
+    make = ["openssl", "req", "-x509", "-nodes", "-subj", "/CN=a", "-newkey"]
+    pem = run([*make, "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-keyout", "-"]).stdout
+    pem += run([*make, "rsa:512", "-keyout", os.devnull]).stdout  # a weak key in the chain
     weak = {"id": "weak", "hosts": ["shop.test"], "pem": pem.encode()}
     node.certificates.append(Assignment(key="certificate/weak", certificate=weak))
     await node.assign("shop", "blog", serving="second")
@@ -232,15 +234,15 @@ async def test_a_certificate_that_haproxy_refuses_is_left_out(node: Node) -> Non
 
 
 @pytest.mark.soak
-async def test_requests_to_a_lost_task_are_ended(node: Node) -> None:
+async def test_a_get_at_a_lost_task_moves_to_another(node: Node) -> None:
     await node.assign("shop")
     slow = asyncio.create_task(node.get("shop", "/slow"))
     await until(node.slow_request_came.is_set)
     del node.tasks["first"]
     await node.assign("shop", serving="second")
     await until(lambda: "first" not in node.ask("show servers state shop"), 30)
-    with contextlib.suppress(ConnectionError):
-        assert await slow != "first"
+    node.slow_request_may_end.set()
+    assert await slow == "second"
 
 
 @pytest.mark.soak

@@ -38,7 +38,7 @@ class TaskFiles:
         wanted = list(_wanted(task))
         if not wanted:
             return ()
-        make_memory_folder(self._folder)
+        self._create_folder()
         folder = self._folder / task.id
         folder.mkdir(mode=0o700, exist_ok=True)
         if any(target.mode & 0o111 for _, _, target in wanted) and os.statvfs(folder).f_flag & os.ST_NOEXEC:
@@ -78,7 +78,7 @@ class TaskFiles:
         """
         for source in sources:
             if source.parent.parent == self._folder:
-                make_memory_folder(self._folder)
+                self._create_folder()
             elif source.parent != self._resolv_confs:
                 continue
             source.parent.mkdir(mode=0o700, exist_ok=True)
@@ -102,6 +102,9 @@ class TaskFiles:
         remove_folder(self._folder)
         shutil.rmtree(self._resolv_confs, ignore_errors=True)
         self.binds.close()
+
+    def _create_folder(self) -> None:
+        make_memory_folder(self._folder)
 
 
 def make_memory_folder(folder: Path) -> None:
