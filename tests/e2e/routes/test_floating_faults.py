@@ -113,7 +113,6 @@ def test_addresses_answer_and_leave_a_node_in_maintenance(site: Site, swarm: Swa
 @pytest.mark.soak
 def test_the_leader_loses_power(site: Site, swarm: Swarm, testbed: Testbed, outside: Outside) -> None:
     holder = site.place_on(swarm.leader())
-    site.visitor.wait_for(PUBLISHED, site.addresses[1])
     holder.power_off()
     try:
         site.wait_moved_from(holder)
