@@ -8,7 +8,7 @@ from testbed.swarm import Swarm
 
 def holders(swarm: Swarm, address: str) -> list[str]:
     """Return the names of the hosts whose kernel has the address."""
-    powered = (host for host in swarm.hosts if host.powered)
+    powered = (host for host in swarm.hosts if host.powered())
     return [host.name for host in powered if host.run(["ip", "-oneline", "address", "show", "to", address]).stdout]
 
 

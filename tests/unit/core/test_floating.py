@@ -95,11 +95,20 @@ def test_a_proxy_problem_moves_it_only_if_it_lasts_and_another_node_is_well(held
     assert held.decide() == "n1"
     held.says("n2", obstacle="has no link on eth0")
     assert held.decide(ailing="n1") == "n1"
-    assert held.problems() == ["No node can hold it: n1 has a problem with its proxy; n2 has no link on eth0."]
     held.says("n2")
     assert not held.decide(ailing="n1")
     held.says("n1", "Port 80 is taken.")
     assert held.decide() == "n2"
+
+
+def test_a_node_with_a_proxy_problem_is_the_last_resort(held: Floating) -> None:
+    held.says("n2", obstacle="has no link on eth0")
+    held.lose("n1")
+    assert held.decide() == "n1"
+    assert held.problems() == ["No node can hold it: n1 is down; n2 has no link on eth0."]
+    held.says("n2", "One route is left out.")
+    assert held.decide() == "n2"
+    assert not held.problems()
 
 
 def test_a_failing_hook_is_a_problem(held: Floating) -> None:

@@ -126,7 +126,8 @@ class FloatingAddresses:
         for lease, report in zip(assigned.addresses, reports, strict=True):
             if report.held:
                 key, command = (lease.address, lease.lease), [self._hook, lease.address, assigned.node]
-                run = self._hook_runs[key] = former.pop(key, None) or HookRun(command, self._hears_leader)
+                run = former.pop(key) if key in former else HookRun(command, self._hears_leader)
+                self._hook_runs[key] = run
                 report.hook_pending, report.hook_failure = not run.task.done(), run.failure
         for run in former.values():
             run.task.cancel()

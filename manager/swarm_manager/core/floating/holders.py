@@ -73,7 +73,7 @@ def with_holders(view: View, seen: Observations) -> list[FloatingAddress]:
         if address.node_id and (reason := _reason_to_move(view, address, seen)):
             address.reason = f"{view.name_of_node(address.node_id)} {reason}"
             address.former_node_id, address.node_id = address.node_id, ""
-        if not address.node_id and _is_free(view, address, seen) and (able := _able(view, address.spec, seen)):
+        if not address.node_id and _is_free(view, address, seen) and (able := _best(view, address.spec, seen)):
             held = Counter(other.node_id for other in addresses)
             address.node_id = min(able, key=held.__getitem__)
             address.lease += 1
@@ -82,9 +82,9 @@ def with_holders(view: View, seen: Observations) -> list[FloatingAddress]:
 
 def _reason_to_move(view: View, address: FloatingAddress, seen: Observations) -> str:
     reason = _DOWN if address.node_id in seen.lost else obstacle(view, address.node_id, address.spec)
-    if reason == PROXY_PROBLEM and address.node_id not in seen.ailing:
+    if reason == PROXY_PROBLEM and not (address.node_id in seen.ailing and _able(view, address.spec, seen)):
         return ""
-    if reason in (_DOWN, PROXY_PROBLEM) and not _able(view, address.spec, seen):
+    if reason == _DOWN and not _best(view, address.spec, seen):
         return ""  # it may still serve some clients, which is better than no holder
     return reason
 
@@ -98,10 +98,15 @@ def _is_free(view: View, address: FloatingAddress, seen: Observations) -> bool:
     return not is_ready or former in seen.lost or not report_of(view, former, ip).held
 
 
-def _able(view: View, spec: FloatingAddressSpec, seen: Observations) -> list[str]:
+def _best(view: View, spec: FloatingAddressSpec, seen: Observations) -> list[str]:
+    """Return the nodes to choose from. One faulty route can be a problem of all proxies, and must stop no failover."""
+    return _able(view, spec, seen) or _able(view, spec, seen, despite=PROXY_PROBLEM)
+
+
+def _able(view: View, spec: FloatingAddressSpec, seen: Observations, despite: str = "") -> list[str]:
     """Return the ids of the nodes that could take the address at once."""
-    asked = (node.id for node in _answering(view) if report_of(view, node.id, spec.address).address)
-    return sorted(node_id for node_id in asked if node_id not in seen.lost and not obstacle(view, node_id, spec))
+    asked = {node.id for node in _answering(view) if report_of(view, node.id, spec.address).address}
+    return sorted(node_id for node_id in asked - seen.lost if obstacle(view, node_id, spec) in ("", despite))
 
 
 def _answering(view: View) -> list[Node]:

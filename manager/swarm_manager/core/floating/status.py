@@ -3,10 +3,10 @@
 from swarm_api.floating_addresses_pb2 import FloatingAddressStatus
 from swarm_api.floating_pb2 import FloatingAddress
 from swarm_api.naming import node_name
-from swarm_api.overview_pb2 import SEVERITY_BUSY, SEVERITY_ERROR, SEVERITY_OK, Judgement
+from swarm_api.overview_pb2 import SEVERITY_BUSY, SEVERITY_ERROR, SEVERITY_OK, SEVERITY_WARNING, Judgement
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.floating.holders import obstacle, owner, report_of
+from swarm_manager.core.floating.holders import PROXY_PROBLEM, obstacle, owner, report_of
 from swarm_manager.core.state.snapshot import View
 
 _NODES_NAMED = 5
@@ -25,7 +25,7 @@ def _judge(view: View, address: FloatingAddress) -> tuple[Judgement, Remedy | No
         return _error("no node", f"It is an address of node {node_name(node)} itself"), Remedy(
             action="Remove it from that machine's network settings, or use another address."
         )
-    if all(obstacle(view, node_id, spec) for node_id in view.nodes):
+    if all(obstacle(view, node_id, spec) not in ("", PROXY_PROBLEM) for node_id in view.nodes):
         return _error("no node", f"No node can hold it: {_obstacles(view, address)}"), Remedy(
             action="Repair one of the nodes, or add the address again with another interface or other constraints.",
             rpc="AddFloatingAddress",
@@ -37,6 +37,8 @@ def _judge(view: View, address: FloatingAddress) -> tuple[Judgement, Remedy | No
             action="Repair the hook, which is tried again and again, or drain the node."
         )
     if report.held and not report.hook_pending:
+        if obstacle(view, address.node_id, spec) == PROXY_PROBLEM:
+            return Judgement(severity=SEVERITY_WARNING, state="held", reason=f"Its node {PROXY_PROBLEM}."), None
         return Judgement(severity=SEVERITY_OK, state="held"), None
     return Judgement(severity=SEVERITY_BUSY, state="moving", reason=f"{hook} runs." if report.held else ""), None
 
