@@ -71,7 +71,7 @@ def _ip(host: Host, words: str) -> str:
 
 def _stop_daemon(swarm: Swarm, host: Host) -> None:
     host.kill("swarm-worker", signal.SIGTERM)
-    swarm.wait(lambda: not host.kill("swarm-worker", 0), "the end of the daemon", 60)
+    swarm.wait(lambda: all(process.name != "swarm-worker" for process in host.processes()), "the end of the daemon", 60)
 
 
 def _stays_for_a_lifetime(site: Site, holder: Host) -> None:
