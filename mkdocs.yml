@@ -30,6 +30,7 @@ nav:
       - use/updates.md
       - use/jobs.md
       - use/routes.md
+      - use/route-certificates.md
       - use/router-labels.md
       - use/route-requests.md
       - use/networks.md
