@@ -39,6 +39,7 @@ async def test_a_name_is_ordered_once_it_leads_here_and_outlives_its_route(site:
     del site.addresses[HOST]
     first = await site.issued()
     assert site.status().issuer.startswith("Pebble")
+    assert any(b"issued by Pebble" in line for _, line in site.snapshot.events.after(0))
     assert site.status().judgement.state == "valid"
     site.route()
     await until(lambda: not site.certificate().shown)

@@ -14,7 +14,7 @@ _SWITCH = click.Choice(["on", "off"])
 
 
 @click.command()
-@click.option("--ca", metavar="NAME|URL", help="letsencrypt, letsencrypt-staging, or the URL of an ACME directory.")
+@click.option("--ca", metavar="NAME|URL", help="The CA: letsencrypt, letsencrypt-staging, or a directory URL.")
 @click.option("--accept-terms", is_flag=True, help="Accept the CA's terms of service.")
 @click.option("--email", metavar="ADDRESS", help="Address that the CA may write to.")
 @click.option("--ca-file", metavar="FILE", help="Root of a private CA's own HTTPS certificate.")
@@ -45,14 +45,14 @@ def acme(accept_terms: bool, off: bool, **options: str | None) -> None:
 
 @click.command()
 def ca() -> None:
-    """Print the root certificate that clients of private names must trust."""
+    """Print the root certificate for private names."""
     echo(current().client.certificates.root().rstrip())
 
 
 @click.command()
 @click.argument("host")
 def renew(host: str) -> None:
-    """Replace a host's certificate now, or retry an order that failed."""
+    """Replace a host's certificate now, or retry a failed order."""
     current().client.certificates.renew(host)
     echo(f"The certificate of {host} is being renewed; 'swarm-cli route ls' shows the result.")
 
