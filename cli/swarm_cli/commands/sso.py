@@ -38,7 +38,7 @@ def sso() -> None:
 @sso.command("show")
 @format_option
 def show() -> None:
-    """Show the settings, and the redirect URLs to register with the provider."""
+    """Show the settings, and the redirect URLs for the provider."""
     _show_settings()
 
 

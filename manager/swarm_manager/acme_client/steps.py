@@ -11,10 +11,13 @@ import time
 from email.utils import parsedate_to_datetime
 from typing import Any
 
-import josepy
 import requests
 from acme import challenges, client, crypto_util, errors, messages
 from cryptography import x509
+from josepy.b64 import b64decode
+from josepy.json_util import encode_b64jose, field
+from josepy.jwa import ES256
+from josepy.jwk import JWKEC
 from swarm_api.releases import VERSION
 
 _NONCE_ATTEMPTS = 8
@@ -25,7 +28,7 @@ _ASK_AGAIN_S = 6 * 3600
 class _ReplacingOrder(messages.NewOrder):
     """An order that names the certificate it renews (RFC 9773), which exempts it from rate limits."""
 
-    replaces: str = josepy.field("replaces", omitempty=True)
+    replaces: str = field("replaces", omitempty=True)
 
 
 class Steps:
@@ -33,11 +36,11 @@ class Steps:
 
     def __init__(self, directory: str, ca_pem: str, key_pem: str, url: str, timeout_s: int) -> None:
         self._directory_url = directory
-        self._key = josepy.JWKEC.load(key_pem.encode())
+        self._key = JWKEC.load(key_pem.encode())
         self._net = client.ClientNetwork(
             self._key,
             account=messages.RegistrationResource(uri=url, body=messages.Registration()) if url else None,
-            alg=josepy.ES256,
+            alg=ES256,
             verify_ssl=_roots(ca_pem),
             user_agent=f"raftswarm/{VERSION}",
             timeout=timeout_s,
@@ -60,7 +63,7 @@ class Steps:
             self._net.account = messages.RegistrationResource(uri=url, body=messages.Registration())
             self._post(url, messages.UpdateRegistration(contact=contact))
         terms_url = directory.meta.terms_of_service or ""
-        return {"url": url, "thumbprint": josepy.encode_b64jose(self._key.thumbprint()), "terms_url": terms_url}
+        return {"url": url, "thumbprint": encode_b64jose(self._key.thumbprint()), "terms_url": terms_url}
 
     def order(self, host: str, replaced_pem: str) -> str:
         """Create an order and return its URL."""
@@ -82,7 +85,7 @@ class Steps:
         if authorization["status"] == "valid" and not authorization.get("challenges"):
             return "", False
         challenge = _challenge(authorization, "dns-01")
-        value = challenges.DNS01(token=josepy.b64decode(challenge["token"])).validation(self._key)
+        value = challenges.DNS01(token=b64decode(challenge["token"])).validation(self._key)
         return value, authorization["status"] == challenge["status"] == "pending"
 
     def validate(self, url: str, kind: str) -> None:
@@ -178,19 +181,19 @@ def _renewal_id(chain_pem: str) -> str:
     leaf = x509.load_pem_x509_certificate(chain_pem.encode())
     authority = leaf.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier or b""
     serial = leaf.serial_number.to_bytes(leaf.serial_number.bit_length() // 8 + 1)
-    return f"{josepy.encode_b64jose(authority)}.{josepy.encode_b64jose(serial)}"
+    return f"{encode_b64jose(authority)}.{encode_b64jose(serial)}"
 
 
 def _challenge(authorization: Any, kind: str) -> Any:
     for challenge in authorization["challenges"]:
         if challenge["type"] == kind:
             return challenge
-    raise messages.Error(detail=f"it offers no {kind} challenge for this name")
+    raise messages.Error.with_code("unauthorized", detail=f"it offers no {kind} challenge for this name")
 
 
 def _refusal(resource: Any, *parts: Any) -> messages.Error:
     details = (part["error"].get("detail") for part in (resource, *parts) if part.get("error"))
-    return messages.Error(detail=next(details, f"the order is {resource['status']}"))
+    return messages.Error.with_code("unauthorized", detail=next(details, f"the order is {resource['status']}"))
 
 
 def _cause(error: Exception, status: int) -> str:
