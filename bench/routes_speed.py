@@ -16,6 +16,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from swarm_api.defaults import PROXY_UID
+
 from bench.arena import TOOLS_IMAGE
 from bench.figures import Figure, Limit, Report
 from bench.routes_stage import Stage, WrkResult
@@ -26,6 +28,7 @@ from testbed.process import children, cpu_seconds, kill_tree, run
 SITE = "speed.example.com"
 TRAEFIK_VERSION = "3.7.1"
 HAPROXY_PORT, TRAEFIK_PORT = 7443, 7444
+_AS_PROXY = ("setpriv", f"--reuid={PROXY_UID}", f"--regid={PROXY_UID}", "--clear-groups")  # only it reaches tasks
 _BY_HAND = """\
 global
     maxconn 1000
@@ -67,13 +70,14 @@ class Proxy:
 
 def measure(stage: Stage, report: Report) -> None:
     node, pem = stage.swarm.hosts[0], stage.new_certificate(SITE)
+    shutil.chown(pem, PROXY_UID)
     target = _deploy(stage, pem)
     own_pids = [process.pid for process in node.processes() if process.name in ("haproxy", "swarm-worker")]
     ours = Proxy("Raftswarm", 443, own_pids)
     with contextlib.ExitStack() as running:
 
         def start(name: str, port: int, argv: Sequence[str], least_ratio: float) -> Proxy:
-            launcher = node.spawn(argv, node.folder / "peers.log")
+            launcher = node.spawn([*_AS_PROXY, *argv], node.folder / "peers.log")
             running.callback(kill_tree, launcher)
             stage.visitor.wait_for(f"https://{SITE}:{port}/", node)
             return Proxy(name, port, children(launcher), least_ratio)
@@ -100,7 +104,7 @@ def _deploy(stage: Stage, pem: Path) -> str:
     }
     stage.deploy("speed", {"web": service}, secrets={"pem": {"file": str(pem)}})
     stage.wait_everywhere(f"https://{SITE}/")
-    return str(stage.swarm.ask("route", "ls", SITE)["routes"][0]["targets"][0]["address"])
+    return str(stage.swarm.ask("route", "inspect", SITE)[0]["targets"][0]["address"])
 
 
 def _haproxy_command(pem: Path, target: str) -> list[str]:
