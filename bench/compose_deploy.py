@@ -91,6 +91,7 @@ def _plan(host: Host, file: Path) -> Figure:
 def _write_rnn(file: Path, port: int, *, is_ordered: bool) -> None:
     data = yaml.safe_load(RNN.read_text()) | {"version": "3.8"}  # older versions of Docker need one
     data["services"]["front"]["ports"] = [f"{port}:80"]
+    del data["services"]["front"]["x-routes"]  # Docker has no routes
     for service in () if is_ordered else data["services"].values():
         service.pop("depends_on", None)
     file.write_text(yaml.safe_dump(data))

@@ -30,6 +30,7 @@ from testbed.layout import CHECKOUT, default_name
 from testbed.process import wait_until
 from testbed.site import Session, Site
 from testbed.swarm import Swarm
+from testbed.visitor import Visitor
 
 DESCRIPTION = """\
 Runs the main job on this machine: four hosts, three of them managers, and the compose file examples/rnn on them.
@@ -46,6 +47,7 @@ STACK = "rnn"
 COMPOSE = CHECKOUT / "examples" / "rnn" / "docker-compose.yml"
 REPLICAS = {"front": 2, "worker": 5, "redis": 1}
 PORT = 8080
+ROUTE = "https://rnn.localhost/"
 # Runs on a host: asks every address once and prints what came back, a JSON document a line.
 _ASK = """
 import json, sys, urllib.request
@@ -103,6 +105,7 @@ def main(argv: list[str] | None = None) -> int:
 def _show(testbed: Testbed, engine: str | None) -> None:
     swarm = _bring_up(testbed, engine)
     _ask_everywhere(testbed, swarm)
+    _ask_by_route(testbed, swarm)
     _print_what_next(testbed, swarm)
     _print_link(testbed)
 
@@ -112,6 +115,7 @@ def _check(testbed: Testbed, engine: str | None) -> None:
     try:
         swarm = _bring_up(testbed, engine)
         before = _ask_everywhere(testbed, swarm)
+        _ask_by_route(testbed, swarm)
         session = _open_the_page(testbed)
         _kill_the_leader(swarm)
         wait_until(lambda: session.user() == "admin", "the return of the page's session", timeout_s=60, period_s=0.5)
@@ -119,6 +123,7 @@ def _check(testbed: Testbed, engine: str | None) -> None:
         _expect(after[0].visits > before[-1].visits, "the count continued after the leader's death")
         _scale(swarm, REPLICAS["worker"] + 2)
         _ask_everywhere(testbed, swarm)
+        _ask_by_route(testbed, swarm)
         _remove_the_stack(swarm)
     except (TestbedError, OSError):
         print(Swarm(testbed.hosts).describe(), file=sys.stderr)
@@ -190,6 +195,21 @@ def _ask_everywhere(testbed: Testbed, swarm: Swarm) -> list[Answer]:
     misplaced = [answer for answer in answers if answer.node != places.get(answer.worker)]
     _expect(not misplaced, f"every worker names the node it is on: {misplaced}")
     return answers
+
+
+def _ask_by_route(testbed: Testbed, swarm: Swarm) -> None:
+    """Ask through every host's proxy, and trust only the cluster's root."""
+    with _step(f"asking for {ROUTE} through every host"):
+        _root_file(testbed).write_text(swarm.cli("route", "ca").stdout)
+        visitor = Visitor(swarm.hosts[-1], _root_file(testbed))
+        for host in swarm.hosts:
+            answer = visitor.wait_for(ROUTE, host)
+            _expect('"visits"' in answer.text, f"the route leads to the workers: {answer.text}")
+            print(f"    {host.name}  visit {answer.json()['visits']}, with a certificate from {answer.issuer}")
+
+
+def _root_file(testbed: Testbed) -> Path:
+    return testbed.layout.folder / "ca.pem"
 
 
 def _wait_for_first_answer(hosts: Sequence[Host]) -> None:
@@ -322,6 +342,8 @@ It is running. Try:
     {on} exec n1 swarm-cli node ls
     {on} exec n1 swarm-cli stack ps {STACK}
     {on} exec n4 curl -s http://{swarm.hosts[0].address}:{PORT}/
+    {on} exec n4 curl -s --cacert {_root_file(testbed)} {ROUTE}
+    {on} exec n1 swarm-cli route ls
     {on} exec n2 swarm-cli service scale {STACK}_worker=9
     {on} kill {swarm.leader().name} swarm-manager     # the leading manager; then ask again
     {on} poweroff n4              # its containers move; `poweron n4` brings it back

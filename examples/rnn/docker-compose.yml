@@ -11,6 +11,8 @@ services:
     build: front
     ports:
       - "8080:80"
+    x-routes:
+      - rnn.localhost  # HTTPS on every node, with a certificate from the cluster
     networks:
       - rnn
     depends_on:
