@@ -22,7 +22,7 @@ def ls(names: tuple[str, ...]) -> None:
     """
     session = current()
     answer = session.client.routes.list(names)
-    session.show(list(answer.routes), lambda: route_table(answer.routes))
+    session.show(answer, lambda: route_table(answer.routes))
     warn_of_proxies(answer.proxies)
 
 
