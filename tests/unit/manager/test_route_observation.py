@@ -9,12 +9,14 @@ from swarm_api.checks import check_list
 from swarm_api.containers_pb2 import LogRead, LogSelection, ReadLogsRequest, RouteSelection
 from swarm_api.doctor_pb2 import Check
 from swarm_api.readings_pb2 import WatchUsageHistoryRequest
+from swarm_manager.core.certificates.needs import SECRET, blank_certificate
 from swarm_manager.core.overview.route_checks import dns_checks, proxy_checks, route_checks
 from swarm_manager.core.overview.route_problems import route_problems
 from swarm_manager.core.overview.route_status import route_statuses
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import DeniedError, NotFoundError
+from swarm_manager.http.cluster import ClusterCollector
 from swarm_manager.relay.logs import LogCall
 from swarm_manager.relay.route_logs import RouteLogs
 from swarm_manager.relay.usage_subject import subject_of
@@ -106,3 +108,14 @@ def test_doctor_names_the_hosts_that_lead_elsewhere(routed: MemoryStore) -> None
     assert mixed.finding.startswith("mixed points to 192.0.2.9, which")
     assert unknown.finding.startswith("unknown does not resolve")
     assert slow.finding.startswith("slow was not resolved in time")
+
+
+def test_the_certificates_of_routed_hosts_have_metrics_and_problems(routed: MemoryStore) -> None:
+    for certificate in map(blank_certificate, ("shop.test", "gone.test")):
+        certificate.needed = certificate.shown = SECRET
+        certificate.secret.ends_s, certificate.secret_problem = 1000, "It expires soon."
+        routed.put(certificate)
+    (expiry,) = (metric for metric in ClusterCollector(routed).collect() if metric and "expiry" in metric.name)
+    assert [(sample.labels["host"], sample.value) for sample in expiry.samples] == [("shop.test", 1000)]
+    reasons = {problem.id: problem.reason for problem, _ in route_problems(routed.snapshot, 0)}
+    assert reasons["route_certificate/shop.test"] == "It expires soon."
