@@ -10,7 +10,7 @@ from swarm_api.kinds import CLUSTER, SERVICE
 from swarm_api.store_pb2 import Change, ChangeSet
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.control.permitted import described
+from swarm_manager.control.permitted import described, may_change
 from swarm_manager.control.route_warnings import route_warnings
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.allocate.port_ledger import cluster_ports
@@ -19,7 +19,7 @@ from swarm_manager.core.routes.ownership import Conflict
 from swarm_manager.core.routes.table import EffectiveRoute, route_table
 from swarm_manager.core.state.objects import mentions_routes
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.errors import RefusedError
+from swarm_manager.errors import DeniedError, RefusedError
 
 _MOVE_ROUTES = "move the routes with 'swarm-cli route config --http-port N --https-port N'"
 
@@ -31,6 +31,7 @@ def review(view: View, change_set: ChangeSet, reply: Message) -> None:
     after = state_after(view, change_set)
     if route_table(after) is not route_table(view):
         _refuse_shared_ports(view, after)
+        _refuse_stopping_others(view, after)
         _refuse_new_conflicts(view, after)
     if after.cluster is not view.cluster:
         _refuse_cluster_ports(view, after)
@@ -59,6 +60,19 @@ def _refuse_shared_ports(before: View, after: View) -> None:
             cli=f"replace the published port with a route, publish another port, or {_MOVE_ROUTES}",
         ),
     )
+
+
+def _refuse_stopping_others(before: View, after: View) -> None:
+    """A router on the routes' port stops all routes from labels, which amounts to a change of their services."""
+    if (router := own_router(after)) is None:
+        return
+    is_allowed = may_change(before)
+    for route in route_table(before).routes.values():
+        if route.is_from_label and not is_allowed(before.services[route.service_id]):
+            raise DeniedError(
+                f"The port that {described(after, router)} publishes would stop the routes of {_owner(before, route)}, "
+                "which you may not update; replace the published port with a route, or publish another port."
+            )
 
 
 def _refuse_cluster_ports(before: View, after: View) -> None:

@@ -17,10 +17,10 @@ from swarm_manager.rpc.status import StatusError
 from tests.unit.core.test_routes import HOST, USER, labelled, routed, router
 from tests.unit.manager import test_permitted
 from tests.unit.manager.stores import MemoryStore
-from tests.unit.manager.test_permitted import Ask, refused
+from tests.unit.manager.test_permitted import Ask, person, refused, role
 
 store, door, ask = test_permitted.store, test_permitted.door, test_permitted.ask
-REFUSED = grpc.StatusCode.FAILED_PRECONDITION
+REFUSED, DENIED = grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.PERMISSION_DENIED
 
 
 async def create(ask: Ask, spec: ServiceSpec, who: str = "alice") -> Any:
@@ -139,3 +139,34 @@ async def test_people_list_the_routes_of_their_services(ask: Ask, door: Door) ->
     url = f"https://{HOST}:4443/api"
     assert len(await urls("alice")) == 3
     assert await urls("vera") == await urls("alice", url) == await urls("alice", "shop_web", "unknown") == [url]
+
+
+async def test_a_router_stops_only_routes_that_its_deployer_may_change(ask: Ask, store: MemoryStore) -> None:
+    await configure(ask, read_labels=True)
+    await create(ask, labelled("shop_web"))
+    await create(ask, labelled("blog_web", "blog.example.com"))
+    refusal = refused(await create(ask, router("shop_traefik"), "bob"), DENIED)
+    assert "would stop the routes of a service that you may not see" in refusal
+    assert served(store) == ["blog_web", "shop_web"]
+    await ask("alice", "RemoveService", api.RemoveRequest(id="blog_web"))
+    assert "proxy stops" in str((await create(ask, router("shop_traefik"), "bob")).warnings)
+
+
+async def test_routing_settings_need_the_permission_for_the_policy(ask: Ask, store: MemoryStore) -> None:
+    store.put(role("tuner", "get,update cluster"), role("warden", "update policy"))
+    store.put(person("tom", "tuner"), person("wanda", "tuner", "warden"))
+    request = api.UpdateClusterRequest(spec=(await configure(ask)).cluster.spec)
+    request.spec.routing.trusted_proxies.append("10.0.0.0/8")
+    assert "policy" in refused(await ask("tom", "UpdateCluster", request), DENIED)
+    assert (await ask("wanda", "UpdateCluster", request)).cluster.spec.routing == request.spec.routing
+
+
+@pytest.mark.parametrize("option", [{"certificate_secret": "blog_secret"}, {"basic_auth": {"secret": "blog_secret"}}])
+async def test_a_route_needs_the_use_of_its_secret(ask: Ask, store: MemoryStore, option: dict[str, Any]) -> None:
+    store.put(person("rita", "deployer@shop", "viewer@blog"), person("dora", "deployer@shop", "deployer@blog"))
+    spec = routed("shop_web")
+    spec.routes.add(hosts=["admin.example.com"], **option)
+    refusal = refused(await create(ask, spec, "rita"), DENIED)
+    assert "may not use" in refusal
+    assert "blog_secret" in refusal
+    assert (await create(ask, spec, "dora")).service.id
