@@ -188,3 +188,11 @@ def test_a_node_resumes_its_routes_with_a_new_leader() -> None:
     assert connect() >= {"route", "proxy"}
     swarm.set_spec("api", service_spec("api"))
     assert "route" not in connect()
+
+
+def test_the_proof_for_the_web_page_is_not_saved_on_a_node() -> None:
+    swarm, held = running(), AssignmentSet()
+    configure(swarm, RoutingConfig(web_host=HOST))
+    held.apply(SessionMessage(full=True, set=swarm.workers["n1"].assignments.values()))
+    (proof,) = sent(swarm)[0].route.request_headers.values()
+    assert proof not in str(held.saved())

@@ -85,6 +85,8 @@ class AssignmentSet:
         kept = (item for item in self.items.values() if item.WhichOneof("item") not in _IN_MEMORY_ONLY)
         message.set.extend(kept)
         for item in message.set:
+            if item.route.route.request_headers:  # the web page's route has the proxies' proof there
+                item.route.route.ClearField("request_headers")
             if item.route.route.HasField("basic_auth"):  # its users may be from a secret
                 item.route.route.ClearField("basic_auth")
                 item.route.closed = True
