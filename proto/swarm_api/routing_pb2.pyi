@@ -457,6 +457,7 @@ class RouteAssignment(_message.Message):
     WEIGHTS_FIELD_NUMBER: _builtins.int
     ADDRESSES_FIELD_NUMBER: _builtins.int
     PORTS_FIELD_NUMBER: _builtins.int
+    FROM_LABEL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """stable and of [a-z0-9_]: the name of its backend"""
     service_id: _builtins.str
@@ -465,6 +466,8 @@ class RouteAssignment(_message.Message):
     """the service's name"""
     closed: _builtins.bool
     """it refuses every request, so that no other route answers in its place"""
+    from_label: _builtins.bool
+    """a label declares it, so its priority counts only against other such routes"""
     @_builtins.property
     def route(self) -> Global___Route:
         """with its port, and with the users of its secret"""
@@ -492,10 +495,11 @@ class RouteAssignment(_message.Message):
         weights: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         addresses: _abc.Iterable[_builtins.str] | None = ...,
         ports: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        from_label: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["route", b"route"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "closed", b"closed", "id", b"id", "ports", b"ports", "route", b"route", "service", b"service", "service_id", b"service_id", "weights", b"weights"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "closed", b"closed", "from_label", b"from_label", "id", b"id", "ports", b"ports", "route", b"route", "service", b"service", "service_id", b"service_id", "weights", b"weights"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -119,9 +119,9 @@ def with_hosts(route: Route, hosts: Iterable[str]) -> Route:
 def _routes(service: Service, spec: ServiceSpec, from_labels: Iterable[LabelRoute]) -> tuple[EffectiveRoute, ...]:
     """Combine both kinds of routes. For one host and path, a route of the spec replaces that of a label."""
     wanted = [(copy_of(route), FROM_SPEC, "") for route in spec.routes]
-    replaced = {(host, route.path) for route in spec.routes for host in route.hosts}
     for label in from_labels:
-        if hosts := [host for host in label.route.hosts if (host, label.route.path) not in replaced]:
+        replaced = {host for route in spec.routes if _replaces(route, label.route) for host in route.hosts}
+        if hosts := [host for host in label.route.hosts if host not in replaced]:
             closed = f"The route is closed: {label.closed.rstrip('.')}." if label.closed else ""
             wanted.append((with_hosts(label.route, hosts), label.source, closed))
     routes: dict[str, EffectiveRoute] = {}
@@ -132,6 +132,13 @@ def _routes(service: Service, spec: ServiceSpec, from_labels: Iterable[LabelRout
             route_id += f"_{len(routes)}"
         routes[route_id] = EffectiveRoute(route_id, service.id, name, stack, source, route, closed or unreachable)
     return tuple(routes.values())
+
+
+def _replaces(route: Route, label: Route) -> bool:
+    """An exact path does not replace a prefix, which may guard the paths below it."""
+    return route.path == label.path and (
+        route.path_match != Route.PATH_MATCH_EXACT or route.path_match == label.path_match
+    )
 
 
 def _id_of(service: str, route: Route) -> str:

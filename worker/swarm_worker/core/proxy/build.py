@@ -95,7 +95,7 @@ class _Draft:
         except UnusableError as error:
             self._problems[key] = f"the route for {_first_host(assigned.route.hosts)} is closed: {error}"
         self._backends[name], self._servers[name] = closed_backend(name), {}
-        self._routes.append(RouteAssignment(id=name, route=assigned.route, closed=True))
+        self._routes.append(RouteAssignment(id=name, route=assigned.route, closed=True, from_label=assigned.from_label))
 
     def add_certificate(self, certificate: CertificateAssignment) -> None:
         file, key = f"{certificate.id}.pem", _CERTIFICATE_KEY + certificate.id

@@ -28,12 +28,14 @@ _LOOSE_READING = ((r"\x5c", "/"), (r";[^/]*", ""), (r"/[.](?=/|$)", "/"), (r"//+
 
 
 class _Claim(NamedTuple):
-    """A route's claim on a key. The greatest wins."""
+    """A route's claim on a key. Among the routes of one kind, the greatest wins."""
 
     rank: tuple[int, ...]
     backend: str
     answers: bool  # on this scheme
     is_guarded: bool
+    from_label: bool
+    rank_across_kinds: tuple[int, ...]
 
 
 def map_files(routes: Iterable[RouteAssignment]) -> dict[str, str]:
@@ -47,12 +49,12 @@ def map_files(routes: Iterable[RouteAssignment]) -> dict[str, str]:
         for scheme in ("http", "https"):
             start = f"{scheme}:{site}"
             for key, claims in _claims_by_key(site, scheme, candidates, _literal_paths):
-                paths.append(f"{start}{key.decode()} {max(claims).backend}\n")
+                paths.append(f"{start}{key.decode()} {_winner(claims).backend}\n")
             if not has_guarded_path:
                 continue
             for key, claims in _claims_by_key(site, scheme, candidates, _loose_paths):
                 if any(claim.is_guarded for claim in claims):
-                    guards.append(f"{(start.encode() + key).hex().upper()} {max(claims).backend}\n")
+                    guards.append(f"{(start.encode() + key).hex().upper()} {_winner(claims).backend}\n")
     files = {"sites.map": hosts, "routes.map": paths, "guarded.list": guarded_sites, "guards.map": guards}
     return {name: "".join(lines) for name, lines in files.items()}
 
@@ -95,10 +97,20 @@ def _routes_by_site(routes: Iterable[RouteAssignment]) -> dict[str, list[RouteAs
     return {host: list((own.get("*." + host.partition(".")[2], {}) | own[host]).values()) for host in own}
 
 
+def _winner(claims: Iterable[_Claim]) -> _Claim:
+    """Compare the best route from labels with the best other one. Their priorities are not on one scale."""
+    best = {claim.from_label: claim for claim in sorted(claims)}
+    return max(best.values(), key=lambda claim: claim.rank_across_kinds)
+
+
+def _restricts_access(assigned: RouteAssignment) -> bool:
+    return bool(assigned.closed or assigned.route.HasField("basic_auth") or assigned.route.allowed_addresses)
+
+
 def _is_guarded(assigned: RouteAssignment) -> bool:
     route = assigned.route
     has_limit = route.rate_limit.requests or route.max_body_bytes
-    return bool(assigned.closed or route.HasField("basic_auth") or route.allowed_addresses or has_limit)
+    return _restricts_access(assigned) or bool(has_limit)
 
 
 def _claims_by_key(
@@ -129,8 +141,10 @@ def _claim(site: str, scheme: str, assigned: RouteAssignment) -> _Claim:
     elif scheme == "https" and route.schemes == Route.SCHEMES_HTTP:
         backend = NO_ROUTE
     is_exact, is_guarded = route.path_match == Route.PATH_MATCH_EXACT, _is_guarded(assigned)
-    rank = (site in route.hosts, route.priority, len(route.path or "/"), assigned.closed, is_exact, is_guarded)
-    return _Claim(rank, backend, backend == assigned.id, is_guarded)
+    narrowness = (len(route.path or "/"), assigned.closed, is_exact, is_guarded)
+    rank = (site in route.hosts, route.priority, *narrowness)
+    across_kinds = (site in route.hosts, _restricts_access(assigned), *narrowness)
+    return _Claim(rank, backend, backend == assigned.id, is_guarded, assigned.from_label, across_kinds)
 
 
 def _keys(path: bytes, route: Route) -> list[bytes]:
