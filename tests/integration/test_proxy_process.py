@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import csv
 import http.client
 import os
 import shutil
@@ -262,3 +263,12 @@ async def test_it_is_replaced_when_it_hangs(node: Node) -> None:
     await until(lambda: "does not answer" in node.proxy.problem, 60)
     await until(lambda: node.proxy.is_healthy, 90)
     assert await node.get("shop") == "first"
+
+
+async def test_a_task_that_came_without_a_reload_keeps_its_connections(node: Node) -> None:
+    await node.assign("shop")
+    await node.assign("shop", serving="second")
+    async with node.connection("shop") as get_on_kept_connection:
+        assert [await get_on_kept_connection("/") for _ in range(10)] == ["second"] * 10
+    servers = {row["svname"]: row for row in csv.DictReader(node.ask("show stat shop 4 -1").splitlines())}
+    assert int(servers["second"]["reuse"]) > 0

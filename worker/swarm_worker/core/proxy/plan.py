@@ -39,7 +39,9 @@ class Server(NamedTuple):
     @property
     def settings(self) -> str:
         """What follows the server's name, in the file and in `add server` alike."""
-        return f"{self.address} weight {self.weight} {self.options}".rstrip()
+        # These are the defaults, but `add server` of 2.6 lacks them and then connects for every request.
+        pooling = "pool-max-conn -1 pool-purge-delay 5s"
+        return f"{self.address} weight {self.weight} {pooling} {self.options}".rstrip()
 
 
 @dataclass(frozen=True, repr=False)  # it holds private keys
