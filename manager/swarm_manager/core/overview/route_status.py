@@ -129,7 +129,8 @@ def _proxy_findings(view: View) -> Iterator[_Finding]:
     elif not any(proxy.severity == SEVERITY_OK for proxy in proxies):
         yield _error("no proxy", failing[0] if failing else "No routing node is connected."), _DOCTOR
     elif failing:
-        reason = f"The proxy has a problem on {len(failing)} of {len(proxies)} nodes. {failing[0]}"
+        connected = len(failing) + sum(proxy.severity == SEVERITY_OK for proxy in proxies)
+        reason = f"The proxy has a problem on {len(failing)} of {connected} nodes that are up. {failing[0]}"
         yield Judgement(severity=SEVERITY_WARNING, state="degraded", reason=reason), _DOCTOR
 
 
