@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from swarm_api.addresses import is_ip
 from swarm_api.route_certificates_pb2 import CertifiedKey
+from swarm_api.routing.hosts import wildcard_of
 from swarm_api.security.identity import (
     CertificateError,
     certificate_builder,
@@ -83,7 +84,7 @@ class Bundle:
 
     def valid_for(self, host: str, now_s: float) -> CertifiedKey:
         """Return the certificate. Raise CertificateError if clients of the host would refuse it."""
-        if host not in self.names and f"*.{host.partition('.')[2]}" not in self.names:
+        if host not in self.names and wildcard_of(host) not in self.names:
             names = ", ".join(self.names[:3]) + (" and others" if self.names[3:] else "")
             raise CertificateError(f"its certificate is for {names[:200]}, not for {host}")
         if now_s >= self.key.ends_s:

@@ -7,6 +7,7 @@ may move a host name from one service to another.
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import CreateServiceResponse, DeployStackResponse, UpdateServiceResponse
 from swarm_api.kinds import CLUSTER, SERVICE
+from swarm_api.routing.hosts import wildcard_of
 from swarm_api.store_pb2 import Change, ChangeSet
 from swarm_api.types_pb2 import Remedy
 
@@ -33,6 +34,7 @@ def review(view: View, change_set: ChangeSet, reply: Message) -> None:
         _refuse_shared_ports(view, after)
         _refuse_stopping_others(view, after)
         _refuse_new_conflicts(view, after)
+        _refuse_joining_others(view, after)
     if after.cluster is not view.cluster:
         _refuse_cluster_ports(view, after)
     if isinstance(reply, DeployStackResponse):
@@ -72,6 +74,26 @@ def _refuse_stopping_others(before: View, after: View) -> None:
             raise DeniedError(
                 f"The port that {described(after, router)} publishes would stop the routes of {_owner(before, route)}, "
                 "which you may not update; replace the published port with a route, or publish another port."
+            )
+
+
+def _refuse_joining_others(before: View, after: View) -> None:
+    """A new route on a host takes requests from the services that are there, which amounts to a change of them.
+
+    The names alone do not settle this: the service `shop_eu` is in the namespace `shop`, and in `shop_eu`.
+    """
+    old = route_table(before).routes.values()
+    known = {(route.service_id, host) for route in old for host in route.route.hosts}
+    claims = {(route.service_id, host) for route in route_table(after).routes.values() for host in route.route.hosts}
+    gained = {host for _, host in claims - known}
+    overlapping = gained | set(map(wildcard_of, gained))
+    is_allowed = may_change(before)
+    for service_id, host in sorted(known & claims):
+        is_shared = host in overlapping or wildcard_of(host) in gained
+        if service_id and is_shared and not is_allowed(holder := before.services[service_id]):
+            raise DeniedError(
+                f"The route would share its host name with {described(before, holder)}, which you may not update; "
+                "choose another host name."
             )
 
 

@@ -24,9 +24,14 @@ def normalize_host(text: str) -> str:
     raise ValueError(f"{text[:80]!r} is not a host name: {reason}.")
 
 
+def wildcard_of(host: str) -> str:
+    """Return the wildcard that covers this name."""
+    return f"*.{host.partition('.')[2]}"
+
+
 def covers(pattern: str, host: str) -> bool:
     """Return whether a route's host matches this name. A wildcard stands for exactly one label."""
-    return pattern in (host, f"*.{host.partition('.')[2]}")
+    return pattern in (host, wildcard_of(host))
 
 
 def _in_ascii(name: str) -> str:

@@ -170,3 +170,12 @@ async def test_a_route_needs_the_use_of_its_secret(ask: Ask, store: MemoryStore,
     assert "may not use" in refusal
     assert "blog_secret" in refusal
     assert (await create(ask, spec, "dora")).service.id
+
+
+@pytest.mark.parametrize("host", [HOST, "*.example.com"])
+async def test_an_inner_namespace_cannot_share_a_host_of_the_outer(ask: Ask, store: MemoryStore, host: str) -> None:
+    store.put(person("erik", "deployer@shop_eu"))
+    await create(ask, routed("shop_web"))
+    inner = routed("shop_eu", host, path="/login")
+    assert "may not update" in refused(await create(ask, inner, "erik"), DENIED)
+    assert (await create(ask, inner, "bob")).service.id

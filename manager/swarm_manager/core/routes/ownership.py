@@ -7,7 +7,7 @@ second claim can still appear: by an automatic rollback, or when labels begin to
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from swarm_api.routing.hosts import covers
+from swarm_api.routing.hosts import covers, wildcard_of
 from swarm_api.routing_pb2 import Route
 
 from swarm_manager.core.routes.declared import EffectiveRoute
@@ -49,7 +49,7 @@ class Claims:
 
     def take(self, route: EffectiveRoute, host: str) -> Conflict | None:
         """Give the host name to the route, or return why it cannot have it."""
-        namespace, wildcard = namespace_of(route), f"*.{host.partition('.')[2]}"
+        namespace, wildcard = namespace_of(route), wildcard_of(host)
         for holder in (self._hosts.get(host), self._hosts.get(wildcard), *self._covered.get(host, {}).values()):
             if holder is not None and namespace_of(holder) != namespace:
                 return Conflict(host, route, holder)
