@@ -17,7 +17,7 @@ def row(page: Page, text: str) -> Locator:
     return page.get_by_role("row").filter(has_text=text)
 
 
-def test_a_user_from_creation_to_removal(page: Page, visit: Visit) -> None:
+def test_a_user_from_creation_to_removal(page: Page, visit: Visit, swarm: Swarm) -> None:
     dialog = page.get_by_role("dialog")
     page.goto("/users")
     press(page, "New user")
@@ -35,6 +35,7 @@ def test_a_user_from_creation_to_removal(page: Page, visit: Visit) -> None:
         press(dialog, "Set password")
         expect(page.get_by_text(outcome)).to_be_visible()
     bob = visit(None)
+    swarm.wait(lambda: bob.request.get("/auth/session").json()["password"], "the password on this manager", 60)
     bob.goto("/users")
     bob.get_by_label("User").fill("bob@example.com")
     bob.get_by_label("Password").fill(PASSWORD)

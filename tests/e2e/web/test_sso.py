@@ -62,6 +62,7 @@ def log_in(page: Page, account: str) -> None:
 def test_the_providers_groups_decide_who_gets_in(visit: Visit, swarm: Swarm) -> None:
     leader = swarm.leader()
     page = visit(None, host=next(manager for manager in swarm.managers if manager is not leader))
+    swarm.wait(lambda: page.request.get("/auth/session").json()["oidc"], "the provider on the follower", 60)
     page.goto("/users/sso")
     with page.expect_request(f"**{CALLBACK_PATH}?**") as callback:
         log_in(page, "eve")
