@@ -177,6 +177,8 @@ def test_a_node_in_maintenance_has_its_tasks_after_a_reboot(nodes: list[Node], s
 def test_an_upgrade_replaces_the_daemon_and_no_container(nodes: list[Node], swarm: Swarm) -> None:
     node = nodes[0]
     swarm.wait(lambda: bool(node.machine.engine.containers(label="swarm.service.name=files")), "its task", WAIT_S)
+    site = "swarm.service.name=site"  # its one task may be on the node that has just rebooted
+    swarm.wait(lambda: any(host.engine.containers(label=site) for host in swarm.hosts), "the site's task", WAIT_S)
     pid_files = [node.machine.path(f"/run/raftswarm/{name}.pid") for name in ("worker", "manager")]
     before, pids = containers(node), {file.read_text() for file in pid_files}
     if node.form == "package":

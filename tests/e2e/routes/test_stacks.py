@@ -37,7 +37,7 @@ def test_a_stack_with_traefiks_labels_runs_unchanged(swarm: Swarm, deploy: Deplo
     assert f"{site}/api" in done.stdout + done.stderr
     for node in swarm.hosts:
         assert visitor.wait_for(site, node, is_online).json()["service"] == "labels_front"
-        assert visitor.get(f"{site}/api/users", node).status == 401
+        assert visitor.wait_for(f"{site}/api/users", node, lambda got: "labels_front" not in got.text).status == 401
         seen = visitor.get(f"{site}/api/users", node, LOGIN | {"X-Forwarded-For": "192.0.2.1"}).json()
         assert (seen["service"], seen["path"]) == ("labels_api", "/users")
         assert seen["headers"]["x-forwarded-for"] == visitor.host.address
