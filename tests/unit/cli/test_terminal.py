@@ -91,6 +91,7 @@ def poisoned(cluster: ServedCluster) -> ServedCluster:
             del obj.spec.ipam[:]
         if isinstance(obj, Service):
             del obj.endpoint.virtual_ips[:]
+            obj.spec.routes[0].hosts.append("routex1")
         if isinstance(obj, Stack):
             obj.history[0].request = zlib.compress(b"")
         cluster.put(obj)
