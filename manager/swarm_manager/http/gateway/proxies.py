@@ -2,13 +2,16 @@
 
 import hmac
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from typing import TYPE_CHECKING
 
-from aiohttp import web
 from swarm_api.addresses import is_ip, join_address
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.specs_pb2 import WebConfig
 
 from swarm_manager.core.routes.web_page import PROOF_HEADER, proxy_proof
+
+if TYPE_CHECKING:
+    from aiohttp import web
 
 
 def is_proxy(config: WebConfig, host: str) -> bool:
@@ -16,7 +19,7 @@ def is_proxy(config: WebConfig, host: str) -> bool:
     return any(_ip(host) in ip_network(proxy, strict=False) for proxy in config.trusted_proxies)
 
 
-def trusting_route(config: WebConfig, cluster: Cluster | None, request: web.Request) -> WebConfig:
+def trusting_route(config: WebConfig, cluster: Cluster | None, request: "web.Request") -> WebConfig:
     """Return the settings for one request: if it proves that it came by the page's route, its proxies are trusted."""
     proof, shown = proxy_proof(cluster), request.headers.get(PROOF_HEADER, "")
     if not (cluster and request.remote and proof and shown.isascii() and hmac.compare_digest(proof, shown)):
