@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 from collections.abc import Iterator
@@ -57,9 +58,8 @@ def test_the_example_counts_its_visits(testbed: Testbed) -> None:
         n1.run(["docker", "run", "-d", "--name", name, "--network", "rnn", *options, image])
     ask = ["curl", "-s", "-m", "5", "http://127.0.0.1:8080/"]
     wait_until(lambda: '"visits"' in n1.run(ask, check=False).stdout, "the first counted visit", timeout_s=30)
-    first, second = (n1.run(ask).stdout for _ in range(2))
-    assert '"visits":2,' in first
-    assert '"visits":3,' in second
+    first, second = (json.loads(n1.run(ask).stdout)["visits"] for _ in range(2))
+    assert second == first + 1
     n1.engine.remove_all_containers()
 
 

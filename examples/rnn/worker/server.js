@@ -51,6 +51,11 @@ class Redis {
   command(...words) {
     return new Promise((resolve, reject) => {
       const socket = this.socket;
+      // Between two connections nothing is sent, so a waiting command would take the answer of the next one.
+      if (socket.destroyed) {
+        reject(new Error(`Redis at ${REDIS.host}:${REDIS.port} does not answer: not connected`));
+        return;
+      }
       const timer = setTimeout(() => {
         this.reason = 'no answer in time';
         socket.destroy();
