@@ -73,11 +73,7 @@ async def write(
             if (conflict := reused_id(known, fingerprint)) is not None:
                 raise RefusedError(conflict.reason)
             return builder, _as_committed(reply_type.FromString(known.reply), snapshot, is_repeated=True)
-        reply = decide(snapshot, builder)
-        permitted.check(snapshot, builder)
-        web_checks.check(snapshot, builder.change_set)
-        route_checks.review(snapshot, builder.change_set, reply)
-        return builder, reply
+        return builder, _decide_and_check(decide, snapshot, builder)
 
     conflict: Conflict | None = None
     turns, mode = _turns.setdefault(store, Turns()), Mode.INDEPENDENT
@@ -109,9 +105,13 @@ async def write(
 
 async def rehearse(store: Store, decide: Decide[M]) -> M:
     """Return the reply of a dry run, which is decided and refused as the write would be, and commits nothing."""
-    snapshot, changes = await store.read(), ChangeSetBuilder(now=store.clock.read().now)
+    return _decide_and_check(decide, await store.read(), ChangeSetBuilder(now=store.clock.read().now))
+
+
+def _decide_and_check(decide: Decide[M], snapshot: Snapshot, changes: ChangeSetBuilder) -> M:
     reply = decide(snapshot, changes)
     permitted.check(snapshot, changes)
+    web_checks.check(snapshot, changes.change_set)
     route_checks.review(snapshot, changes.change_set, reply)
     return reply
 
