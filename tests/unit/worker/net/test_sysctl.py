@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 from swarm_worker.net.families import IPV4
+from swarm_worker.net.firewall.ipv6_transit import Ipv6Transit
 from swarm_worker.net.kernel import commands, sysctl
 
 
@@ -36,3 +37,17 @@ def test_loading_br_netfilter_filters_no_bridge_of_others(proc: Path, monkeypatc
     of_all.write_text("1")
     settings.ensure(IPV4)
     assert of_all.read_text() == "1", "another program's choice stays"
+
+
+def test_ipv6_is_forwarded_without_the_engine_once_transit_is_dropped(
+    proc: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    switches = [proc / f"ipv6/conf/{interfaces}/forwarding" for interfaces in ("all", "default")]
+    for switch in switches:
+        switch.parent.mkdir(parents=True)
+        switch.write_text("0")
+    (proc / "ip6tables").write_text(f"#!/bin/sh\ncat {switches[0]} >{proc}/at-the-drop")
+    (proc / "ip6tables").chmod(0o755)
+    monkeypatch.setitem(commands.ENVIRONMENT, "PATH", f"{proc}:/bin")
+    Ipv6Transit(proc / "mark").close()
+    assert [file.read_text() for file in (proc / "at-the-drop", *switches)] == ["0", "1", "1"]

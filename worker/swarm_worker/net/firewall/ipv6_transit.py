@@ -9,7 +9,7 @@ from pathlib import Path
 from swarm_worker.net.errors import NetworkError
 from swarm_worker.net.families import IPV6
 from swarm_worker.net.kernel.commands import run
-from swarm_worker.net.kernel.sysctl import forwards_ipv6, has_ipv6
+from swarm_worker.net.kernel.sysctl import forward_ipv6, forwards_ipv6, has_ipv6
 
 
 class Ipv6Transit:
@@ -21,7 +21,11 @@ class Ipv6Transit:
         self._is_closed = False
 
     def close(self) -> None:
-        """Call it before the engine makes a network with IPv6. Raises NetworkError."""
+        """Set the policy, then forward. Call it before the engine makes a network with IPv6. Raises NetworkError."""
+        self._set_policy()
+        forward_ipv6()
+
+    def _set_policy(self) -> None:
         if self._is_closed or (forwards_ipv6() and not self._mark.exists()):
             return
         _drop()

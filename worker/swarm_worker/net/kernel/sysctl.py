@@ -103,6 +103,12 @@ def prepare_ipv6() -> None:
         _ensure(f"ipv6/conf/{interface}/accept_ra", "2", "the node's own IPv6 routes")
 
 
+def forward_ipv6() -> None:
+    """Turn on forwarding for good, as most engines do. Docker's nftables backend refuses the network instead."""
+    for interfaces in ("default", "all"):
+        _ensure(f"ipv6/conf/{interfaces}/forwarding", "1", "networks with IPv6")
+
+
 def ensure_ipv6_bridge(bridge: str) -> None:
     """Use the bridge's addresses at once: the managers made them unique. Keep them while it is down."""
     _ensure(f"ipv6/conf/{bridge}/keep_addr_on_down", "1", "networks with IPv6")
