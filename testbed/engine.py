@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 DEFAULT_OPTIONS = ("--live-restore", "--userland-proxy=false")
 # What Docker's swarm mode, the peer in benchmarks, allows: it refuses live-restore.
 SWARM_MODE_OPTIONS: tuple[str, ...] = ()
+_CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 
 
 class EngineError(CommandFailed):
@@ -55,6 +56,7 @@ class Engine:
         self.socket = host.folder / "docker.sock"
         self.log = host.folder / "dockerd.log"
         self.programs = host.folder / "engine"  # a link to those of another version than the testbed's, if any
+        self.containerd_root = host.folder / "containerd"  # exists if containerd runs apart from dockerd
         self._settings_file = host.folder / "engine.json"
 
     def configure(self, options: Sequence[str] = (), environment: Sequence[str] = ()) -> None:
@@ -75,6 +77,9 @@ class Engine:
         if self.pid() is not None:
             return wait_until(self.answers, f"{self._host.name}: an answer of the engine", timeout_s)
         self._remove_stale_pid_files()
+        if self.containerd_root.exists():
+            self._start_containerd(timeout_s)
+            options = [*options, f"--containerd={_CONTAINERD_SOCKET}"]
         launcher = self._host.spawn(self._command(options), self.log)
         ref = ProcessRef.of(launcher)
 
@@ -85,19 +90,41 @@ class Engine:
 
         return wait_until(ready, f"{self._host.name}: the start of the engine", timeout_s)
 
+    def _start_containerd(self, timeout_s: float) -> None:
+        if all(process.name != "containerd" for process in self._host.processes()):
+            settings = self._host.folder / "containerd.toml"
+            settings.write_text('version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n')
+            command = ["containerd", f"--config={settings}", f"--root={self.containerd_root}", "--log-level=warn"]
+            self._host.spawn(command, self._host.folder / "containerd.log")
+        wait_until(
+            lambda: self._host.run(["test", "-S", _CONTAINERD_SOCKET], check=False).returncode == 0,
+            f"{self._host.name}: the start of containerd",
+            timeout_s,
+        )
+
     def crash(self) -> None:
-        """kill -9 dockerd. Containers live on; containerd dies with it."""
+        """kill -9 dockerd. Containers live on; a containerd that it has started dies with it."""
         self._end(signal.SIGKILL)
 
     def stop(self) -> None:
         """End dockerd as an init system does. With live-restore, containers live on."""
         self._end(signal.SIGTERM)
 
-    def use_containerd_store(self) -> None:
-        """Restart with containerd's image store, which has none of the earlier images. Needs Docker 26 or later."""
+    def use_containerd_store(self, *, apart: bool = False) -> None:
+        """Restart with containerd's image store, which has none of the earlier images. Needs Docker 26 or later.
+
+        With `apart`, containerd runs as packages set it up: on its own, and with its data outside of Docker's folder.
+        """
         settings = {"features": {"containerd-snapshotter": True}}
         self._host.run(["tee", "/etc/docker/daemon.json"], stdin=json.dumps(settings))
         self.stop()
+        if apart:
+            wait_until(
+                lambda: all(process.name != "containerd" for process in self._host.processes()),
+                f"{self._host.name}: the end of dockerd's containerd",
+                timeout_s=60,
+            )
+            self.containerd_root.mkdir(exist_ok=True)
         self.start()
         if "io.containerd.snapshotter" not in str(self.request("GET", "/info")["DriverStatus"]):
             raise HostUnavailable(f"the engine of {self._host.name} has no containerd store: choose --engine 26 or 28")

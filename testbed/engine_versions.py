@@ -36,7 +36,8 @@ _LIBRARIES = ("libc6", "libseccomp2")  # runc needs newer ones than Debian 12 ha
 def fetch(version: str, *, any_package: bool = False) -> Path:
     """Have an engine in the cache, and return the folder with its programs.
 
-    `any_package` also accepts packages of this version that are not pinned; apt checks Debian's signature of all.
+    `any_package` accepts what that release of Debian has now, also a later major version (see `major_version`); apt
+    checks Debian's signature of all packages.
     """
     if version not in _pins():
         raise TestbedError(f"Docker {version} cannot be fetched: there is {', '.join(_pins())}")
@@ -47,6 +48,12 @@ def fetch(version: str, *, any_package: bool = False) -> Path:
             with tempfile.TemporaryDirectory(dir=_folder(), prefix="archives-") as archives:
                 _make(version, Path(archives), target, any_package=any_package)
     return target / "bin"
+
+
+def major_version(version: str) -> str:
+    """Return the major version that was fetched under this name: a later one after Debian has moved on."""
+    files = (fetch(version).parent / "packages").read_text().split()
+    return next(file for file in files if file.startswith("docker.io_")).removeprefix("docker.io_").partition(".")[0]
 
 
 def fetch_compose() -> Path:
@@ -69,12 +76,6 @@ def _make(version: str, archives: Path, target: Path, *, any_package: bool) -> N
     release = pins["release"]
     apt = Apt(archives, release)
     offered = apt.offered((*_PROGRAMS, *_LIBRARIES))
-    engine = next(package.version for package in offered if package.name == "docker.io")
-    if engine.partition(".")[0] != version:
-        raise TestbedError(
-            f"Docker {version} cannot be fetched any more: Debian's {release} has {engine}; copy {target} from a "
-            "machine that has it"
-        )
     others = [f"{package.name} {package.version}" for package in offered if pins.get(package.file) != package.sha256]
     if others and not any_package:
         raise TestbedError(
@@ -125,7 +126,7 @@ def main(argv: list[str] | None = None) -> int:
     commands.add_parser("ls", help="list the versions, and the packages of those in the cache")
     fetching = commands.add_parser("fetch", help="download an engine and unpack it into the cache")
     fetching.add_argument("version", choices=list(_pins()), metavar="VERSION", help=" or ".join(_pins()))
-    fetching.add_argument("--any-package", action="store_true", help="accept packages that are not pinned")
+    fetching.add_argument("--any-package", action="store_true", help="accept newer packages than the pinned ones")
     options = parser.parse_args(argv)
     try:
         if options.command == "fetch":

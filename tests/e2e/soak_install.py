@@ -48,7 +48,7 @@ def _add_docker_28_and_wireguard(machine: Machine) -> None:
         systemctl stop docker.socket docker containerd
         for program in {programs}/*; do ln -sf $program "$(command -v ${{program##*/}} || echo /usr/bin)"; done
         systemctl start docker
-        docker version --format '{{{{.Server.Version}}}}' | grep ^28
+        docker version --format '{{{{.Server.Version}}}}' | grep ^{engine_versions.major_version("28")}
     """)
 
 

@@ -2,7 +2,7 @@
 
 n1   iptables-legacy, the userland proxy, FORWARD DROP
 n2   --iptables=false, FORWARD DROP
-n3   as Docker 29: the containerd image store, and no API version before 1.44; name servers in its settings
+n3   as Docker 29: the image store of a containerd of its own, and no API before 1.44; name servers in its settings
 
 In the cluster that `scripts/test` has, n1 is of the older version and the others of the newer one.
 """
@@ -53,7 +53,7 @@ def hosts(versions: list[str], testbed: Testbed) -> list[Host]:
     first.engine.configure(["--userland-proxy=true"])
     second.engine.configure(["--iptables=false"])
     third.engine.configure(["--dns=192.0.2.1"], environment=["DOCKER_MIN_API_VERSION=1.44"])
-    third.engine.use_containerd_store()
+    third.engine.use_containerd_store(apart=True)
     in_parallel(Host.power_off, hosts)  # so that no rule of the first start remains
     in_parallel(testbed.power_on, hosts)
     load([third], ALL_IMAGES)
@@ -64,7 +64,8 @@ def hosts(versions: list[str], testbed: Testbed) -> list[Host]:
 
 def test_the_settings_are_in_force(hosts: list[Host], versions: list[str]) -> None:
     first, second, third = hosts
-    assert [host.engine.request("GET", "/version")["Version"].partition(".")[0] for host in hosts] == versions
+    majors = [engine_versions.major_version(version) for version in versions]
+    assert [host.engine.request("GET", "/version")["Version"].partition(".")[0] for host in hosts] == majors
     assert {"DOCKER-USER", "DROP"} <= set(first.run(["iptables-legacy", "-w", "-S", "FORWARD"]).stdout.split())
     plain = first.run(["docker", "run", "-d", "-p", "80", "busybox:local", "sleep", "1000"]).stdout.strip()
     assert "docker-proxy" in {process.name for process in first.processes()}
@@ -72,6 +73,7 @@ def test_the_settings_are_in_force(hosts: list[Host], versions: list[str]) -> No
     rules = second.run(["iptables", "-w", "-S"]).stdout
     assert "-P FORWARD DROP" in rules and "DOCKER" not in rules
     assert "io.containerd.snapshotter" in str(third.engine.request("GET", "/info")["DriverStatus"])
+    assert any(third.engine.containerd_root.glob("*/blobs/sha256/*"))
     with pytest.raises(EngineError, match="too old"):
         third.engine.request("GET", "/v1.43/info")
 

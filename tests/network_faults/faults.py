@@ -262,7 +262,7 @@ def upgrade(stage: Stage) -> None:
     host.engine.stop()
     host.engine.install(programs)
     _start_engine(stage, host)
-    assert host.engine.request("GET", "/version")["Version"].startswith(NEWEST_ENGINE)
+    assert host.engine.request("GET", "/version")["Version"].startswith(engine_versions.major_version(NEWEST_ENGINE))
     update(stage)
     stage.settle()
     assert stage.containers.serving(WEB, host.name), f"no container starts on {host.name} any more"

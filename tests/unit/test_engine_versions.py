@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from testbed import engine_versions
-from testbed.engine_versions import Package, fetch
+from testbed.engine_versions import Package, fetch, major_version
 from testbed.errors import TestbedError
 
 
@@ -20,6 +20,9 @@ def debian(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[Package]:
         def offered(self, names: tuple[str, ...]) -> list[Package]:
             return offered
 
+        def download(self, packages: list[Package]) -> None:
+            raise TestbedError(f"downloading {packages[0].version}")
+
     monkeypatch.setenv("RAFTSWARM_CACHE", str(tmp_path))
     monkeypatch.setattr(engine_versions, "Apt", Apt)
     return offered
@@ -30,11 +33,18 @@ def test_other_packages_than_the_pinned_ones_are_named_with_the_way_to_accept_th
         fetch("28")
 
 
-def test_another_major_version_is_never_taken(debian: list[Package], tmp_path: Path) -> None:
+def test_the_next_major_version_is_taken_like_any_newer_package(debian: list[Package]) -> None:
     debian[0] = Package("docker.io", "docker.io_29.1.0-1_amd64.deb", "00")
-    with pytest.raises(TestbedError, match=r"Docker 28 cannot be fetched any more: Debian's sid has 29\.1\.0-1"):
+    with pytest.raises(TestbedError, match=r"29\.1\.0-1; accept them with"):
+        fetch("28")
+    with pytest.raises(TestbedError, match=r"downloading 29\.1\.0-1"):
         fetch("28", any_package=True)
-    assert not (tmp_path / "engines" / "28").exists()
+
+
+def test_the_major_version_is_that_of_the_fetched_package(debian: list[Package], tmp_path: Path) -> None:
+    (tmp_path / "engines/28").mkdir(parents=True)
+    (tmp_path / "engines/28/packages").write_text("runc_1.4_amd64.deb 00\ndocker.io_29.1.0-1_amd64.deb 00\n")
+    assert major_version("28") == "29"
 
 
 def test_a_version_that_is_not_there_is_refused_with_those_that_are() -> None:

@@ -98,8 +98,13 @@ def test_a_container_with_another_mac_address_is_refused(
 ) -> None:
     task = joined(networks, "front")
     config = {"NetworkMode": f"front.{task.networks[0].network_id}"}
-    body = {"Image": IMAGE, "Cmd": ["sleep", "1000"], "MacAddress": "02:00:00:00:00:07", "HostConfig": config}
-    container_id = host.engine.request("POST", "/v1.41/containers/create", body=body)["Id"]
+    body: dict[str, object] = {"Image": IMAGE, "Cmd": ["sleep", "1000"], "HostConfig": config}
+    mac = {"MacAddress": "02:00:00:00:00:07"}
+    if host.engine.request("GET", "/version")["ApiVersion"] < "1.44":
+        body.update(mac)
+    else:
+        body["NetworkingConfig"] = {"EndpointsConfig": {config["NetworkMode"]: mac}}
+    container_id = host.engine.request("POST", "/containers/create", body=body)["Id"]
     with pytest.raises(RefusedError, match=r"02:00:00:00:00:07 in the network front\..*other nodes could not reach it"):
         runtime.start(container_id)
     assert host.run(["docker", "ps", "-aq"]).stdout == ""
