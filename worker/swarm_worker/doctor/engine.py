@@ -8,7 +8,7 @@ from swarm_worker.doctor.findings import Findings, Machine, failure, install, li
 from swarm_worker.tasks.runtime import EngineError
 
 _TIMEOUT_S = 10
-_TESTED = range(20, 29)  # major versions, as in docs/start/limits.md
+_TESTED = range(20, 30)  # major versions, as in docs/start/limits.md
 _LIMITS = {"MemoryLimit": "memory", "CpuCfsQuota": "cpu", "PidsLimit": "pids"}
 #: The systemd unit of each process.
 _ORCHESTRATORS = {"k3s-server": "k3s", "k3s-agent": "k3s-agent", "kubelet": "kubelet", "nomad": "nomad"}
@@ -36,7 +36,7 @@ def engine_findings(info: dict[str, Any]) -> Findings:
         yield warning(f"Docker {version} was not tested with Raftswarm: use a version from 20.10 to {_TESTED[-1]}.")
     if (info.get("FirewallBackend") or {}).get("Driver", "").startswith("nftables"):
         yield warning(
-            "Docker's nftables backend was not tested with Raftswarm.",
+            "Docker's nftables backend was not tested with Raftswarm's IPv6 networks or under faults.",
             _configure("firewall-backend", '"iptables"', "restart"),
         )
     if not info.get("LiveRestoreEnabled") and not _is_in_swarm(info):  # swarm mode refuses it

@@ -4,7 +4,6 @@ import contextlib
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator
-from pathlib import Path
 from typing import NamedTuple
 
 import docker.utils
@@ -15,18 +14,11 @@ from swarm_api.images_pb2 import Image
 
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
-from swarm_worker.engine.node_description import data_folder
+from swarm_worker.engine.folders import Storage, storage_of
 from swarm_worker.tasks.runtime import ImageMissingError, NotFoundError, RefusedError
 
 _ARCHIVE_TIMEOUT_S = 1800  # the engine is silent while it packs or unpacks a whole image
 _STORAGE_FRESH_S = 5.0  # it changes only when the engine starts again
-
-
-class Storage(NamedTuple):
-    """How an engine keeps its images."""
-
-    is_containerd: bool
-    folder: Path | None  # None: it is not on this machine
 
 
 class Inspected(NamedTuple):
@@ -51,8 +43,7 @@ class DockerImages:
         if self._storage is None or self._storage[1] < self._clock():
             with self._api.call(SHORT_TIMEOUT_S) as client:
                 info = client.info()
-            found = Storage("io.containerd.snapshotter" in str(info.get("DriverStatus")), data_folder(self._api, info))
-            self._storage = found, self._clock() + _STORAGE_FRESH_S
+            self._storage = storage_of(self._api, info), self._clock() + _STORAGE_FRESH_S
         return self._storage[0]
 
     def all(self) -> list[Image]:

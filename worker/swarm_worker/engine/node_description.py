@@ -3,22 +3,21 @@
 import contextlib
 import os
 import platform
-import shutil
 import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from swarm_api.defaults import MAX_LISTENING_PORTS, MIN_FREE_DISK_BYTES
-from swarm_api.files.machine_files import on_machine
+from swarm_api.defaults import MAX_LISTENING_PORTS
 from swarm_api.images.reports import MAX_REPORT_BYTES, report_of
 from swarm_api.images_pb2 import Image
 from swarm_api.naming import TASK_ID_LABEL
-from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage
+from swarm_api.objects_pb2 import NodeDescription, ReportedImage
 from swarm_api.releases import VERSION
 
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
+from swarm_worker.engine.folders import storage_of
 from swarm_worker.net.kernel.host import LastingPorts, listening_ports, routed_ipv6_subnets, routed_subnets
 from swarm_worker.tasks.runtime import EngineError
 
@@ -39,9 +38,7 @@ def describe(api: DockerApi, program_ports: LastingPorts, timeout_s: int = SHORT
     except EngineError as problem:
         description.engine_error = str(problem)
         return description
-    description.MergeFrom(NodeDescription(images=_images(api, timeout_s), disk=disk_of(data_folder(api, info))))
-    if description.HasField("disk"):
-        description.disk.folder = info["DockerRootDir"]
+    description.MergeFrom(NodeDescription(images=_images(api, timeout_s), disk=storage_of(api, info).fullest_disk()))
     description.engine.CopyFrom(parse.engine_description(info))
     description.platform.os = info.get("OSType") or description.platform.os
     description.platform.architecture = parse.architecture(info.get("Architecture") or platform.machine())
@@ -52,20 +49,6 @@ def describe(api: DockerApi, program_ports: LastingPorts, timeout_s: int = SHORT
     description.tcp_ports.extend([port for protocol, port in ports if protocol == "tcp"][:MAX_LISTENING_PORTS])
     description.udp_ports.extend([port for protocol, port in ports if protocol == "udp"][:MAX_LISTENING_PORTS])
     return description
-
-
-def data_folder(api: DockerApi, info: parse.Json) -> Path | None:
-    """Where the engine with this `GET /info` keeps its data; None if that is not on this machine."""
-    folder = info.get("DockerRootDir") if api.address.startswith("unix://") else None
-    return on_machine(folder) if folder and os.access(on_machine(folder), os.F_OK) else None
-
-
-def disk_of(folder: Path | None) -> Disk | None:
-    """The disk of the engine's data."""
-    if folder is None:
-        return None
-    usage = shutil.disk_usage(folder)
-    return Disk(size_bytes=usage.total, free_bytes=usage.free, is_full=usage.free < MIN_FREE_DISK_BYTES)
 
 
 def _images(api: DockerApi, timeout_s: int) -> Iterator[ReportedImage]:

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from weakref import WeakValueDictionary
 
 import structlog
-from swarm_api.images.image_archive import HollowImageError, sizes_of
+from swarm_api.images.image_archive import sizes_of
 from swarm_api.images.image_names import SPARE_PREFIX, digest_in, digest_of
 from swarm_api.images_pb2 import (
     ImageManifest,
@@ -22,7 +22,6 @@ from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
 from swarm_api.runtime.background_tasks import SharedTasks
 from swarm_api.transfers_pb2 import TransferSource
 
-from swarm_worker.engine.node_description import disk_of
 from swarm_worker.errors import CallError
 from swarm_worker.images.download import Download, Layer, Pace, Progress, pace_of, read_manifest, receive_in_order
 from swarm_worker.images.plain_layers import require_distinct_layers, require_plain_layer
@@ -57,6 +56,7 @@ class ImageService:
 
     async def adopt(self, name: str) -> str:
         """Take over an image that was built or pulled here under this name or id; its id."""
+        await in_thread(self.store.complete, name)
         await in_thread(self.store.manage, name)
         await self.describe()
         return (await self.LookUpImage(ImageOnNode(name=name))).id
@@ -66,14 +66,16 @@ class ImageService:
         before = await in_thread(self.store.find, name)
         await pull()
         with suppress(NotFoundError):  # creating the container tells
-            if before is None or before.engine_id != (await in_thread(self.store.get, name)).engine_id:
+            pulled = await in_thread(self.store.get, name)
+            whole = await in_thread(self.store.complete, name)
+            if before is None or before.engine_id not in (pulled.engine_id, whole.engine_id):
                 await in_thread(self.store.manage, name)
 
     async def pin_copy(self, name: str, pinned: str) -> bool:
         """See `tasks.executor.PinCopy`."""
         try:
             found = await in_thread(self.store.find, name)
-            if found is None or await self._id_to_run(found.engine_id) != digest_in(pinned):
+            if found is None or (await self.LookUpImage(ImageOnNode(name=found.engine_id))).id != digest_in(pinned):
                 return False
             await in_thread(self.store.name, found.engine_id, pinned)
         except (CallError, OSError, NotFoundError, RefusedError) as error:
@@ -81,13 +83,6 @@ class ImageService:
             return False
         await self.describe()
         return True
-
-    async def _id_to_run(self, engine_id: str) -> str:
-        """The id of an image, also of one that this node can run but not pass on."""
-        try:
-            return (await self.LookUpImage(ImageOnNode(name=engine_id))).id
-        except HollowImageError as error:
-            return error.image_id
 
     async def fetch(
         self, image_id: str, sources: Sequence[TransferSource], progress: Progress, *, is_trusted: bool = True
@@ -133,7 +128,7 @@ class ImageService:
 
     async def ListImages(self, _: ListImagesRequest) -> AsyncIterator[NodeImages]:
         """All images, and the disk that they are on."""
-        disk = await in_thread(lambda: disk_of(self.store.engine.storage().folder))
+        disk = await in_thread(lambda: self.store.engine.storage().fullest_disk())
         await self.describe()
         yield NodeImages(images=await in_thread(self.store.all), disk=disk)
 

@@ -15,12 +15,15 @@ from typing import NamedTuple, Protocol, TypeVar, TypeVarTuple
 
 import structlog
 from swarm_api.files.atomic_file import write_private
+from swarm_api.files.machine_files import on_machine
 from swarm_api.ids import new_id
-from swarm_api.images.image_archive import Blob, SavedImage, layers_of, loadable, loadable_layout
-from swarm_api.images.image_names import digest_in, digest_of, listed_name
+from swarm_api.images.image_archive import Blob, HollowImageError, SavedImage, layers_of, loadable, loadable_layout
+from swarm_api.images.image_names import digest_in, digest_of, is_digest, listed_name
 from swarm_api.images_pb2 import Image, ImageManifest
 
-from swarm_worker.engine.images import Inspected, Storage
+from swarm_worker.engine.content_store import StoredImage, read_image
+from swarm_worker.engine.folders import Storage
+from swarm_worker.engine.images import Inspected
 from swarm_worker.engine.overlay2 import Overlay2Image
 from swarm_worker.errors import CallError
 from swarm_worker.tasks.runtime import EngineError, NotFoundError
@@ -53,7 +56,7 @@ class ImageEngine(Protocol):
 
 @dataclass(slots=True)
 class _Note:
-    id: str = ""  # the containerd store tells it only in an export
+    id: str = ""  # the containerd store has other ids
     used_at_s: float = 0.0  # 0: the cluster did not bring the image here
     names: list[str] = field(default_factory=list)  # that the cluster added; any other name makes it a user's image
 
@@ -74,6 +77,7 @@ class ImageStore:
         self._exports = folder / "exports"
         self._file = folder / "notes.json"
         self._lock = threading.Lock()
+        self._completing = threading.Lock()
         self._notes: dict[str, _Note] = {}  # by engine id
         self._blobs: dict[str, dict[str, Blob]] = {}  # by engine id; the containerd store tells them only in an export
         shutil.rmtree(self._exports, ignore_errors=True)
@@ -101,9 +105,62 @@ class ImageStore:
         if not self.engine.storage().is_containerd:
             return image.engine_id
         if not self._note(image.engine_id).id:
-            with self._saved(image) as saved, self._changing(image.engine_id) as note:
-                note.id = digest_of(saved.config)
+            image_id = self._config_digest(image)
+            with self._changing(image.engine_id) as note:
+                note.id = image_id
         return self._note(image.engine_id).id
+
+    def _config_digest(self, image: Inspected) -> str:
+        if stored := self._stored(image.engine_id):
+            return digest_of(stored.config)
+        try:
+            with self._saved(image) as saved:
+                return digest_of(saved.config)
+        except HollowImageError as error:
+            return error.image_id
+
+    def complete(self, name: str) -> Inspected:
+        """Replace a hollow image (`engine.content_store`) by a whole copy, if possible. Return what has the name."""
+        if is_digest(name) or "@" in name:  # no other image can have such a name
+            return self.get(name)
+        with self._completing:
+            pulled = self.get(name)
+            whole = self._whole(pulled)
+            if whole.engine_id != pulled.engine_id:
+                self.engine.tag(whole.engine_id, name)
+                if all("@" in other or other == listed_name(name) for other in pulled.names):
+                    with contextlib.suppress(EngineError):  # a container has it, so it stays until it is garbage
+                        self.manage(pulled.engine_id)
+                        self.engine.remove(Image(engine_id=pulled.engine_id))
+            return whole
+
+    def _whole(self, image: Inspected) -> Inspected:
+        """Return the image or, if it is hollow, a copy that has the missing layers from other images."""
+        stored = self._stored(image.engine_id)
+        if stored is None or not stored.is_hollow:
+            return image
+        blobs: dict[str, Blob] = {}
+        for listed in self.engine.all():
+            if other := self._stored(listed.engine_id):
+                if other.config == stored.config and not other.is_hollow:
+                    return self.get(listed.engine_id)
+                blobs |= other.blobs
+        copy = StoredImage(stored.config, blobs | stored.blobs)
+        if copy.is_hollow:
+            log.info("an image lacks a layer that no other image has", image=image.engine_id)
+            return image
+        try:
+            engine_id = self.engine.load(loadable_layout(copy.config, {}, copy.blobs))
+        except EngineError as error:  # tasks can run without the copy
+            log.warning("an image that lacks layers could not be completed", image=image.engine_id, error=str(error))
+            return image
+        with self._changing(engine_id) as note:
+            note.id, note.used_at_s = digest_of(copy.config), time.time()
+        return self.get(engine_id)
+
+    def _stored(self, engine_id: str) -> StoredImage | None:
+        folder = self.engine.storage().content_folder
+        return read_image(on_machine(folder), engine_id) if folder else None
 
     def known_id(self, engine_id: str) -> str:
         """What `id_of` returns, if that needs no export; else the engine's id. Does not block."""
@@ -150,7 +207,13 @@ class ImageStore:
         """Remove all that came of an image that has no name, unless the image named `unless_in` has its layers."""
         shutil.rmtree(self.incoming / image_id, ignore_errors=True)
         image, named = self.find(image_id), self.engine.inspect(unless_in)
-        if image is not None and not image.names and (named is None or named.layers != image.layers):
+        if image is None or image.names:
+            return
+        if named is not None and not named.layers:  # the engine lists none for a hollow image
+            is_confirmed = self.id_of(named) == image_id
+        else:
+            is_confirmed = named is not None and named.layers == image.layers
+        if not is_confirmed:
             self.engine.remove(Image(engine_id=image.engine_id))
 
     def forget_removed(self) -> None:
@@ -191,9 +254,10 @@ class ImageStore:
     def require_room_for(self, size_bytes: int) -> None:
         """Raise CallError unless layers of this size can be received and loaded."""
         require_room(self.incoming, size_bytes)
-        if folder := self.engine.storage().folder:  # the engine copies the archive, then unpacks it
-            is_same_disk = folder.stat().st_dev == self.incoming.stat().st_dev
-            require_room(folder, size_bytes * (3 if is_same_disk else 2))
+        storage = self.engine.storage()
+        if folder := storage.content_folder or storage.folder:  # the engine copies the archive, then unpacks it
+            is_same_disk = on_machine(folder).stat().st_dev == self.incoming.stat().st_dev
+            require_room(on_machine(folder), size_bytes * (3 if is_same_disk else 2))
 
     def load(self, config: bytes, folder: Path, prepared: Prepared) -> None:
         """Load an image from a folder that `prepare` made, and that now has the missing layers; then remove that."""
@@ -209,10 +273,10 @@ class ImageStore:
 
     def open(self, image_id: str, stack: contextlib.ExitStack) -> tuple[Overlay2Image | SavedImage, ImageManifest]:
         """An image whose layers can be read until the stack is closed."""
-        image, storage = self.get(image_id), self.engine.storage()
+        image, storage = self._whole(self.get(image_id)), self.engine.storage()
         if storage.folder and not storage.is_containerd:
             with contextlib.suppress(OSError):  # another storage driver
-                direct = Overlay2Image(storage.folder, image.engine_id)
+                direct = Overlay2Image(on_machine(storage.folder), image.engine_id)
                 return direct, direct.manifest()
         with contextlib.ExitStack() as attempt:
             saved = attempt.enter_context(self._saved(image))

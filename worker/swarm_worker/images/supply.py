@@ -18,6 +18,7 @@ from swarm_api.images.image_names import digest_in, listed_name
 from swarm_api.images_pb2 import FindImageRequest, FindImageResponse
 from swarm_api.images_pb2_grpc import ImagesStub
 
+from swarm_worker.errors import CallError
 from swarm_worker.images.download import Progress
 from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import in_thread
@@ -55,7 +56,7 @@ class Supply:
             for image_id in self._unconfirmed:
                 try:
                     await self._images.discard(image_id, self._name)
-                except EngineError as error:
+                except (CallError, EngineError, OSError) as error:
                     log.info("unconfirmed copy stays until it is garbage", id=image_id, reason=str(error))
 
     async def _search(self, pull: Callable[[], Awaitable[None]], *, trusts_workers: bool) -> None:

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import shutil
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from functools import cached_property
 from pathlib import Path
@@ -10,12 +9,12 @@ from pathlib import Path
 from swarm_api.buildkit_pb2 import Status
 from swarm_api.builds_pb2 import AgentRequest, BuildImageRequest, BuildImageResponse, BuildStart
 from swarm_api.defaults import BUILD_CACHE_BYTES, BUILD_DISK_RESERVE_BYTES, BUILD_TIMEOUT_S
-from swarm_api.files.machine_files import on_machine
 from swarm_api.images.image_names import pinned_name
 from swarm_api.namespaces import namespace_of
 
 from swarm_worker.engine.build_session import build_session
 from swarm_worker.engine.calls import builds, system
+from swarm_worker.engine.folders import Storage
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import EngineError, RefusedError
@@ -63,9 +62,9 @@ class BuildRpcs(ContainerRpcs):
     async def _build(
         self, start: BuildStart, requests: AsyncIterator[BuildImageRequest]
     ) -> AsyncGenerator[BuildImageResponse, None]:
-        disk = on_machine(await system.root_dir(self._engine))
+        storage = await system.storage(self._engine)
         build = _Build(self._engine, start, requests)
-        work = asyncio.create_task(build.run(self._paths.run_dir, disk))
+        work = asyncio.create_task(build.run(self._paths.run_dir, storage))
         try:
             while (answer := await build.answers.get()) is not None:
                 yield answer
@@ -77,7 +76,7 @@ class BuildRpcs(ContainerRpcs):
             self._has_partial_context |= not build.has_context
             if self._has_partial_context:
                 self._background.start(self._drop_contexts())
-            self._background.start(self._trim_cache(disk))
+            self._background.start(self._trim_cache(storage))
 
     async def _name(self, engine_id: str, start: BuildStart) -> str:
         """Give a new image its names; its digest."""
@@ -103,27 +102,28 @@ class BuildRpcs(ContainerRpcs):
                 self._has_partial_context = False
                 return
 
-    async def _trim_cache(self, disk: Path) -> None:
+    async def _trim_cache(self, storage: Storage) -> None:
         """Keep the cache within its limit; on a full disk, empty it as soon as BuildKit has let go of the build."""
         for _ in range(_PRUNE_ATTEMPTS):
             with contextlib.suppress(EngineError):  # the next build tries again
-                await builds.trim_cache(self._engine, 0 if _is_full(disk) else BUILD_CACHE_BYTES)
-            if not _is_full(disk):
+                await builds.trim_cache(self._engine, 0 if _is_full(storage) else BUILD_CACHE_BYTES)
+            if not _is_full(storage):
                 return
             await asyncio.sleep(_PRUNE_INTERVAL_S)
 
 
-def _is_full(disk: Path) -> bool:
+def _is_full(storage: Storage) -> bool:
     """Whether a build must stop; never for an engine whose disk the worker does not see."""
-    return disk.exists() and shutil.disk_usage(disk).free < BUILD_DISK_RESERVE_BYTES
+    disk = storage.fullest_disk()
+    return disk is not None and disk.free_bytes < BUILD_DISK_RESERVE_BYTES
 
 
-async def _guard(disk: Path, timeout_s: float) -> None:
+async def _guard(storage: Storage, timeout_s: float) -> None:
     """Raise RefusedError when the time or the disk is used up."""
     clock = asyncio.get_running_loop().time
     deadline = clock() + timeout_s
     while clock() < deadline:
-        if _is_full(disk):
+        if _is_full(storage):
             free = f"less than {BUILD_DISK_RESERVE_BYTES >> 20} MiB free"
             raise RefusedError(f"the node's disk has {free}; make room, or use 'swarm-cli build --node NODE'")
         await asyncio.sleep(_POLL_INTERVAL_S)
@@ -142,11 +142,13 @@ class _Build:
         self._reading = asyncio.Lock()  # the requests have the context, then one answer for each request to an agent
         self._shown: set[tuple[str, bool]] = set()
 
-    async def run(self, run_dir: Path, disk: Path) -> str:
+    async def run(self, run_dir: Path, storage: Storage) -> str:
         """Build the image; what the engine calls it."""
         try:
             async with asyncio.TaskGroup() as group:
-                guard = group.create_task(_guard(disk, self._start.timeout.ToMilliseconds() / 1000 or BUILD_TIMEOUT_S))
+                guard = group.create_task(
+                    _guard(storage, self._start.timeout.ToMilliseconds() / 1000 or BUILD_TIMEOUT_S)
+                )
                 async with build_session(self._engine, run_dir, self._start, self._ask_agent) as session_id:
                     image_id = await self._solve(session_id)
                 guard.cancel()
