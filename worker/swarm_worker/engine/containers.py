@@ -251,6 +251,6 @@ def _retried_without_network() -> Iterator[None]:
     try:
         yield
     except (NotFoundError, RefusedError) as error:
-        if re.search(r"network \S+ not found|cannot join network of a non running container", str(error)):
+        if re.search(r"network \S+ not found|cannot join network (namespace )?of a non running container", str(error)):
             raise UnavailableError(str(error)) from error
         raise

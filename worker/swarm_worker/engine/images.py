@@ -79,7 +79,7 @@ class DockerImages:
         """Load an archive with one image that has no name; its engine id."""
         with self._api.call(_ARCHIVE_TIMEOUT_S) as client:
             lines = list(client.load_image(archive, quiet=True))
-        said = " ".join(str(line.get("error") or line.get("stream", "")).strip() for line in lines)
+        said = " ".join(str(parse.stream_error(line) or line.get("stream", "")).strip() for line in lines)
         found = re.search(r"Loaded image ID: (sha256:\w+)", said)
         if found is None or "Error" in said:  # the containerd store reports a failure to unpack as progress
             raise RefusedError(f"Docker refuses the image: {said}")

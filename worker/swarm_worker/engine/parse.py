@@ -117,3 +117,9 @@ def generic_resources(info: Json) -> dict[str, int]:
 def image_names(image: Json, key: str) -> list[str]:
     """An image's `RepoTags` or `RepoDigests`, without the placeholders of older engines."""
     return sorted(name for name in image.get(key) or () if not name.startswith("<none>"))
+
+
+def stream_error(line: Json) -> str:
+    """The failure that a line of a pull, push, load or build reports, if any. API 1.48 deprecates the field `error`."""
+    detail = line.get("errorDetail") or {}
+    return str(detail.get("message") or line.get("error") or detail or "")

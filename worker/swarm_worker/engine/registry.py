@@ -7,6 +7,7 @@ insecure.  Afterwards the image gets the name that was asked for.
 
 import base64
 import contextlib
+import re
 import select
 import socket
 import socketserver
@@ -20,7 +21,9 @@ import docker.utils
 from swarm_api.images.image_names import parse_image
 from swarm_api.types_pb2 import RegistrySource
 
+from swarm_worker.engine import parse
 from swarm_worker.engine.api import LONG_TIMEOUT_S, PULL_IDLE_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
+from swarm_worker.engine.node_login import node_login
 from swarm_worker.tasks.runtime import (
     PROGRESS_INTERVAL_S,
     EngineError,
@@ -33,10 +36,12 @@ from swarm_worker.tasks.runtime import (
 _PART_SIZE_BYTES = 256 * 1024
 _POLL_INTERVAL_S = 0.05
 _LONGEST_REASON = 400  # characters; a registry chooses the text
-_LOGIN_REFUSALS = ("unauthorized", "no basic auth credentials", "authorization failed")
+_LOGIN_REFUSALS = ("unauthorized", "no basic auth credentials", "authorization failed", "pull access denied")
+# These may also come from a quota or a proxy. A file's "permission denied" is none of them.
+_DENIAL = re.compile(r"(^|: )(denied|forbidden)\b|insufficient_scope|\b403 forbidden|\b(http|status|code):? 403\b")
 
 T = TypeVar("T")
-Auth = dict[str, str] | None  # None: the login of the node's own Docker configuration
+Auth = dict[str, str]  # empty: no login
 
 
 def pull(
@@ -85,27 +90,40 @@ def push(api: DockerApi, local: str, image: str, registry: RegistrySource) -> No
         try:
             with (
                 api.call(PULL_IDLE_TIMEOUT_S) as client,
-                contextlib.closing(client.push(remote, stream=True, decode=True, auth_config=auth or {})) as lines,
+                contextlib.closing(client.push(remote, stream=True, decode=True, auth_config=auth)) as lines,
             ):
                 _follow(lines)
         finally:
             if registry.insecure:
                 _untag(api, remote)
 
-    _ask_in_turn(api, image, [registry], push_as)
+    _ask_in_turn(api, image, [registry], push_as, may_use_node_login=False)
 
 
-def _ask_in_turn(api: DockerApi, image: str, sources: Sequence[RegistrySource], ask: Callable[[str, Auth], T]) -> T:
+def _ask_in_turn(
+    api: DockerApi,
+    image: str,
+    sources: Sequence[RegistrySource],
+    ask: Callable[[str, Auth], T],
+    *,
+    may_use_node_login: bool = True,
+) -> T:
     name, reasons = parse_image(image), []
     for source in sources or [RegistrySource(host=name.registry)]:
         with reachable(source) as host:
+            auth, login_problem = auth_of(source, host) or {}, ""
+            if not auth and may_use_node_login:
+                try:
+                    auth = node_login(host)
+                except RefusedError as error:  # a public image needs none
+                    login_problem = f" ({error})"
             try:
-                return ask(name.at(host), auth_of(source, host))
+                return ask(name.at(host), auth)
             except UnavailableError:
                 api.negotiate()  # raises if it is the engine that is silent
                 reasons.append(f"{source.host}: it does not answer")
             except EngineError as error:
-                reasons.append(_reason(source, words_of(error, source, host)))
+                reasons.append(_reason(source, words_of(error, source, host)) + login_problem)
     raise RefusedError("; ".join(reasons))
 
 
@@ -122,13 +140,17 @@ def _reason(source: RegistrySource, text: str) -> str:
     if "dial tcp" in text:  # Go's chain of errors would push the remedy out of a table's column
         why = "DNS lookup failed" if "dial tcp: lookup" in text else text.rpartition(": ")[2]
         return f"{source.host} cannot be reached: {why[:_LONGEST_REASON]}"
-    if not any(words in text.lower() for words in _LOGIN_REFUSALS):
+    is_about_login = any(words in text.lower() for words in _LOGIN_REFUSALS)
+    if not is_about_login and not _DENIAL.search(text.lower()):
         return f"{source.host}: {text[:_LONGEST_REASON]}"
     what = f"refuses the login of {source.username}" if source.username else "needs a login, or lacks the image"
-    return f"{source.host} {what}: run 'swarm-cli registry login {source.host}'"
+    if source.username and "pull access denied" in text:
+        what += ", or lacks the image"
+    detail = "" if is_about_login else f" ({text[:_LONGEST_REASON]})"
+    return f"{source.host} {what}: run 'swarm-cli registry login {source.host}'{detail}"
 
 
-def auth_of(source: RegistrySource, host: str) -> Auth:
+def auth_of(source: RegistrySource, host: str) -> Auth | None:
     """The login as the engine takes it, for the host that `reachable` gave."""
     return (
         {"username": source.username, "password": source.password, "serveraddress": host} if source.username else None
@@ -168,8 +190,8 @@ def _follow(lines: Iterable[dict[str, Any]]) -> None:
     latest: dict[str, dict[str, Any]] = {}  # by layer
     advanced_at = time.monotonic()
     for line in lines:
-        if "error" in line:
-            raise RefusedError(str(line["error"]))
+        if failure := parse.stream_error(line):
+            raise RefusedError(failure)
         layer = line.get("id", "")
         if line != latest.get(layer) or line.get("status") == "Extracting":
             latest[layer], advanced_at = line, time.monotonic()

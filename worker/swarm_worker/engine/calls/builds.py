@@ -8,6 +8,7 @@ from typing import NamedTuple
 from swarm_api.buildkit_pb2 import Status
 from swarm_api.builds_pb2 import BuildStart
 
+from swarm_worker.engine import parse
 from swarm_worker.engine.api import LONG_TIMEOUT_S
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.tasks.runtime import RefusedError
@@ -36,8 +37,8 @@ async def build(
     async with request as response:
         async for line in response.content:
             message = json.loads(line)
-            if "error" in message:
-                raise RefusedError(str(message["error"])[-1000:])
+            if failure := parse.stream_error(message):
+                raise RefusedError(failure[-1000:])
             if message.get("id") == "moby.image.id":
                 image_id = message["aux"]["ID"]
             elif message.get("id") == "moby.buildkit.trace":
