@@ -14,6 +14,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarm_api import objects_pb2 as _objects_pb2
 from swarm_api import transfers_pb2 as _transfers_pb2
+from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -32,21 +33,27 @@ class ImageOnNode(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
+    PLATFORM_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     name: _builtins.str
     """REPOSITORY:TAG"""
     id: _builtins.str
     """sha256:..."""
+    @_builtins.property
+    def platform(self) -> _types_pb2.Platform:
+        """of the image; only in the answers of nodes"""
+
     def __init__(
         self,
         *,
         node_id: _builtins.str = ...,
         name: _builtins.str = ...,
         id: _builtins.str = ...,
+        platform: _types_pb2.Platform | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "node_id", b"node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "node_id", b"node_id", "platform", b"platform"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -324,6 +331,7 @@ class ImageProgress(_message.Message):
     TEXT_FIELD_NUMBER: _builtins.int
     IS_DONE_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    FOREIGN_PLATFORM_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """its name"""
     text: _builtins.str
@@ -332,6 +340,8 @@ class ImageProgress(_message.Message):
     """the node's last answer"""
     error: _builtins.str
     """why the node does not have the image"""
+    foreign_platform: _builtins.str
+    """in the last answer: that of the image, if the node cannot run it"""
     def __init__(
         self,
         *,
@@ -339,10 +349,11 @@ class ImageProgress(_message.Message):
         text: _builtins.str = ...,
         is_done: _builtins.bool = ...,
         error: _builtins.str = ...,
+        foreign_platform: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "is_done", b"is_done", "node", b"node", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "foreign_platform", b"foreign_platform", "is_done", b"is_done", "node", b"node", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1284,6 +1284,7 @@ class Service(_message.Message):
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     PLANNING_ERROR_FIELD_NUMBER: _builtins.int
     SEEN_IMAGES_FIELD_NUMBER: _builtins.int
+    IMAGE_PLATFORMS_FIELD_NUMBER: _builtins.int
     DELETES_VOLUMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
@@ -1336,6 +1337,10 @@ class Service(_message.Message):
     def seen_images(self) -> Global___SeenImages:
         """Tells a new image of its name from one that it was rolled back from."""
 
+    @_builtins.property
+    def image_platforms(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImagePlatforms]:
+        """Where the images of its current and earlier specs run, as far as that is known."""
+
     def __init__(
         self,
         *,
@@ -1357,11 +1362,12 @@ class Service(_message.Message):
         stop_grace_period: _duration_pb2.Duration | None = ...,
         planning_error: _builtins.str = ...,
         seen_images: Global___SeenImages | None = ...,
+        image_platforms: _abc.Iterable[Global___ImagePlatforms] | None = ...,
         deletes_volumes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "endpoint", b"endpoint", "history", b"history", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2815,6 +2821,34 @@ class Object(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
 Global___Object: _TypeAlias = Object  # noqa: Y015
+
+@_typing.final
+class ImagePlatforms(_message.Message):
+    """The platforms that an image was made for."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DIGEST_FIELD_NUMBER: _builtins.int
+    PLATFORMS_FIELD_NUMBER: _builtins.int
+    digest: _builtins.str
+    """an image's id, or the digest of a registry's manifest"""
+    @_builtins.property
+    def platforms(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Platform]:
+        """at least one"""
+
+    def __init__(
+        self,
+        *,
+        digest: _builtins.str = ...,
+        platforms: _abc.Iterable[_types_pb2.Platform] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "platforms", b"platforms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImagePlatforms: _TypeAlias = ImagePlatforms  # noqa: Y015
 
 @_typing.final
 class SeenImages(_message.Message):

@@ -3,8 +3,10 @@
 isort:skip_file
 Registries. A node's engine talks to them; managers relay as in containers.proto, and add the sources."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -60,11 +62,14 @@ class ResolveImageRequest(_message.Message):
     IMAGE_FIELD_NUMBER: _builtins.int
     PULL_FIELD_NUMBER: _builtins.int
     SOURCES_FIELD_NUMBER: _builtins.int
+    NEEDS_PLATFORMS_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """its name decides which logins are used; it need not exist"""
     image: _builtins.str
     pull: _builtins.bool
     """also bring the image into the cluster"""
+    needs_platforms: _builtins.bool
+    """ask the registry even if the name has the digest"""
     @_builtins.property
     def sources(self) -> _types_pb2.RegistrySources:
         """set by the manager"""
@@ -76,10 +81,11 @@ class ResolveImageRequest(_message.Message):
         image: _builtins.str = ...,
         pull: _builtins.bool = ...,
         sources: _types_pb2.RegistrySources | None = ...,
+        needs_platforms: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["sources", b"sources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "pull", b"pull", "service", b"service", "sources", b"sources"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "needs_platforms", b"needs_platforms", "pull", b"pull", "service", b"service", "sources", b"sources"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -90,15 +96,21 @@ class ResolveImageResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     DIGEST_FIELD_NUMBER: _builtins.int
+    PLATFORMS_FIELD_NUMBER: _builtins.int
     digest: _builtins.str
+    @_builtins.property
+    def platforms(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Platform]:
+        """empty: unknown"""
+
     def __init__(
         self,
         *,
         digest: _builtins.str = ...,
+        platforms: _abc.Iterable[_types_pb2.Platform] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "platforms", b"platforms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,14 +1,16 @@
 """What the state remembers about the images of services: their notes, and which images each has been offered."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from swarm_api.images.image_names import pinned_digest
 from swarm_api.images.notes import NOTE_LABEL, note_name, note_spec, noted_digest, noted_pin
 from swarm_api.kinds import CONFIG, SERVICE, name_of
 from swarm_api.objects_pb2 import Config, SeenImages, Service
 from swarm_api.specs_pb2 import ConfigSpec
+from swarm_api.types_pb2 import Platform
 
 from swarm_manager.control.data_objects import new_data_object
+from swarm_manager.control.image_platforms import record_platforms
 from swarm_manager.control.permitted import require
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, users_of
 from swarm_manager.core.state.objects import copy_of
@@ -37,10 +39,13 @@ def leave_note(view: View, changes: ChangeSetBuilder, spec: ConfigSpec) -> None:
         changes.follow(changed)
 
 
-def record_images(view: View, changes: ChangeSetBuilder, seen: Mapping[str, SeenImages]) -> None:
+def record_images(
+    view: View, changes: ChangeSetBuilder, seen: Mapping[str, SeenImages], platforms: Mapping[str, Sequence[Platform]]
+) -> None:
     """Add to a decided write what its services have `seen`, by name, and have notes follow the pins that it sets.
 
     Otherwise `down` and `up` would bring back an image that a rollback or a later pull has replaced.
+    `platforms` are those of the services' new images; RefusedError if no node of a service can run its image.
     """
     written = (change.object.service for change in changes.change_set.changes if change.object.HasField("service"))
     changed = {name_of(service): service for service in written if not service.pending_delete}
@@ -50,7 +55,9 @@ def record_images(view: View, changes: ChangeSetBuilder, seen: Mapping[str, Seen
         if name in seen:
             service.seen_images.CopyFrom(seen[name])
         _renew_note(view, changes, service, before)
-        if name not in changed and before.id and service.seen_images != before.seen_images:
+        if name_of(service):
+            record_platforms(view, service, platforms.get(name, ()))
+        if name not in changed and before.id and service != before:
             changes.follow(service)
 
 

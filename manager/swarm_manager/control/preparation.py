@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar
 
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, MoveVolumesRequest, UpdateServiceRequest
 from swarm_api.objects_pb2 import SeenImages
-from swarm_api.types_pb2 import FoundData
+from swarm_api.types_pb2 import FoundData, Platform
 
 from swarm_manager.control.resource import ResourceServicer
 from swarm_manager.core.mounts.findings import Survey
@@ -30,6 +30,7 @@ class Prepared(Generic[R]):
     warnings: list[str] = field(default_factory=list)  # for the reply
     are_images_pending: bool = False  # the request is not decided; its caller repeats it
     seen_images: dict[str, SeenImages] = field(default_factory=dict)  # by the service's name
+    image_platforms: dict[str, list[Platform]] = field(default_factory=dict)  # of new images, by the service's name
     missing_images: list[str] = field(default_factory=list)  # names of services, for the reply
     mount_survey: Survey | None = None  # what the nodes have of the folders and volumes of a deploy
     found_data: dict[tuple[str, str], FoundData] = field(default_factory=dict)  # for a move; by node id and name

@@ -95,7 +95,7 @@ class ServiceRpcs(PreparingServicer):
             require(snapshot, ["create"], SERVICE.noun, request.spec.annotations.name)
             service = _new_acyclic_service(snapshot, prepared.request.spec)
             changes.create(service)
-            record_images(snapshot, changes, prepared.seen_images)
+            record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
             return CreateServiceResponse(service=service, warnings=prepared.warnings)
 
         return await write(self._store, request, CreateServiceResponse, decide)
@@ -135,7 +135,7 @@ class ServiceRpcs(PreparingServicer):
                 changed = with_grace(changed, request.stop_grace_period)
             if changed != service:
                 changes.update(changed)
-            record_images(snapshot, changes, prepared.seen_images)
+            record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
             return UpdateServiceResponse(service=changed, warnings=warnings)
 
         return await write(self._store, request, UpdateServiceResponse, decide)

@@ -90,7 +90,7 @@ class StackRpcs(PreparingServicer):
             response = Deployment(snapshot, changes, prepared.request, survey=prepared.mount_survey).run()
             response.warnings.extend(prepared.warnings)
             response.missing_images.extend(prepared.missing_images)
-            record_images(snapshot, changes, prepared.seen_images)
+            record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
             return response
 
         return await self._deploy(request, decide)
@@ -113,7 +113,7 @@ class StackRpcs(PreparingServicer):
             if request.HasField("allow_mount_changes"):
                 restoring.allow_mount_changes, restoring.dry_run = request.allow_mount_changes, request.dry_run
             response = Deployment(snapshot, changes, restoring, revision.number).run()
-            record_images(snapshot, changes, {})
+            record_images(snapshot, changes, {}, {})
             return response
 
         return await self._deploy(request, decide)

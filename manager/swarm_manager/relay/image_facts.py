@@ -6,13 +6,15 @@ from contextlib import suppress
 from typing import Any, TypeVar, cast
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.images.choice import Copies, Resolved
-from swarm_api.images.image_names import is_digest, listed_name
+from swarm_api.images.choice import Copies, Resolved, Wish
+from swarm_api.images.image_names import is_digest, listed_name, parse_image, pinned_name
 from swarm_api.images.notes import noted_digest
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Node, Service
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
+from swarm_api.spec.platforms import known_platforms
+from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platform
 
 from swarm_manager.control.image_notes import note_of
 from swarm_manager.core.access.registries import sources_of
@@ -26,6 +28,7 @@ from swarm_manager.store.interface import Store
 T = TypeVar("T")
 
 _REGISTRY_TIMEOUT_S = 45.0  # a mirror that is silent must leave time for the registry
+_PLATFORMS_TIMEOUT_S = 5.0  # the digest is known by then, and a deploy can do without its platforms
 _NODE_TIMEOUT_S = 10.0
 _STRAGGLER_S = 0.3  # a manager that has just died still counts as ready, and must not hold up writes
 
@@ -42,6 +45,8 @@ class ImageFacts:
         self._nodes = nodes
         self._questions: dict[Hashable, asyncio.Task[Any]] = {}
         self._is_closed = False
+        self._platforms: sources.Platforms = {}  # as managers and registries say, and workers about builds
+        self._claimed_platforms: sources.Platforms = {}  # as any node says
 
     async def wait(self, timeout_s: float) -> bool:
         """Wait for the open questions. Return whether all have been answered."""
@@ -88,6 +93,29 @@ class ImageFacts:
         silent = Resolved(problem=f"The registry of {image} did not answer in time.")
         return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, silent), silent)
 
+    def learn_platforms(self, wish: Wish, digest: str) -> None:
+        """Ask what the chosen image is made for, unless an earlier answer has said so."""
+        container = wish.spec.task.container
+        is_id = is_digest(container.image)
+        name = digest if is_id else pinned_name(container.image, digest)
+        if digest not in self._platforms and wish.build is not None:
+            self.is_on_nodes(name)
+            if digest in self._claimed_platforms:
+                self._platforms[digest] = self._claimed_platforms[digest]
+        if digest not in self._platforms:
+            self.copies(name)
+        if digest not in self._platforms and not is_id and container.pull_policy != ContainerSpec.PULL_POLICY_NEVER:
+            request = ResolveImageRequest(
+                image=f"{parse_image(container.image).repository}@{digest}",
+                sources=sources_of(self._store.snapshot, wish.spec.annotations.name, container.image),
+                needs_platforms=True,
+            )
+            self._answer(request.SerializeToString(), lambda: self._ask_registry(request, Resolved()), Resolved())
+
+    def platforms(self, digest: str) -> list[Platform]:
+        """What the image with this digest is made for; empty if no answer has said so."""
+        return self._platforms.get(digest, [])
+
     def _answer(self, key: Hashable, ask: Callable[[], Coroutine[Any, Any, T]], silent: T) -> T:
         question = self._questions.get(key)
         if question is not None and question.done() and not question.cancelled():
@@ -101,19 +129,24 @@ class ImageFacts:
     async def _ask_registry(self, request: ResolveImageRequest, silent: Resolved) -> Resolved:
         try:
             node = trusted_node(self._store.snapshot, self._store.raft.node_id)
-            async with asyncio.timeout(_REGISTRY_TIMEOUT_S):
+            async with asyncio.timeout(_PLATFORMS_TIMEOUT_S if request.needs_platforms else _REGISTRY_TIMEOUT_S):
                 answer = await answer_of(self._nodes, node.id, "ResolveImage", request)
-            digest = ResolveImageResponse.FromString(answer).digest
+            found = ResolveImageResponse.FromString(answer)
         except TimeoutError:
             return silent
         except sources.NODE_ERRORS as error:
             return Resolved(problem=sentence(str(error)[:MAX_PROBLEM_LENGTH]))
-        return Resolved(digest if is_digest(digest) else "")
+        if not is_digest(found.digest):
+            return Resolved()
+        if found.platforms:
+            self._platforms[found.digest] = known_platforms(found.platforms)
+        return Resolved(found.digest)
 
     async def _ask_all(self, image: str) -> bool:
         with suppress(TimeoutError):
             async with asyncio.timeout(_NODE_TIMEOUT_S):
-                return any((await sources.search(self._store.snapshot, self._nodes, image)).values())
+                claims = await sources.search(self._store.snapshot, self._nodes, image, self._claimed_platforms)
+                return any(claims.values())
         return self.is_reported(image)
 
     async def _ask_managers(self, name: str) -> Copies | None:
@@ -125,7 +158,7 @@ class ImageFacts:
             return any(claims.values()) or (bool(claims) and expected.issubset(claims))
 
         async def ask(node_id: str) -> None:
-            claims.update(await sources.survey(self._nodes, [node_id], name))
+            claims.update(await sources.survey(self._nodes, [node_id], name, self._platforms))
             if is_enough() and not limit.expired():
                 limit.reschedule(asyncio.get_running_loop().time() + _STRAGGLER_S)
 

@@ -16,9 +16,10 @@ from swarm_api.images.reports import may_be_cut
 from swarm_api.images_pb2 import FindImageResponse, ImageOnNode
 from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
 from swarm_api.objects_pb2 import Node
+from swarm_api.spec.platforms import known_platforms
 from swarm_api.states import has_engine
 from swarm_api.transfers_pb2 import TransferSource
-from swarm_api.types_pb2 import NODE_ROLE_MANAGER
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER, Platform
 
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
@@ -39,6 +40,8 @@ _REMEDY = "'swarm-cli image push' puts yours on the nodes"
 
 #: The id that each node has for a name; empty: none. A node that did not answer is left out.
 Claims = Mapping[str, str]
+#: What images are made for, by their digests; empty: the answer did not say.
+Platforms = dict[str, list[Platform]]
 
 
 def is_manager(node: Node) -> bool:
@@ -70,8 +73,8 @@ class Readers:
             yield
 
 
-async def survey(nodes: NodeCalls, node_ids: Iterable[str], name: str) -> Claims:
-    """Ask nodes which image they have under a name or an id."""
+async def survey(nodes: NodeCalls, node_ids: Iterable[str], name: str, platforms: Platforms | None = None) -> Claims:
+    """Ask nodes which image they have under a name or an id. What they say of its platform is added to `platforms`."""
     claims: dict[str, str] = {}
     turns = asyncio.Semaphore(ASKED_AT_ONCE)
 
@@ -80,20 +83,22 @@ async def survey(nodes: NodeCalls, node_ids: Iterable[str], name: str) -> Claims
             async with turns, asyncio.timeout(ANSWER_TIMEOUT_S):
                 found = ImageOnNode.FromString(await answer_of(nodes, node_id, "LookUpImage", ImageOnNode(name=name)))
             claims[node_id] = found.id if is_digest(found.id) else ""
+            if platforms is not None and claims[node_id]:
+                platforms[found.id] = known_platforms([*platforms.get(found.id, ()), found.platform])
 
     await asyncio.gather(*map(ask, node_ids))
     return claims
 
 
-async def search(view: View, nodes: NodeCalls, image: str) -> Claims:
+async def search(view: View, nodes: NodeCalls, image: str, platforms: Platforms | None = None) -> Claims:
     """Ask the managers and a few workers that have reported an image; if none of them has it, all other nodes."""
     name, working = listed_name(image), [node for node in view.nodes.values() if has_engine(node)]
     reporters = [node for node in working if name in view.facts[node.id].images]
     likely = {*some_of([node.id for node in reporters]), *(node.id for node in reporters if is_manager(node))}
-    claims = await survey(nodes, likely, name)
+    claims = await survey(nodes, likely, name, platforms)
     if any(claims.values()):
         return claims
-    return await survey(nodes, (node.id for node in working if node.id not in likely), name)
+    return await survey(nodes, (node.id for node in working if node.id not in likely), name, platforms)
 
 
 async def find_spares(view: View, nodes: NodeCalls, node_ids: Iterable[str], name: str) -> Claims:

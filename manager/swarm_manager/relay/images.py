@@ -28,10 +28,12 @@ from swarm_api.kinds import NODE, SERVICE
 from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
 from swarm_api.objects_pb2 import Node, Service
 from swarm_api.runtime.background_tasks import SharedTasks
+from swarm_api.spec.platforms import can_run, platform_names, platforms_in
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NodeState
 
+from swarm_manager.control.image_platforms import require_runnable
 from swarm_manager.control.permitted import find, may_change, require, visible
 from swarm_manager.control.stack_history import request_of
 from swarm_manager.core.access.changes import permission_name
@@ -114,7 +116,9 @@ class ImageRpcs:
     async def UploadImage(self, requests: AsyncIterator[UploadImageRequest]) -> AsyncIterator[UploadImageResponse]:
         """Put an image into a node's engine."""
         first = await anext(requests, UploadImageRequest())
-        first.image.node_id = first.image.node_id or _upload_node(await self._store.catch_up()).id
+        view = await self._store.catch_up()
+        require_runnable(first.image.name, platforms_in(first.manifest.config), view.nodes.values())
+        first.image.node_id = first.image.node_id or _upload_node(view).id
         async with (
             self._recorded_node(first.image, "load image into") as node,
             aclosing(self._nodes.call(node.id, "UploadImage", serialized(first, requests))) as answers,
@@ -132,13 +136,15 @@ class ImageRpcs:
         for node in targets.values():
             require(view, ["update"], "node", permission_name(node))
         managers = [node.id for node in targets.values() if sources.is_manager(node)]
+        platforms: sources.Platforms = {}
         for asked in (managers,) if request.from_manager else (managers, list(targets)):  # a worker may be silent
-            claims = await sources.survey(self._nodes, asked, request.id or name)
+            claims = await sources.survey(self._nodes, asked, request.id or name, platforms)
             found = sources.judge(view, request.id or name, claims, view.nodes)
             if found.trust == FindImageResponse.TRUST_FULL:
                 break
         else:
             raise NotFoundError(f"The image {name} cannot be spread: {found.summary}.")
+        require_runnable(name, platforms[found.id], view.nodes.values())
         readers = sources.Readers()
         readers.add_holders(sources.holders_of(claims, found.id))
         holders = readers.holders
@@ -146,6 +152,8 @@ class ImageRpcs:
 
         async def spread_to(node_id: str) -> None:
             last = ImageProgress(node=view.name_of_node(node_id), is_done=True)
+            if not can_run(targets[node_id].description.platform, platforms[found.id]):
+                last.foreign_platform = platform_names(platforms[found.id])
             offer = OfferImageRequest(id=found.id, reader_id=node_id)
             try:
                 async with (

@@ -16,11 +16,12 @@ from typing import Any
 
 from swarm_api.control_pb2 import MoveVolumesRequest
 from swarm_api.images.choice import Choice, Wish, built_images, choose, pin_all, wishes
-from swarm_api.images.image_names import is_digest
+from swarm_api.images.image_names import digest_in, is_digest
 from swarm_api.objects_pb2 import SeenImages
 from swarm_api.releases import Release, cluster_version
 
 from swarm_manager.control.preparation import Prepared
+from swarm_manager.core.schedule.image_platforms import image_digest
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError
@@ -84,6 +85,10 @@ class PinImages:
             name = wish.spec.annotations.name
             if choice.seen != SeenImages() or wish.before is not None:
                 prepared.seen_images[name] = choice.seen
+            digest = image_digest(wish.spec.task)
+            is_provisional = wish.is_dry_run and wish.build is not None  # a build may follow, and correct the platform
+            if _is_new(wish, digest) and not is_provisional:
+                prepared.image_platforms[name] = facts.platforms(digest)
             if choice.warning:
                 prepared.warnings.append(choice.warning)
             if choice.is_missing:
@@ -100,10 +105,19 @@ def _is_admitted(view: View, wish: Wish) -> bool:
     return not container.image_pin or is_digest(container.image_pin.rpartition("@")[2])
 
 
+def _is_new(wish: Wish, digest: str) -> bool:
+    """Whether the service takes this image now. Only then do its platforms count: tasks that run are left alone."""
+    return bool(digest) and (wish.before is None or wish.is_refresh or digest != image_digest(wish.before.spec.task))
+
+
 def _answered_choices(wanted: Sequence[Wish], facts: ImageFacts) -> list[Choice]:
     """The choices that can be made now. The questions of all others are asked side by side."""
     choices, built = [], built_images(wanted)
     for wish in wanted:
         with suppress(UnansweredError):
-            choices.append(choose(wish, facts, built))
+            choice = choose(wish, facts, built)
+            digest = choice.digest or digest_in(wish.spec.task.container.image)
+            if _is_new(wish, digest) and not (wish.is_dry_run or choice.is_missing):
+                facts.learn_platforms(wish, digest)
+            choices.append(choice)
     return choices

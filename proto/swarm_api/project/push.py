@@ -31,6 +31,8 @@ def spread_image(client: Client, name: str, image_id: str, progress: Progress, *
     for answer in client.images.spread(name, image_id, from_manager=from_manager):
         if answer.error:
             failed.append(f"{answer.node} ({answer.error.rstrip('.')})")
+        elif answer.foreign_platform:
+            progress(Event("step", f"{name}: {answer.node} has it, but cannot run {answer.foreign_platform}"))
         else:
             progress(Event("step", f"{name}: {answer.node} has {'it' if answer.is_done else answer.text}"))
     if failed:

@@ -31,6 +31,8 @@ HARMLESS: set[str] = {
     "ReadEventsRequest.tail",
     "LogRead.route_ids",  # these two belong to a new RPC
     "LogSelection.routes",
+    "ImageOnNode.platform",  # only answers have it
+    "ResolveImageRequest.needs_platforms",  # the answer names none
     "BuildStart.base_images",  # the build says which base it lacks
     "BuildStart.context_digest",  # it is built again
     "CreateServiceRequest.await_images",  # these three: an old manager waits for no registry

@@ -11,6 +11,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.images.image_archive import PIECE_BYTES
 from swarm_api.images.image_names import engine_name
 from swarm_api.images_pb2 import Image
+from swarm_api.types_pb2 import Platform
 
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
@@ -28,6 +29,7 @@ class Inspected(NamedTuple):
     names: list[str]
     layers: list[str]
     size_bytes: int
+    platform: Platform | None = None
 
 
 class DockerImages:
@@ -67,7 +69,8 @@ class DockerImages:
         with contextlib.suppress(ImageMissingError, NotFoundError), self._api.call(SHORT_TIMEOUT_S) as client:
             found = client.inspect_image(engine_name(name))
             layers = found["RootFS"].get("Layers") or []
-            return Inspected(found["Id"], parse.image_names(found, "RepoTags"), layers, found["Size"])
+            platform = Platform(os=found.get("Os"), architecture=found.get("Architecture"))
+            return Inspected(found["Id"], parse.image_names(found, "RepoTags"), layers, found["Size"], platform)
         return None
 
     def save(self, engine_id: str) -> Iterator[bytes]:

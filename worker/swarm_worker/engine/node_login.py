@@ -14,7 +14,7 @@ _UNREADABLE = (docker.errors.DockerException, OSError, ValueError, LookupError, 
 
 
 def node_login(host: str) -> dict[str, str]:
-    """Read the login for a registry anew, because tokens get renewed. It is empty if there is none.
+    """Read the login for a registry each time, because tokens get renewed. It is empty if there is none.
 
     Raises RefusedError, which quotes neither the file nor the helper: both may show a password.
     """

@@ -19,7 +19,9 @@ from urllib.parse import urlsplit
 
 import docker.utils
 from swarm_api.images.image_names import parse_image
-from swarm_api.types_pb2 import RegistrySource
+from swarm_api.registries_pb2 import ResolveImageResponse
+from swarm_api.spec.platforms import known_platforms
+from swarm_api.types_pb2 import Platform, RegistrySource
 
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import LONG_TIMEOUT_S, PULL_IDLE_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
@@ -74,12 +76,20 @@ def pull(
 
 def resolve(api: DockerApi, image: str, sources: Sequence[RegistrySource]) -> str:
     """The digest of an image at the first source that has it; RefusedError says what each answered."""
+    return describe(api, image, sources).digest
 
-    def digest_of(remote: str, auth: Auth) -> str:
+
+def describe(api: DockerApi, image: str, sources: Sequence[RegistrySource]) -> ResolveImageResponse:
+    """The digest that `resolve` returns, with the platforms that the image is made for."""
+
+    def describe_as(remote: str, auth: Auth) -> ResolveImageResponse:
         with api.call(SHORT_TIMEOUT_S) as client:
-            return str(client.inspect_distribution(remote, auth_config=auth)["Descriptor"]["digest"])
+            found = client.inspect_distribution(remote, auth_config=auth)
+        listed = found.get("Platforms") or ()
+        platforms = (Platform(os=entry.get("os"), architecture=entry.get("architecture")) for entry in listed)
+        return ResolveImageResponse(digest=found["Descriptor"]["digest"], platforms=known_platforms(platforms))
 
-    return _ask_in_turn(api, image, sources, digest_of)
+    return _ask_in_turn(api, image, sources, describe_as)
 
 
 def push(api: DockerApi, local: str, image: str, registry: RegistrySource) -> None:

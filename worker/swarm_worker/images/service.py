@@ -137,7 +137,8 @@ class ImageService:
         found = await in_thread(self.store.find, request.name) or await in_thread(self.store.find_pinned, request.name)
         if found is None:
             return ImageOnNode()
-        return ImageOnNode(id=await self._look_ups.result(found.engine_id, lambda: in_thread(self.store.id_of, found)))
+        image_id = await self._look_ups.result(found.engine_id, lambda: in_thread(self.store.id_of, found))
+        return ImageOnNode(id=image_id, platform=found.platform)
 
     async def OfferImage(self, request: OfferImageRequest) -> AsyncIterator[TransferSource]:
         """Let another node read an image until the call ends."""

@@ -40,15 +40,16 @@ class RegistryRpcs(ContainerRpcs):
         api, image, sources = self._engine.api, request.image, request.sources.sources
         run = asyncio.get_running_loop().run_in_executor
         try:
-            digest = parse_image(image).version
-            if not DIGEST.fullmatch(digest):
-                digest = await run(_THREADS, registry.resolve, api, image, sources)
+            found = ResolveImageResponse(digest=parse_image(image).version)
+            if request.needs_platforms or not DIGEST.fullmatch(found.digest):
+                found = await run(_THREADS, registry.describe, api, image, sources)
+            digest = found.digest
             if request.pull:
                 await run(_THREADS, registry.pull, api, pinned_name(image, digest), sources)
                 await self._images.adopt(pinned_name(image, digest))
         except RefusedError as error:
             raise RefusedError(f"The image {image} cannot be pulled: {error}") from error
-        return ResolveImageResponse(digest=digest)
+        return found
 
     async def PublishImage(self, request: PublishImageRequest) -> PublishImageResponse:
         """Send an image to its registry."""

@@ -73,6 +73,6 @@ def _cause_of_departure(view: View, old: Task) -> Cause:
     node, service = view.nodes.get(old.node_id), view.services.get(old.service_id)
     if node is not None and node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN:
         return Cause.DRAIN
-    if node is not None and service is not None and not NodeRules(service).admit(node):
+    if node is not None and service is not None and not NodeRules(service).keep(node):
         return Cause.PLACEMENT
     return Cause.UPDATE

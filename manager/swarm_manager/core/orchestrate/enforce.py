@@ -4,6 +4,8 @@ from enum import Enum
 
 from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.spec.constraints import Constraint, ConstraintError, parse_constraints
+from swarm_api.spec.modes import is_on_every_node
+from swarm_api.spec.platforms import can_run
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import has_left, is_rebooting
 from swarm_api.types_pb2 import (
@@ -17,6 +19,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.orchestrate.found_data import lacks_data
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner
 from swarm_manager.core.schedule.filters import platform_fits
+from swarm_manager.core.schedule.image_platforms import image_platforms
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.schedule.volumes import has_lost_volume, must_release_volume
 from swarm_manager.core.state.objects import is_assigned
@@ -40,11 +43,21 @@ class NodeRules:
         placement = service.spec.task.placement
         self._constraints = _parse(list(placement.constraints))
         self._platforms = list(placement.platforms)
+        self._image_platforms = image_platforms(service, service.spec.task)
+        self._is_on_every_node = is_on_every_node(service.spec)
         self._is_replicated = service.spec.HasField("replicated")
         self._is_stopped = getattr(service.spec, "global").stopped
         self._keeps_disconnected = service.spec.task.on_disconnect == TaskSpec.ON_DISCONNECT_KEEP
 
     def admit(self, node: Node) -> bool:
+        """Whether the service's placement allows the node, and the node can run its image."""
+        return self.allow(node) and can_run(node.description.platform, self._image_platforms)
+
+    def keep(self, node: Node) -> bool:
+        """Whether the node may keep its tasks. Where only the new image cannot run, the update moves the replicas."""
+        return self.admit(node) if self._is_on_every_node else self.allow(node)
+
+    def allow(self, node: Node) -> bool:
         """Whether the service's constraints and platforms allow the node; a stopped global service allows none."""
         if self._is_stopped:
             return False
@@ -66,7 +79,7 @@ class NodeRules:
             return Stay.LOST
         if lacks_data(task) or (view.volumes and must_release_volume(view, task, node)):
             return Stay.MUST_STOP
-        if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.admit(node):
+        if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.keep(node):
             return Stay.MUST_LEAVE
         if self._is_replicated and should_move(view, task):
             return Stay.MUST_LEAVE

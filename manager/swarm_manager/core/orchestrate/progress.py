@@ -227,11 +227,11 @@ def _on_probation(view: View, settling: list[Task], is_outdated: Test) -> str:
 
 def _misplaced(view: View, service: Service, wanted: list[Task]) -> int:
     placement = service.spec.task.placement
-    if not placement.constraints and not placement.platforms:
+    if not (placement.constraints or placement.platforms or service.image_platforms):
         return 0
     rules = NodeRules(service)
     nodes = (view.nodes[task.node_id] for task in wanted if view.is_known_to_run(task))
-    return sum(not rules.admit(node) for node in nodes)
+    return sum(not rules.keep(node) for node in nodes)
 
 
 def _before_update(view: View, service: Service) -> str:

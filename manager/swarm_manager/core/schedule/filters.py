@@ -15,12 +15,14 @@ from swarm_api.spec.constraints import (
     parse_constraints,
     same_architecture,
 )
+from swarm_api.spec.platforms import can_run, platform_names
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.types_pb2 import Platform
 
 from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.schedule.affinities import AffinityMatch, match_affinities, services_avoiding
 from swarm_manager.core.schedule.folders import nodes_with_folders
+from swarm_manager.core.schedule.image_platforms import image_platforms
 from swarm_manager.core.schedule.nodes import NodeInfo, demand_of, host_port_keys, host_ports
 from swarm_manager.core.schedule.volumes import nodes_blocked_for, nodes_closed_to, nodes_with_data
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, port_key
@@ -58,6 +60,8 @@ def filters_for(
                 is_static=True,
             )
         )
+    if made_for := image_platforms(view.services.get(task.service_id), task.spec):
+        filters.append(_runs_image(made_for))
     if limit := placement.max_replicas:
         words = f"at the limit of {limit} replica{'' if limit == 1 else 's'} per node"
         filters.append(Filter(lambda info: info.of_service < limit, f"is {words}", f"are {words}"))
@@ -127,6 +131,11 @@ def platform_fits(node: Node, platforms: list[Platform]) -> bool:
         (not p.os or p.os == have.os) and (not p.architecture or same_architecture(p.architecture, have.architecture))
         for p in platforms
     )
+
+
+def _runs_image(platforms: Sequence[Platform]) -> Filter:
+    words = f"cannot run an image for {platform_names(platforms)}"
+    return Filter(lambda info: can_run(info.facts.node.description.platform, platforms), words, words, is_static=True)
 
 
 def _hard_constraint(text: str) -> Filter | None:
