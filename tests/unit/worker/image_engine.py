@@ -13,7 +13,8 @@ from swarm_api.images.image_archive import layers_of
 from swarm_api.images.image_names import digest_of, listed_name
 from swarm_api.images_pb2 import Image, ImageManifest
 from swarm_api.transfers_pb2 import TransferSource
-from swarm_worker.engine.images import Inspected, Storage
+from swarm_worker.engine.folders import Storage
+from swarm_worker.engine.images import Inspected
 from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import MANIFEST, ImageStore
 from swarm_worker.transfers.service import Transfers

@@ -15,7 +15,8 @@ from swarm_api.images_pb2 import ImageManifest, ImageOnNode, UploadImageRequest
 from swarm_api.node_images_pb2 import FetchImageRequest
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_worker.engine.api import DockerApi
-from swarm_worker.engine.images import DockerImages, Storage
+from swarm_worker.engine.folders import Storage
+from swarm_worker.engine.images import DockerImages
 from swarm_worker.images import download
 from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import MANIFEST, Export, ImageStore

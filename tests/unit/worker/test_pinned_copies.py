@@ -13,7 +13,7 @@ from swarm_api.images.image_names import digest_of, make_pin, pinned_name
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import TASK_STATE_REJECTED, TASK_STATE_RUNNING, RegistrySource
 from swarm_worker.config import Config
-from swarm_worker.engine.images import Storage
+from swarm_worker.engine.folders import Storage
 from swarm_worker.node.images import Images
 from swarm_worker.tasks.runtime import RefusedError
 

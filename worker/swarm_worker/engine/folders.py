@@ -62,7 +62,7 @@ def _content_folder(info: Json) -> Path | None:
             with grpc.insecure_channel(
                 f"unix://{on_machine(socket)}", [("grpc.default_authority", "localhost")]
             ) as channel:
-                answer: bytes = channel.unary_unary(_LIST_PLUGINS)(b"", timeout=_TIMEOUT_S)
+                answer: bytes = channel.unary_unary(_LIST_PLUGINS, None, None)(b"", timeout=_TIMEOUT_S)
         except grpc.RpcError as error:
             log.info("containerd does not name its folder", socket=socket, error=str(error))
             continue
