@@ -26,6 +26,14 @@ def test_limits_are_raised_never_lowered_and_restored(proc: Path) -> None:
     assert (soft.read_text(), hard.read_text()) == ("512", "100000")
 
 
+def test_half_closed_connections_are_tracked_for_five_days(proc: Path) -> None:
+    timeout = proc / "netfilter/nf_conntrack_tcp_timeout_close_wait"
+    timeout.parent.mkdir()
+    timeout.write_text("60")
+    sysctl.MachineSettings(proc / "saved").tune()
+    assert int(timeout.read_text()) == 5 * 24 * 3600
+
+
 def test_loading_br_netfilter_filters_no_bridge_of_others(proc: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     of_all = proc / "bridge/bridge-nf-call-iptables"
     (proc / "modprobe").write_text(f"#!/bin/sh\nmkdir {of_all.parent} && echo 1 >{of_all}")

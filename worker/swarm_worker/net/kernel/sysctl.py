@@ -18,6 +18,8 @@ _NEXT_SEGMENT_TIMEOUT_NS = 50_000
 _TUNING = {
     # A TCP segment outside of the window is not translated otherwise, and its receiver resets the connection.
     "netfilter/nf_conntrack_tcp_be_liberal": 1,
+    # A half-closed connection is translated as long as an idle one, not for a minute. A full table still drops it.
+    "netfilter/nf_conntrack_tcp_timeout_close_wait": 432_000,
     # All containers share one table of neighbours, by default for 1,024: 30 of them that reach 40 tasks fill it.
     **{f"{version}/neigh/default/gc_thresh3": 65_536 for version in ("ipv4", "ipv6")},
     **{f"{version}/neigh/default/gc_thresh2": 32_768 for version in ("ipv4", "ipv6")},
