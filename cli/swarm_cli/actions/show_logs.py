@@ -1,7 +1,7 @@
 """Printing what tasks print, for `service logs`, `stack logs`, `task logs` and `logs`."""
 
+import re
 from collections.abc import Callable
-from datetime import datetime
 from typing import Any, TypeVar
 
 import click
@@ -11,7 +11,7 @@ from swarm_api.containers_pb2 import LogSelection
 
 from swarm_cli.errors import IncompleteError
 from swarm_cli.flags.common import check_filter, check_period, filter_option, format_option
-from swarm_cli.flags.param_type import MOMENT, ParamType
+from swarm_cli.flags.param_type import ParamType, parse_moment
 from swarm_cli.render.logs import LogStyle, LogWriter
 from swarm_cli.render.output import warn
 from swarm_cli.session import Session
@@ -19,6 +19,7 @@ from swarm_cli.session import Session
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 _STREAMS = ("stdout", "stderr")
 _MAX_TAIL = 2**31 - 1  # every engine can count that far
+_WITH_FRACTION = re.compile(r"(\d{9,11}|.*:\d\d:\d\d)[.,](\d+)(Z|[+-][\d:]+|)")
 
 
 def log_options(command: _Command) -> _Command:
@@ -30,6 +31,7 @@ def log_options(command: _Command) -> _Command:
 
 def node_log_options(command: _Command) -> _Command:
     """Those of them that apply to the logs of nodes, too."""
+    moment = ParamType("time", _parse_time)
     options = (
         click.option("--follow", "-f", is_flag=True, help="Follow log output."),
         click.option(
@@ -39,9 +41,9 @@ def node_log_options(command: _Command) -> _Command:
             help="Number of lines to show from the end of each log. Default: all.",
         ),
         click.option(
-            "--since", type=MOMENT, help="Show logs since a timestamp (2026-12-17T09:00) or a relative time (10m)."
+            "--since", type=moment, help="Show logs since a timestamp (2026-12-17T09:00) or a relative time (10m)."
         ),
-        click.option("--until", type=MOMENT, help="Show logs until a timestamp or a relative time."),
+        click.option("--until", type=moment, help="Show logs until a timestamp or a relative time."),
         click.option("--timestamps", "-t", is_flag=True, help="Show timestamps."),
         click.option("--no-prefix", is_flag=True, help="Do not prefix lines with the task name."),
         click.option("--raw", is_flag=True, help="Do not escape control characters on a terminal."),
@@ -81,17 +83,30 @@ def _parse_tail(text: str) -> int | None:
     return min(int(text), _MAX_TAIL)
 
 
+def _parse_time(text: str) -> Timestamp:
+    """Parse a time with the nanoseconds that `--timestamps` prints, which a datetime would lose."""
+    moment = Timestamp()
+    if exact := _WITH_FRACTION.fullmatch(text):
+        seconds, fraction, zone = exact.groups()
+        moment.FromDatetime(parse_moment(seconds + zone))
+        moment.nanos = int(fraction[:9].ljust(9, "0"))
+    else:
+        moment.FromDatetime(parse_moment(text))
+    return moment
+
+
 def _options(
     follow: bool,
     tail: int | None,
-    since: datetime | None,
-    until: datetime | None,
+    since: Timestamp | None,
+    until: Timestamp | None,
     details: bool,
     filters: dict[str, list[str]],
 ) -> LogOptions:
     if follow and until is not None:
         raise click.UsageError("--until cannot be combined with --follow, which has no end")
-    check_period(since, until)
+    if since is not None and until is not None:
+        check_period(since.ToDatetime(), until.ToDatetime())
     check_filter(filters, "stream", _STREAMS)
     streams = filters.get("stream", _STREAMS)
     if unknown := next((one for one in filters.get("slot", ()) if not one.isdecimal()), None):
@@ -99,19 +114,11 @@ def _options(
     return LogOptions(
         follow=follow,
         tail=tail,
-        since=_timestamp(since),
-        until=_timestamp(until),
+        since=since,
+        until=until,
         stdout="stdout" in streams,
         stderr="stderr" in streams,
         details=details,
         nodes=frozenset(filters.get("node", ())),
         slots=frozenset(map(int, filters.get("slot", ()))),
     )
-
-
-def _timestamp(moment: datetime | None) -> Timestamp | None:
-    if moment is None:
-        return None
-    found = Timestamp()
-    found.FromDatetime(moment)
-    return found

@@ -151,10 +151,20 @@ def _may_get_tasks(view: View, thing: Stored) -> bool:
         return isinstance(thing, Task) and not _has_log(thing) and not is_over(thing)
     if thing.pending_delete:
         return False
-    if not is_job(thing.spec) or thing.spec.HasField("schedule"):
+    if thing.spec.HasField("schedule"):
         return True
+    if not is_job(thing.spec):
+        return not _has_finished(view, thing)
     now = progress(view, thing.id)
     return now.completed + now.failed < now.wanted
+
+
+def _has_finished(view: View, service: Service) -> bool:
+    """Return whether all its tasks have ended by themselves, and neither a restart nor an update replaces them."""
+    if not all(map(is_over, view.tasks_of_service(service.id).values())):
+        return False
+    now = progress(view, service.id)
+    return now.verdict != now.VERDICT_WAITING and 0 < now.wanted <= now.finished + now.failed
 
 
 def _source(view: View, task: Task) -> LogSource:

@@ -7,7 +7,7 @@ Theory of operation
     Chunks are not parsed: only the caller knows how far it is, and says so when it reads a log again.
 
     With `follow`, the call looks at the selection again after each commit that may concern it, and says when no task
-    can join it any more: the services are removed, or are jobs that are done.
+    can join it any more: the services are removed, or have finished.
 """
 
 import asyncio

@@ -86,6 +86,7 @@ class _Log:
     has_all: bool = True  # that there are of that time; not when it is where `tail` began
     repeated: int = 0  # how many frames of that time come again
     drops: bool = False  # only the position is wanted
+    has_details: bool = False  # each frame has the log driver's attributes, also within a line
     rest: bytes = b""  # an incomplete frame
     parts: dict[int, bytearray] = field(default_factory=dict)  # incomplete lines, by stream
 
@@ -128,8 +129,11 @@ class _Log:
             return
         else:
             self.count += 1
+        text = content[_TIME + 1 :]
+        if self.has_details and stream in self.parts:
+            text = text.partition(b" ")[2]
         if not self.drops:
-            self._take_text(stream, at, content[_TIME + 1 :])
+            self._take_text(stream, at, text)
 
     def _take_text(self, stream: int, at: bytes, text: bytes) -> None:
         if stream in self.parts or text[-1:] != b"\n":
@@ -256,7 +260,8 @@ class LogMerge:
                     self._fail(log, "" if log.is_followed else "The task was removed, and its log with it.")
         for source in new.values():
             if source.id not in self._logs:
-                log = self._logs[source.id] = _Log(source, drops=self._options.tail == 0)
+                log = _Log(source, drops=self._options.tail == 0, has_details=self._options.details)
+                self._logs[source.id] = log
                 self._begin(log, now)
 
     def _begin(self, log: _Log, now: float) -> None:

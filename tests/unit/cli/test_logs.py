@@ -100,6 +100,13 @@ def test_a_log_that_cannot_be_read_is_named_and_the_others_come(cluster: ServedC
     assert "Warning: web.1@n1: Its log driver, gelf, keeps no lines.\n" in done.err
 
 
+@pytest.mark.parametrize(
+    "moment", ["2027-01-15T08:00:00.000000004Z", "2027-01-15T17:00:00.000000004+09:00", "1800000000.000000004"]
+)
+def test_times_keep_their_nanoseconds(swarm: Run, moment: str) -> None:
+    assert swarm("service", "logs", "web", "--no-prefix", "--since", moment).out == "four\n"
+
+
 def test_tail_all_is_dockers_word_for_no_limit(swarm: Run) -> None:
     assert len(swarm("service", "logs", "web", "--tail", "all").out.splitlines()) == 4
     assert "write a number, or all" in swarm("service", "logs", "web", "--tail", "-1").err
@@ -171,10 +178,11 @@ def during(monkeypatch: pytest.MonkeyPatch, steps: dict[str, Callable[[], object
     return printed
 
 
+@pytest.mark.parametrize("once", ["--mode=replicated-job", "--restart-condition=on-failure"])
 def test_a_follower_of_a_job_gets_its_later_lines_and_ends_with_it(
-    cluster: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch
+    cluster: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch, once: str
 ) -> None:
-    create = ("service", "create", "-d", "--name", "job", "--mode", "replicated-job", "--replicas", "1", "nginx:job")
+    create = ("service", "create", "-d", "--name", "job", once, "--replicas", "1", "nginx:job")
     assert swarm(*create).code == 0
     (task,) = cluster.tasks("job")
     write(cluster, task.id, Frame(1, b"begin\n"))

@@ -9,9 +9,13 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.client.log_merge import LogMerge, LogOptions
 from swarm_api.containers_pb2 import LogChunk, LogRead, LogSource, LogSources, ReadLogsRequest, ReadLogsResponse
+from swarm_worker.rpc.log_tail import last_lines
 from swarm_worker.rpc.logs import framed
 from swarm_worker.rpc.node_logs import read_node_log
 from swarm_worker.tasks.runtime import RefusedError
+
+from tests.unit import container_logs
+from tests.unit.container_logs import STDERR, Frame, encoded
 
 AT = b"2026-12-22T18:00:00.%09dZ "
 MANAGER = "n1/manager"
@@ -27,9 +31,9 @@ async def _each(parts: Iterable[bytes]) -> AsyncIterator[bytes]:
         yield part
 
 
-def lines(frames: bytes) -> list[bytes]:
+def lines(frames: bytes, *, details: bool = False) -> list[bytes]:
     """The texts in these frames."""
-    merge = LogMerge(LogOptions())
+    merge = LogMerge(LogOptions(details=details))
     merge.take(ReadLogsResponse(sources=LogSources(sources=[LogSource(id="1")], complete=True)), 0)
     merge.take(ReadLogsResponse(chunk=LogChunk(log="1", frames=frames)), 0)
     return [line.text for line in merge.release(0)]
@@ -43,6 +47,43 @@ async def test_the_log_of_a_terminal_gets_frames(step: int) -> None:
     frames = b"".join([frame async for frame in framed(_each(parts))])
     assert lines(frames) == [b"one", long + long + b"end"]
     assert frames.endswith(AT % 3 + b"$ ")
+
+
+@pytest.mark.parametrize("attributes", [b" ", b"team=blue "])
+@pytest.mark.parametrize("step", [7, 100_000])
+async def test_a_long_line_has_its_details_once(attributes: bytes, step: int) -> None:
+    parts = [b"x " * 8192, b" y" * 8192, b"end\r\n"]
+    raw = b"".join(AT % 1 + attributes + part for part in parts)
+    chunks = _each(raw[start : start + step] for start in range(0, len(raw), step))
+    frames = b"".join([frame async for frame in framed(chunks, details=True)])
+    assert lines(frames, details=True) == [attributes + b"".join(parts).rstrip()]
+
+
+async def tail_of(log: list[Frame], request: LogRead) -> list[bytes]:
+    """Return the last lines of a log, from an engine that counts entries."""
+
+    def engine(asked: LogRead) -> AsyncIterator[bytes]:
+        data = encoded(container_logs.wanted(log, asked))
+        return _each(data[start : start + 10_000] for start in range(0, len(data), 10_000))
+
+    return lines(b"".join([chunk async for chunk in last_lines(engine, request)]))
+
+
+@pytest.mark.parametrize("count", [1, 2, 10, 50])  # ten are more than the node keeps
+async def test_the_tail_counts_whole_lines(count: int) -> None:
+    parts = [b"x" * 16384] * 60
+    log = [Frame(number, part) for number in range(12) for part in (*parts, b"%d\n" % number)]
+    found = await tail_of(log, LogRead(tail=count))
+    assert [line.removeprefix(b"".join(parts)) for line in found] == [b"%d" % number for number in range(12)][-count:]
+
+
+async def test_the_tail_is_of_the_selected_lines() -> None:
+    log = [Frame(0, b"oops\n", STDERR), *(Frame(number, b"%d\n" % number) for number in range(1, 100))]
+    moment = Timestamp()
+    moment.FromJsonString(log[20].at.decode())
+    assert await tail_of(log, LogRead(tail=2, until=moment)) == [b"19", b"20"]
+    assert await tail_of(log, LogRead(tail=2, since=moment, until=moment)) == [b"20"]
+    assert await tail_of(log, LogRead(tail=2, without_stdout=True)) == [b"oops"]
 
 
 async def read(folder: Path, wanted: LogRead) -> list[bytes]:

@@ -40,3 +40,15 @@ async def unframed(reader: asyncio.StreamReader) -> AsyncIterator[tuple[int, byt
 def frame(data: bytes) -> bytes:
     """A frame of standard output."""
     return _HEADER.pack(STDOUT, len(data)) + data
+
+
+def split_frames(data: bytes) -> tuple[list[bytes], bytes]:
+    """Return the complete frames, with their headers, and the rest."""
+    frames, start = [], 0
+    while start + _HEADER.size <= len(data):
+        end = start + _HEADER.size + _HEADER.unpack_from(data, start)[1]
+        if end > len(data):
+            break
+        frames.append(data[start:end])
+        start = end
+    return frames, data[start:]

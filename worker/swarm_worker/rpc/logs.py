@@ -1,18 +1,20 @@
 """The log of a container.
 
 Docker's frames are passed on as they come: a node that parsed 50 MB of lines in a second would have no time left for
-its heartbeats.
+its heartbeats.  Only the search for the last lines looks into them (log_tail.py).
 """
 
 import asyncio
 import re
 from collections.abc import AsyncIterator
+from functools import partial
 
 from swarm_api.containers_pb2 import LogChunk, LogRead, ReadLogsRequest, ReadLogsResponse
 
 from swarm_worker.engine.calls import containers
 from swarm_worker.engine.frames import frame
 from swarm_worker.rpc.base import ContainerRpcs
+from swarm_worker.rpc.log_tail import MAX_COUNTED_LINES, last_lines
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
 
 _POLL_INTERVAL_S = 0.1
@@ -33,8 +35,11 @@ class LogRpcs(ContainerRpcs):
         container_id = self._container(read.log).id
         try:
             state = await self._started(container_id, wait=read.follow)
+            read_log = partial(self._frames, container_id, is_terminal=state.has_terminal)
+            counts_lines = 0 < read.tail <= MAX_COUNTED_LINES and not read.follow
+            chunks = last_lines(read_log, read) if counts_lines else read_log(read)
             try:
-                async for frames in self._frames(container_id, read, is_terminal=state.has_terminal):
+                async for frames in chunks:
                     yield ReadLogsResponse(chunk=LogChunk(log=read.log, frames=frames))
             except RefusedError as error:
                 if _UNREADABLE in str(error):
@@ -56,7 +61,7 @@ class LogRpcs(ContainerRpcs):
     async def _frames(self, container_id: str, read: LogRead, *, is_terminal: bool) -> AsyncIterator[bytes]:
         async with containers.log(self._engine, container_id, read) as log:
             chunks = _gathered(log)
-            async for frames in framed(chunks) if is_terminal else chunks:
+            async for frames in framed(chunks, details=read.details) if is_terminal else chunks:
                 yield frames
 
 
@@ -75,23 +80,26 @@ async def _gathered(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             await asyncio.sleep(_BATCH_WINDOW_S)
 
 
-async def framed(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+async def framed(chunks: AsyncIterator[bytes], *, details: bool = False) -> AsyncIterator[bytes]:
     """The log of a container with a terminal in frames: Docker gives it none."""
     rest = b""
     async for chunk in chunks:
-        lines, rest = _split(rest + chunk)
+        lines, rest = _split(rest + chunk, details=details)
         if lines:
             yield b"".join(map(frame, lines))
     if rest:
         yield frame(rest)
 
 
-def _split(text: bytes) -> tuple[list[bytes], bytes]:
+def _split(text: bytes, *, details: bool) -> tuple[list[bytes], bytes]:
     """The complete lines, or parts of cut ones, each with its time, and the rest."""
     lines: list[bytes] = []
     start = 0
     while True:
-        cut = start + _TIME_LENGTH + _CUT_AT
+        content = start + _TIME_LENGTH
+        if details:  # the attributes end with a space, and contain none
+            content = max(content, text.find(b" ", content) + 1)
+        cut = content + _CUT_AT
         end = text.find(b"\n", start, cut + 1) + 1
         if not end and len(text) >= cut + _TIME_LENGTH:
             end = cut if _TIME.match(text, cut) else text.find(b"\n", cut) + 1

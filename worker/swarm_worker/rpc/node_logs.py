@@ -62,8 +62,8 @@ class _Lines:
     """
 
     def __init__(self, read: LogRead) -> None:
-        self._since = _text(read.since) if read.HasField("since") else b""
-        self._until = _text(read.until) if read.HasField("until") else b"z"
+        self._since = docker_time(read.since) if read.HasField("since") else b""
+        self._until = docker_time(read.until) if read.HasField("until") else b"z"
         self._event_at = self._at = _NO_TIME
 
     def framed(self, lines: Iterable[bytes]) -> Iterator[bytes]:
@@ -78,7 +78,7 @@ class _Lines:
                 yield frame(self._at + b" " + line + b"\n")
 
 
-def _text(moment: Timestamp) -> bytes:
+def docker_time(moment: Timestamp) -> bytes:
     """The time as Docker writes it."""
     return Timestamp(seconds=moment.seconds).ToJsonString()[:-1].encode() + b".%09dZ" % moment.nanos
 
