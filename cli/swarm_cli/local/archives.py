@@ -194,6 +194,8 @@ def unpack(chunks: Iterable[bytes], folder: str, own_name: str, name: str, *, ke
             _make_room(root / entry.name, entry)
             _extract(tar, entry, root)
         for entry in reversed(folders):  # now that nothing more is written to them
+            if keep_owner:
+                tar.chown(entry, str(root / entry.name), numeric_owner=True)
             (root / entry.name).chmod(entry.mode)
             os.utime(root / entry.name, (entry.mtime, entry.mtime))
 

@@ -179,3 +179,17 @@ def test_managers_take_the_chunks_of_a_file_and_of_standard_input(
         monkeypatch.setattr(sys, "stdin", stdin)
         chunks = [*read_stdin(), *packed(str(file), "large", follow=False, keep_owner=False)]
     assert max(PutArchiveRequest(data=chunk).ByteSize() for chunk in chunks) <= MAX_MESSAGE_BYTES
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
+def test_owners_of_folders_files_and_links_are_kept(tmp_path: Path) -> None:
+    source = tmp_path / "source"
+    (source / "folder").mkdir(parents=True)
+    (source / "file").touch()
+    (source / "link").symlink_to("file")
+    names = (".", "folder", "file", "link")
+    for name in names:
+        os.lchown(source / name, 1234, 5678)
+    unpack(packed(str(source), "copy", follow=False, keep_owner=True), str(tmp_path), "copy", "", keep_owner=True)
+    copied = [(tmp_path / "copy" / name).lstat() for name in names]
+    assert {(status.st_uid, status.st_gid) for status in copied} == {(1234, 5678)}

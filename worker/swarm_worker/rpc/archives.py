@@ -5,7 +5,11 @@ caller takes or sends nothing for a while.
 """
 
 import asyncio
+import tempfile
 from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import ExitStack
+from functools import partial
+from typing import IO
 
 from swarm_api.containers_pb2 import (
     ArchiveChunk,
@@ -20,6 +24,7 @@ from swarm_api.streams.payloads import carrying
 from swarm_worker.core.events import Phase
 from swarm_worker.engine.calls import archives, containers
 from swarm_worker.rpc.base import ContainerRpcs
+from swarm_worker.rpc.memory_mounts import MemoryMounts
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 
@@ -37,11 +42,19 @@ class ArchiveRpcs(ContainerRpcs):
         try:
             return await archives.stat(self._engine, container_id, request.path)
         except NotFoundError as error:
+            mounts = await self._mounts(container_id)
+            mounts.check(await mounts.resolve(request.path))
             raise _missing(request.path) from error
 
     async def GetArchive(self, request: GetArchiveRequest) -> AsyncGenerator[ArchiveChunk | bytes, None]:
         """A path in a task's container as a tar archive."""
         container_id = await self._ready_for_copy(request.task_id)
+        mounts = await self._mounts(container_id)
+        source = await mounts.resolve(request.path, follow_last=request.path.endswith(("/", "/.")))
+        mounts.check(source)
+        if self._container(request.task_id).phase is not Phase.EXITED:  # else no tmpfs has files to miss
+            for inner in mounts.below(source):
+                mounts.check(inner)
         loop = asyncio.get_running_loop()
         try:
             async with archives.read(self._engine, container_id, request.path) as archive:
@@ -61,7 +74,7 @@ class ArchiveRpcs(ContainerRpcs):
         container_id = await self._ready_for_copy(start.task_id)
         try:
             async with asyncio.timeout(None) as stall:
-                await archives.extract(self._engine, container_id, start.folder, _data(requests, stall))
+                await self._extract(container_id, start.folder, _data(requests, stall))
                 return PutArchiveResponse()
         except TimeoutError as error:
             raise RefusedError(_STALLED) from error
@@ -71,6 +84,24 @@ class ArchiveRpcs(ContainerRpcs):
             if "no space left on device" in str(error):
                 raise RefusedError("The disk of the task's node is full; a part of the files was copied.") from error
             raise
+
+    async def _extract(self, container_id: str, folder: str, archive: AsyncIterator[memoryview]) -> None:
+        """Extract an archive. One that could reach a tmpfs is stored and checked before anything is written."""
+        mounts = await self._mounts(container_id)
+        target = await mounts.resolve(folder)
+        mounts.check(target)
+        with ExitStack() as stack:
+            if mounts.below(target):
+                stored = stack.enter_context(tempfile.TemporaryFile(dir=self._paths.state_dir, buffering=0))
+                await _store(archive, stored)
+                await asyncio.to_thread(mounts.check_archive, target, stored)
+                archive = _content(stored)
+            await archives.extract(self._engine, container_id, folder, archive)
+
+    async def _mounts(self, container_id: str) -> MemoryMounts:
+        mounts = MemoryMounts(partial(archives.stat, self._engine, container_id))
+        await mounts.load((await containers.inspect(self._engine, container_id)).is_tmpfs)
+        return mounts
 
     async def _ready_for_copy(self, task_id: str) -> str:
         """Return the id of the task's container; one that has exited is made ready for a copy."""
@@ -92,6 +123,23 @@ async def _data(requests: AsyncIterator[PutArchiveRequest], stall: asyncio.Timeo
         data = memoryview(request.data)
         for start in range(0, len(data), _WRITE_BYTES):
             yield data[start : start + _WRITE_BYTES]
+
+
+async def _store(archive: AsyncIterator[memoryview], file: IO[bytes]) -> None:
+    async for part in archive:
+        written = 0
+        try:
+            while written < len(part):
+                written += await asyncio.to_thread(file.write, part[written:])
+        except OSError as error:
+            raise RefusedError(f"The task's node cannot store the files: {error.strerror}; none was copied.") from error
+    file.seek(0)
+
+
+async def _content(file: IO[bytes]) -> AsyncIterator[memoryview]:
+    file.seek(0)
+    while part := await asyncio.to_thread(file.read, _WRITE_BYTES):
+        yield memoryview(part)
 
 
 def _missing(path: str) -> NotFoundError:

@@ -29,6 +29,7 @@ class Details(NamedTuple):
     closes_stdin: bool  #: its input ends with that of the first caller
     log_driver: str
     mount_sources: list[Path]
+    is_tmpfs: dict[str, bool]  #: by the target of each mount
 
 
 async def inspect(engine: EngineHttp, container_id: str) -> Details:
@@ -45,6 +46,8 @@ async def inspect(engine: EngineHttp, container_id: str) -> Details:
         closes_stdin=config["StdinOnce"],
         log_driver=found["HostConfig"]["LogConfig"]["Type"],
         mount_sources=[Path(mount.get("Source", "")) for mount in found["Mounts"] or ()],
+        is_tmpfs={mount["Destination"]: mount["Type"] == "tmpfs" for mount in found["Mounts"] or ()}
+        | dict.fromkeys(found["HostConfig"].get("Tmpfs") or (), True),
     )
 
 
