@@ -63,7 +63,6 @@ async def create(control: ControlRpcs, wanted: ServiceSpec) -> Service:
         ("4792:80/udp", "4792/udp of the nodes is for the overlay networks"),
         ("4790:80", "4790/tcp of the nodes is for images and volumes between the nodes"),
         ("22:22", "22/tcp of the nodes is for ssh"),
-        ("53:53/udp", "53/udp of the nodes is for the DNS queries of containers"),
         ("mode=host,published=2377,target=80", "2377/tcp"),
     ],
 )
@@ -77,7 +76,12 @@ async def test_the_same_number_of_another_protocol_or_address_is_free(control: C
     await create(control, spec("web", port))
 
 
-@pytest.mark.parametrize("address", ["0.0.0.0", "::", "10.128.1.4", "::ffff:10.128.1.4"])
+@pytest.mark.parametrize("port", ["53:53/udp", "53:53", "mode=host,published=53,target=53"])
+async def test_a_name_server_publishes_its_port(control: ControlRpcs, port: str) -> None:
+    assert (await create(control, spec("dns", port))).spec.endpoint.ports[0].published_port == 53
+
+
+@pytest.mark.parametrize("address", ["10.128.1.4", "::ffff:10.128.1.4"])
 async def test_no_service_takes_the_resolvers_place(control: ControlRpcs, store: MemoryStore, address: str) -> None:
     back = Network(id="back", subnet="10.128.1.0/24")
     back.spec.annotations.name = "back"

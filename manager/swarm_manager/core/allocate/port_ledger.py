@@ -50,22 +50,22 @@ def _api_port(node: Node) -> int:
 def purpose(view: View, port: PortConfig, of_cluster: Mapping[str, str]) -> str:
     """What the cluster needs the port for, of `cluster_ports`; empty if a service may publish it.
 
-    The resolvers listen on the gateways of the overlay networks only, so port 53 of one other address is free.
+    The resolvers listen on the gateways of the overlay networks only, and nodes publish port 53 beside them.
     """
-    if port.published_port == _DNS_PORT and not _includes_gateways(view, port.host_ip):
+    if port.published_port == _DNS_PORT and not _is_in_overlay(view, port.host_ip):
         return ""
     return of_cluster.get(port_key(port), "")
 
 
-def _includes_gateways(view: View, host_ip: str) -> bool:
-    """Whether a socket bound to this address of a node may receive what containers send to their gateway."""
-    if not is_ip(host_ip):  # Docker binds all
-        return True
+def _is_in_overlay(view: View, host_ip: str) -> bool:
+    """Return whether this address may be a gateway, to which containers send their queries."""
+    if not is_ip(host_ip):
+        return False
     address = ip_address(host_ip)
     if isinstance(address, IPv6Address) and address.ipv4_mapped:
         address = address.ipv4_mapped
     subnets = (IPv4Network(network.subnet) for network in view.networks.values() if network.subnet)
-    return address.is_unspecified or any(address in subnet for subnet in subnets)
+    return any(address in subnet for subnet in subnets)
 
 
 def listening_node(view: View, port: PortConfig) -> Node | None:

@@ -139,6 +139,7 @@ def test_a_port_opens_and_closes_by_itself() -> None:
     assert opened.change(opened) == ""
     assert opened.change(closed).splitlines() == [
         "add chain ip sw_ing port_udp_53",
+        "add rule ip sw_ing port_udp_53 ip daddr 127.0.0.0/8 ip daddr != 127.0.0.1 return",
         "add rule ip sw_ing port_udp_53 ct mark set 0x7377",
         "add rule ip sw_ing port_udp_53 meta l4proto udp dnat ip to numgen inc mod 1 map { 0 : 10.128.2.11 . 5353 }",
         "add element ip sw_ing ports { udp . 53 : goto port_udp_53 }",

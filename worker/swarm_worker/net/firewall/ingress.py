@@ -5,6 +5,7 @@
     postrouting         marked connections leave with this node's gateway address, so that answers return to this node
                         (a port with `local` only leads to endpoints on this node, and keeps the client's address)
     a port published at 127.0.0.1 leaves connections to other addresses alone: nothing listens there
+    port 53 leaves addresses such as 127.0.0.53 to the machine's resolver (engine/dns_port.py)
 
 forwarding.py lets marked connections pass Docker's firewall.  Addresses in overlay networks are left to virtual_ips.py
 and the containers.
@@ -17,7 +18,7 @@ from pathlib import Path
 
 from swarm_worker.net.families import IPV4, IPV6, Family
 from swarm_worker.net.firewall.nftables import Rules, Targets, changed_items, element_command, elements, nat_chains
-from swarm_worker.net.kernel.host import PROC_NET, PortKey, listening_ports
+from swarm_worker.net.kernel.host import DNS_PORT, LOCALHOST, PROC_NET, PortKey, listening_ports
 from swarm_worker.net.plan import NetworkPlan
 
 TABLE = "sw_ing"
@@ -91,10 +92,12 @@ class Ports(Rules):
     def _rules(self, key: PortKey) -> list[str]:
         """The rules of a port's chain."""
         ip = self.family.nft
-        only_loopback = [f"{ip} daddr != {self.family.loopback} return"] if key in self.loopback else []
+        exceptions = [f"{ip} daddr != {self.family.loopback} return"] if key in self.loopback else []
+        if key[1] == DNS_PORT and self.family is IPV4:
+            exceptions.append(f"ip daddr {IPV4.loopback} ip daddr != {LOCALHOST} return")
         mark = _LOCAL_MARK if key in self.local else MARK
         dnat = f"meta l4proto {key[0]} dnat {ip} to {self.targets[key].choice(self.family)}"
-        return [*only_loopback, f"ct mark set {mark}", dnat]
+        return [*exceptions, f"ct mark set {mark}", dnat]
 
 
 def ports(plan: NetworkPlan) -> Ports:

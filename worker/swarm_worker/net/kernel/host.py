@@ -18,6 +18,7 @@ from swarm_worker.net.families import family_of
 from swarm_worker.net.kernel.commands import run
 
 PROC_NET = Path("/proc/self/net")
+DNS_PORT, LOCALHOST = 53, "127.0.0.1"
 
 PortKey = tuple[str, int]  # protocol, port
 _Subnet = TypeVar("_Subnet", ipaddress.IPv4Network, ipaddress.IPv6Network)
@@ -34,12 +35,31 @@ _WIDEST_CONNECTED, _WIDEST_ROUTED, _WIDEST_IPV6 = 8, 16, 48
 
 
 def listening_ports(proc_net: Path = PROC_NET) -> set[PortKey]:
-    """The ports that programs other than our proxy listen on, on any address of the machine."""
+    """The ports that programs other than our proxy and the node's resolvers listen on, on any address."""
     found = set()
+    overlays = _overlay_subnets(proc_net / "route")
     for protocol in ("tcp", "udp"):
         for name in (protocol, f"{protocol}6"):
-            found |= {(protocol, port) for _, port in _listeners(proc_net / name, except_uid=PROXY_UID)}
+            for address, port in _listeners(proc_net / name, except_uid=PROXY_UID):
+                if port != DNS_PORT or not _is_for_resolvers(address, overlays):
+                    found.add((protocol, port))
     return found
+
+
+def _is_for_resolvers(address: str, overlays: Iterable[ipaddress.IPv4Network]) -> bool:
+    """Return whether a published port 53 leaves this address alone (engine/dns_port.py)."""
+    if address.startswith("127."):
+        return address != LOCALHOST
+    parsed = ipaddress.ip_address(address)
+    return any(parsed in subnet for subnet in overlays)
+
+
+def _overlay_subnets(routes: Path) -> list[ipaddress.IPv4Network]:
+    if not routes.exists():
+        return []
+    with routes.open() as lines:
+        rows = [line.split() for line in itertools.islice(lines, _MAX_ROUTES_READ) if line.startswith(BRIDGE_PREFIX)]
+    return [ipaddress.IPv4Network(f"{_address(row[1])}/{_address(row[7])}") for row in rows]
 
 
 def tcp_listeners(proc_net: Path) -> list[str]:
