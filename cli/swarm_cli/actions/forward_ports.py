@@ -4,7 +4,7 @@ import asyncio
 import errno
 import os
 from collections.abc import Sequence
-from contextlib import AsyncExitStack
+from contextlib import ExitStack
 from functools import partial
 
 from swarm_api.addresses import join_address
@@ -23,10 +23,10 @@ async def forward_ports(find: Find, address: str, ports: Sequence[tuple[int, int
         raise InputError("--address is empty: give an address of this machine, or 0.0.0.0 for all of them.")
     forwarder = PortForwarder(find, lambda problem: echo(problem, err=True))
     found = await forwarder.find()
-    async with AsyncExitStack() as stack:
+    with ExitStack() as stack:
         for local, remote in ports:
             server = await _listen(forwarder, address, local, remote)
-            await stack.enter_async_context(server)
+            stack.callback(server.close)  # `async with server` waits for open connections, from Python 3.12 on
             listening = join_address(address, server.sockets[0].getsockname()[1])
             echo(f"Forwarding from {listening} -> {remote} ({task_name(found.task, found.node)} on {found.node})")
         await asyncio.Event().wait()

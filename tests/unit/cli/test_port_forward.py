@@ -52,6 +52,7 @@ async def forwarded(*managers: Manager) -> AsyncIterator[int]:
         yield port
     finally:
         forwarding.cancel()
+        await asyncio.wait([forwarding])
         for manager in managers:
             await manager.server.stop(None)
 
@@ -89,6 +90,15 @@ async def test_the_next_connection_goes_through_another_manager() -> None:
         assert await asked(port, b"1") == b"a 1"
         await first.server.stop(None)
         assert await asyncio.gather(asked(port, b"2"), asked(port, b"3")) == [b"b 2", b"b 3"]
+
+
+async def test_forwarding_ends_while_a_connection_is_open() -> None:
+    async with asyncio.timeout(30), forwarded(Manager(b"a ")) as port:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"1\n")
+        assert await reader.readline() == b"a 1\n"
+    assert not listens(port)
+    writer.close()
 
 
 async def test_a_port_that_is_taken_is_said_with_a_way_out() -> None:
