@@ -6,6 +6,7 @@
   scripts/soak firewalls                                 nodes with ufw and firewalld
   scripts/soak install                                   package, wheel and image on fresh machines with systemd
   scripts/soak kernels                                   the networks on the kernels of Debian 12 and 13
+  scripts/soak python 3.14                               the tests without an engine, on another Python
   scripts/soak slow                                      the end-to-end tests that scripts/test leaves out
   scripts/soak ssh                                       cluster up through a jump host, cut links and Ctrl-C
   scripts/soak streams                                   faults and loads in the middle of exec, cp, logs, ...
