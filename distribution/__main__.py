@@ -17,7 +17,7 @@ _DESCRIPTION = """\
 Builds what people install (docs/start/install.md), and prints the files' names. It needs no Docker and no emulator.
 
   wheel   for pip
-  deb     one package for Debian 12, Debian 13 and Ubuntu 24.04, with all Python packages in it
+  deb     one package for Debian 12 and 13 and Ubuntu 24.04 and 26.04, with all Python packages in it
   image   a container image, for `docker load`
 """
 _BUILDERS = {"deb": deb.build, "image": image.build}

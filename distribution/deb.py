@@ -12,7 +12,7 @@ from distribution.environment import OLDEST_LIBC, Wheel, write
 from testbed.layout import CHECKOUT
 from testbed.process import run
 
-PYTHONS = ("3.11", "3.12", "3.13")  # of Debian 12, Ubuntu 24.04 and Debian 13
+PYTHONS = ("3.11", "3.12", "3.13", "3.14")  # of Debian 12, Ubuntu 24.04, Debian 13 and Ubuntu 26.04
 DEPENDS = ("libstdc++6", "nftables", "iptables", "iproute2", "kmod", "mount", "haproxy")
 _FILES = Path(__file__).with_name("debian")
 _NOT_COMPILED = "/pygments/lexers/"  # a fifth of all code, and hardly used
@@ -31,10 +31,16 @@ def build(wheel: Wheel, architecture: str, work: Path) -> Path:
     write(root / PACKAGED_FILE.relative_to("/"), unit_text())
     write(root / "usr/lib/tmpfiles.d/raftswarm.conf", (_FILES / "tmpfiles").read_text())
     _add_help(wheel, root / "usr/share")
-    _add_control(wheel, architecture, root)
+    add_control(wheel, architecture, root)
     file = work / f"raftswarm_{wheel.version}_{architecture}.deb"
-    run(["dpkg-deb", "--root-owner-group", "-Zzstd", "-z9", "--build", root, file], timeout_s=600)
+    pack(root, file)
     return file
+
+
+def pack(root: Path, file: Path) -> None:
+    """Make the archive. Its control file gets gzip, so that `cluster up` can read which Pythons it needs."""
+    options = ("--root-owner-group", "-Zzstd", "-z9", "--no-uniform-compression")
+    run(["dpkg-deb", *options, "--build", root, file], timeout_s=600)
 
 
 def _add_bytecode(root: Path) -> None:
@@ -56,7 +62,8 @@ def _add_help(wheel: Wheel, share: Path) -> None:
     run(["chmod", "-R", "u=rwX,go=rX", doc])
 
 
-def _add_control(wheel: Wheel, architecture: str, root: Path) -> None:
+def add_control(wheel: Wheel, architecture: str, root: Path) -> None:
+    """Write what dpkg needs to know about the files below `root`."""
     files = sorted(file for file in root.rglob("*") if file.is_file() and not file.is_symlink())
     sums = (f"{hashlib.md5(file.read_bytes()).hexdigest()}  {file.relative_to(root)}\n" for file in files)
     write(root / "DEBIAN/md5sums", "".join(sums))

@@ -23,6 +23,9 @@ OLDEST_LIBC = "2.36"  # Debian 12's
 _PAGE = "swarm_manager/http/page"
 _HOME = "usr/lib/raftswarm"
 _WHEELS_ONLY = ("--only-binary", ":all:", "--no-binary", "pysyncobj")  # it has no wheel, and is plain Python
+#: immutables has no wheel for these. They get a link to the extension module of the system's python3-immutables;
+#: while that is missing, the library uses its slower code in Python.
+_WITHOUT_IMMUTABLES = ("3.14",)
 _NOT_RUN = (".c", ".cc", ".cpp", ".h", ".pxd", ".pxi", ".pyx", ".pyi")
 _LAUNCHER = """\
 #!/{home}/bin/python -I
@@ -70,6 +73,9 @@ def install(wheel: Wheel, architecture: str, pythons: Sequence[str], root: Path)
     for python in pythons:
         _add_packages(wheel, architecture, python, packages)
     run([f"{PROCESSORS[architecture]}-linux-gnu-strip", "--strip-unneeded", *packages.rglob("*.so")])  # a fifth less
+    for python in set(pythons).intersection(_WITHOUT_IMMUTABLES):
+        extension = f"immutables/_map.cpython-{python.replace('.', '')}-{PROCESSORS[architecture]}-linux-gnu.so"
+        link(packages / extension, f"/usr/lib/python3/dist-packages/{extension}")
     for python in pythons[1:]:
         (home / "lib" / f"python{python}").symlink_to(packages.parent.name)
     (home / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = false\n")
@@ -101,8 +107,11 @@ def link(file: Path, target: str) -> None:
 def _add_packages(wheel: Wheel, architecture: str, python: str, packages: Path) -> None:
     platform = f"{PROCESSORS[architecture]}-manylinux_{OLDEST_LIBC.replace('.', '_')}"
     for_target = ["--python-version", python, "--python-platform", platform, *_WHEELS_ONLY]
-    with tempfile.TemporaryDirectory(dir=packages.parent) as own:
+    with tempfile.TemporaryDirectory(dir=packages.parent) as own, tempfile.NamedTemporaryFile() as excludes:
         wanted: list[str | Path] = ["-r", wheel.source / "requirements.lock", wheel.file]
+        if python in _WITHOUT_IMMUTABLES:
+            Path(excludes.name).write_text("immutables\n")
+            wanted += ["--excludes", excludes.name]
         _uv("pip", "install", *for_target, "--link-mode", "copy", "--target", own, *wanted)
         for file in list(Path(own).rglob("*")):
             name = file.relative_to(own)
