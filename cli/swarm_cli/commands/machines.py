@@ -8,9 +8,12 @@ from typing import Any, TypeVar
 import click
 from swarm_api.addresses import complete_address, is_ip, split_address
 from swarm_api.client.access import CONTEXT_VARIABLE, current_context
+from swarm_api.defaults import SUBNET_PREFIX_LENGTH
 from swarm_api.naming import node_name
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.quorum_warning import cost_of_demotion, warning_of_promotion
+from swarm_api.spec.validation_network import cluster_network_problems
+from swarm_api.specs_pb2 import ClusterSpec
 
 from swarm_cli.actions.node_changes import show_moves, warn_of
 from swarm_cli.commands.cluster import ignore_option
@@ -73,6 +76,15 @@ def _parse_ip(text: str) -> str:
     return address
 
 
+def _check_pools(ctx: click.Context, param: click.Parameter, pools: tuple[str, ...]) -> tuple[str, ...]:
+    """Refuse what `init` would, before anything is installed."""
+    del param
+    spec = ClusterSpec(address_pools=pools, subnet_prefix_length=SUBNET_PREFIX_LENGTH)
+    if problem := next(cluster_network_problems(spec), None):
+        raise click.UsageError(problem.replace("address_pools", "--address-pool", 1), ctx)
+    return pools
+
+
 def _ssh_options(command: _Command) -> _Command:
     """`--print`, and `--sudo-password-stdin`, for which the command receives its `connections`."""
 
@@ -118,6 +130,15 @@ def _install_options(command: _Command) -> _Command:
     type=ParamType("address", _parse_ip),
     metavar="IP[:PORT]",
     help="Address that the first machine advertises to other nodes. Default: the address that ssh connects to.",
+)
+@click.option(
+    "--address-pool",
+    "--default-addr-pool",
+    "address_pools",
+    multiple=True,
+    callback=_check_pools,
+    metavar="CIDR",
+    help="Subnets for overlay networks; repeatable. Choose addresses that your own network does not use.",
 )
 @_install_options
 @_ssh_options

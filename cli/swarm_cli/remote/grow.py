@@ -33,6 +33,7 @@ class Settings:
     timeout_s: float  #: for a node to become ready; 0: no limit
     ignored_checks: Sequence[str] = ()
     advertise_address: str | None = None  #: of the machine that creates the cluster
+    address_pools: Sequence[str] = ()  #: of a new cluster
 
 
 def choose_cluster(inventory: Inventory, machines: Sequence[Machine]) -> None:
@@ -89,6 +90,7 @@ class Growth:
                     "The cluster exists already with other addresses; leave out --advertise-address. To give a new "
                     "machine an address or a port, join it by hand with 'swarm-cli join --advertise-address'."
                 )
+            self._check_pools()
         self._nodes = {node.id: node for node in nodes}
         self.manager_ids = {node.id for node in nodes if node.spec.role == NodeRole.NODE_ROLE_MANAGER}
 
@@ -119,6 +121,13 @@ class Growth:
         version = first.version if first.has_raftswarm else next(offered, "")
         return Release.of(version) if version else None
 
+    def _check_pools(self) -> None:
+        if not self._settings.address_pools:
+            return
+        pools = self.manager.ask(lambda client: client.cluster().spec.address_pools)
+        if set(pools) != set(self._settings.address_pools):
+            raise InputError(f"The cluster exists already with the pool {', '.join(pools)}; leave out --address-pool.")
+
     def _check(self, machine: Machine) -> None:
         facts = machine.facts
         same = next(one for one in self._machines if one.facts.identity == facts.identity)
@@ -145,7 +154,9 @@ class Growth:
     def _init(self) -> Step:
         machine, address = self.manager.machine, self._first_address()
         advertise = [f"--advertise-address={address}"] if address else []
-        script = self._command("init", f"--name={self._inventory.name}", *advertise) + " >/dev/null"  # prints a token
+        pools = [f"--address-pool={pool}" for pool in self._settings.address_pools]
+        init = self._command("init", f"--name={self._inventory.name}", *advertise, *pools)
+        script = f"{init} >/dev/null"  # it prints a token
 
         def run(_: Say) -> None:
             # Also after a failure: `init` may give up waiting for a cluster that it has created.

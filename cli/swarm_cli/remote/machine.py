@@ -21,6 +21,8 @@ from swarm_cli.remote.ssh import Connection, last_line
 from swarm_cli.render.output import echo
 
 CHANGE_TIMEOUT_S = 1800.0
+APT_WAIT_S = 300
+APT_IS_LOCKED = "^E: Could not get lock|^dpkg: error: .* locked by another"  #: for grep -E, too
 CREATOR_FILE = NodePaths().node_dir / "creator"
 _AT_ONCE = 8  # a jump host's sshd drops connections when ten are logging in
 _PASSWORD_TRIES = 3  # as sudo itself
@@ -37,6 +39,10 @@ echo "systemd=$([ -d /run/systemd/system ] && echo yes)"
 echo "interrupted=$({{ ls /var/lib/dpkg/updates; dpkg -l | grep '^.[HUFWt] *R* '; }} 2>/dev/null | head -n 1)"
 echo "dockerd=$(has dockerd)"
 echo "engine_package=$(package docker.io db:Status-Status)"
+echo "docker_ce=$(package docker-ce db:Status-Status)"
+echo "docker_ce_cli=$(package docker-ce-cli db:Status-Status)"
+echo "containerd_io=$(package containerd.io db:Status-Status)"
+echo "python=$(package python3 Version | grep . || apt-cache policy python3 | sed -n 's/^ *Candidate: //p')"
 echo "engine_runs=$(grep -qs '/docker.sock$' /proc/net/unix && echo yes)"
 echo "cli=$(has swarm-cli)"
 echo "package=$(package raftswarm db:Status-Status)"
@@ -55,9 +61,11 @@ output=$(printf %s "$input" | flock -o {_LOCK} sh -ec {{script}} 2>&1)
 code=$?
 printf '%s\\n' "$output"
 exit $code"""
-_WHOLE_OR_ABSENT = ("installed", "", "not-installed", "config-files")
+_ABSENT = ("", "not-installed", "config-files")
+_WHOLE_OR_ABSENT = ("installed", *_ABSENT)
 _NO_ROOM = re.compile("No space left on device|enough free space|Disk quota exceeded")
 _NO_SOURCE = re.compile("Failed to fetch|Unable to locate package|no installation candidate|Depends: |broken packages")
+_WRONG_VERSION = re.compile(r"Depends: ((?:python3|libc6) \(.{1,40}?\)) but (\S{1,60}) is (?:to be )?installed")
 _PATH = re.compile(r"(?<![\w./])/[\w./+-]{0,200}\w")
 _ID = re.compile("[0-9a-z]{1,64}")
 
@@ -81,6 +89,8 @@ class Facts:
     creator: str = ""  #: the id of the inventory for which this machine created its cluster
     daemon_is_stopped: bool = False  #: although its unit is enabled
     manager_runs: bool = False  #: and is not locked
+    python: str = ""  #: such as 3.12: the one that apt has installed, or would; empty when it knows none
+    uses_docker_ce: bool = False  #: it has some of Docker's own packages, with which docker.io conflicts
 
     @staticmethod
     def parse(survey: str, address: str) -> "Facts":
@@ -89,6 +99,10 @@ class Facts:
         if said.get("kernel") != "Linux":
             raise MachineError("It does not run Linux, which a node needs; leave it out.")
         node_id, cluster_id = _parse_node(said.get("node", ""))
+        python = re.match(r"\d\.\d{1,3}", said.get("python", ""))
+        uses_docker_ce = said.get("engine_package", "") in _ABSENT and any(
+            said.get(name, "") not in _ABSENT for name in ("docker_ce", "docker_ce_cli", "containerd_io")
+        )
         return Facts(
             system=said.get("system", "")[:60] or "Linux",
             identity=said.get("identity", ""),
@@ -97,7 +111,7 @@ class Facts:
             has_systemd=bool(said.get("systemd")),
             is_interrupted=bool(said.get("interrupted")),
             has_engine=bool(said.get("dockerd") or said.get("engine_runs"))
-            and said.get("engine_package") in _WHOLE_OR_ABSENT,
+            and said.get("docker_ce" if uses_docker_ce else "engine_package") in _WHOLE_OR_ABSENT,
             engine_runs=bool(said.get("engine_runs")),
             has_raftswarm=bool(said.get("cli")) and said.get("package") in _WHOLE_OR_ABSENT,
             version="" if said.get("package") == "config-files" else said.get("version", "")[:60],  # it was removed
@@ -106,6 +120,8 @@ class Facts:
             creator=said.get("creator", ""),
             daemon_is_stopped=bool(said.get("daemon_stopped")),
             manager_runs=bool(said.get("manager_runs")) and not said.get("locked"),
+            python=python[0] if python else "",
+            uses_docker_ce=uses_docker_ce,
         )
 
 
@@ -150,6 +166,15 @@ def explain(output: str) -> MachineError:
         # dpkg removes what it has unpacked, so `df` alone may show no full disk.
         where = f" at {path[0]}" if (path := _PATH.search(full)) else ""
         return MachineError(f"Its disk is full{where}; see 'df -h' on it, and make room.")
+    if locked := re.search(f"({APT_IS_LOCKED}).*", output, re.MULTILINE):
+        return MachineError(
+            f"Another program still uses apt after {APT_WAIT_S // 60} minutes ({last_line(locked[0])}); let it finish."
+        )
+    if wrong := _WRONG_VERSION.search(output):
+        return MachineError(
+            f"A package needs {wrong[1]}, and its system has {wrong[2]}; use another release of the system, or run "
+            "Raftswarm's container image on it."
+        )
     errors = re.findall("^(?:Error|E|dpkg(?:-deb)?: error):? (.*)", output, re.MULTILINE)
     if any(map(_NO_SOURCE.search, errors)):  # a warning of `apt-get update` may have the cause
         cause = last_line(next(filter(_NO_SOURCE.search, output.splitlines())))

@@ -13,8 +13,9 @@ from swarm_api.defaults import SYSTEMD_UNIT
 from swarm_api.releases import Release, node_refusal
 
 from swarm_cli.errors import InputError, MachineError
-from swarm_cli.remote.machine import CHANGE_TIMEOUT_S, Machine, explain
+from swarm_cli.remote.machine import APT_IS_LOCKED, APT_WAIT_S, CHANGE_TIMEOUT_S, Machine, explain
 from swarm_cli.remote.plan import Say, Step, script_step
+from swarm_cli.remote.python_versions import supported_pythons
 
 _FILE_NAME = re.compile(r"raftswarm_(?P<version>[0-9][0-9A-Za-z.+~-]*)_(?P<architecture>[a-z0-9]+)\.deb")
 _COPY = "/var/cache/raftswarm.deb"
@@ -25,20 +26,30 @@ dd of=$part bs=64K status=none
 echo "{{digest}}  $part" | sha256sum --check --quiet
 chmod 644 $part
 mv $part {_COPY}"""
-# A new machine may still be installing its updates, and one source that fails need not matter.  needrestart would
-# restart the engine.
-_PREPARE = """set -e
-export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
-get() { apt-get install -qy --no-install-recommends --no-remove -o DPkg::Lock::Timeout=300 \\
-    -o Dpkg::Options::=--force-confold "$@"; }
-offered() { for name; do apt-cache show $name 2>/dev/null | grep -q ^Package: && echo $name; done; }
-apt-get update -q || true"""
-_REPAIR = "dpkg --force-confold --configure -a || true\nget --fix-broken"
-# Of what docker.io only recommends: the command, what pulls need, and what a kernel with AppArmor needs.
-_ENGINE = (
-    "docker.io $(offered docker-cli ca-certificates "
-    "$(grep -qs Y /sys/module/apparmor/parameters/enabled && echo apparmor))"
-)
+# A new machine may still be updating itself, and apt's own DPkg::Lock::Timeout covers neither the lock of its lists nor
+# that of its downloads.  One source that fails need not matter.  needrestart would restart the engine.
+_PREPARE = f"""set -e
+export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 LC_ALL=C.UTF-8
+when_unlocked() {{
+    for second in $(seq {APT_WAIT_S}); do
+        said=$("$@" 2>&1) && code=0 || code=$?
+        printf %s "$said" | grep -Eq "{APT_IS_LOCKED}" || {{ printf '%s\\n' "$said"; return $code; }}
+        sleep 1
+    done
+    printf '%s\\n' "$said"; exit 1
+}}
+get() {{ when_unlocked apt-get install -qy --no-install-recommends --no-remove \\
+    -o Dpkg::Options::=--force-confold "$@"; }}
+offered() {{ for name; do apt-cache show $name 2>/dev/null | grep -q ^Package: && echo $name; done; }}
+when_unlocked apt-get update -q || true"""
+_REPAIR = "when_unlocked dpkg --force-confold --configure -a || true\nget --fix-broken"
+_FOR_BUILDS = "git xz-utils"  # the engine runs them for a context that is a URL
+# Of what the engines only recommend: what pulls, builds and a kernel with AppArmor need.
+_FOR_ENGINE = f"ca-certificates {_FOR_BUILDS} $(grep -qs Y /sys/module/apparmor/parameters/enabled && echo apparmor)"
+_DOCKER_IO = f"docker.io $(offered docker-cli {_FOR_ENGINE})"
+_DOCKER_CE = f"docker-ce $(offered {_FOR_ENGINE})"
+# What our package recommends: distribution/debian/control.
+_RECOMMENDED = f"$(offered wireguard-tools python3-immutables {_FOR_BUILDS})"
 # `enable` has systemd read all units three times, even if there is nothing to do.
 _START_ENGINE = "systemctl is-enabled --quiet docker || systemctl enable docker\nsystemctl start docker"
 
@@ -98,11 +109,23 @@ def package_for(machine: Machine, packages: Sequence[Package]) -> Package:
         raise MachineError("It has no apt, so Raftswarm cannot be installed from here; install its wheel by hand.")
     for package in packages:
         if package.architecture == architecture:
+            _check_python(machine.facts.python, package)
             return package
     raise MachineError(
         f"There is no package for it here (raftswarm_VERSION_{architecture}.deb); build one with 'scripts/package "
         "deb', and name it with --package."
     )
+
+
+def _check_python(python: str, package: Package) -> None:
+    supported = supported_pythons(package.content) if python else ()
+    if supported and python not in supported:
+        is_old = version_order(python) < version_order(supported[0])
+        remedy = "upgrade its system" if is_old else "name a newer package with --package"
+        raise MachineError(
+            f"Its system has Python {python}, and {package.path.name} needs {supported[0]} to {supported[-1]}; "
+            f"{remedy}, or run Raftswarm's container image on it."
+        )
 
 
 def _missing_package(machine: Machine, packages: Sequence[Package], cluster: Release | None) -> Package | None:
@@ -146,13 +169,14 @@ def provision(
 
 def install(machine: Machine, package: Package | None, *, with_engine: bool = False) -> list[Step]:
     """The steps that install the package and the engine, after completing an installation that was interrupted."""
-    wanted = {"Docker": _ENGINE} if with_engine else {}
+    engine = _DOCKER_CE if machine.facts.uses_docker_ce else _DOCKER_IO
+    wanted = {"Docker": engine} if with_engine else {}
     if package:
-        wanted[f"Raftswarm {package.version}"] = f"--allow-downgrades {_COPY} $(offered wireguard-tools)"
+        wanted[f"Raftswarm {package.version}"] = f"--allow-downgrades {_COPY} {_RECOMMENDED}"
     lines, title = [_PREPARE], f"install {' and '.join(wanted)}"
     if machine.facts.is_interrupted:
         # apt repairs nothing while a package is half installed that its sources do not have.
-        lines += [f"dpkg --unpack {_COPY} || true", _REPAIR] if package else [_REPAIR]
+        lines += [f"when_unlocked dpkg --unpack {_COPY} || true", _REPAIR] if package else [_REPAIR]
         title = f"repair half-installed packages and {title}"
     lines += [f"get {' '.join(wanted.values())}", f"rm -f {_COPY}"]
     step = script_step(machine, title, "\n".join(lines))

@@ -38,6 +38,9 @@ _DEFAULTS = {
     ("connecttimeout", "none"): "20",
     ("serveraliveinterval", "0"): "10",
 }
+#: What csh or fish would not leave alone between single quotes, as `printf %b` takes it.
+_ESCAPES = str.maketrans({"\n": r"\n", "!": r"\0041", "'": r"\0047", "\\": r"\0134"})
+_POSIX_SHELLS = ("", "sh", "ash", "bash", "dash", "ksh", "zsh")
 _SSH_FAILED = 255
 _TIMEOUT_S = 120.0
 _CHUNK_BYTES, _KEPT_CHUNKS = 4096, 64
@@ -63,6 +66,11 @@ def _configuration(destination: str) -> dict[str, str]:
     except OSError as error:
         raise CliError(f"ssh cannot be started: {error.strerror}; install OpenSSH's client.") from error
     return {name: value for name, _, value in (line.partition(" ") for line in done.stdout.splitlines())}
+
+
+def _for_any_shell(script: str) -> list[str]:
+    """Return a command that runs a script of `sh`, and that every login shell reads in the same way."""
+    return ["sh", "-c", 'exec sh -c "$(printf %b "$0")"', script.translate(_ESCAPES)]
 
 
 def last_line(output: str) -> str:
@@ -91,6 +99,7 @@ class Connection:
         self.folder = Path(self._folder.name)  #: for sockets; only this user may enter it
         self._options = {**_OPTIONS, "ControlPath": str(self.folder / "control")}
         self._is_root = False
+        self._has_posix_shell = True
         self._sudo: list[str] = []
         self._password_line = b""
         self._processes: list[subprocess.Popen[bytes]] = []
@@ -103,11 +112,14 @@ class Connection:
         """
         untouched = _DEFAULTS.keys() & _configuration(self.destination).items()
         self._options |= {name: _DEFAULTS[name, value] for name, value in untouched}
-        found = self._wait(self.start("set -- $SSH_CONNECTION; echo $(id -u) $3", may_ask=may_ask), b"", _TIMEOUT_S)
+        script = "set -- $SSH_CONNECTION; echo $(id -u) $3; echo ${SHELL##*/}"
+        found = self._wait(self.start(script, may_ask=may_ask), b"", _TIMEOUT_S)
         self.is_new = self.is_new or "Permanently added" in found.err
         if found.code != 0:
             raise self._login_error(found)
-        user_id, _, self.address = found.out.strip().partition(" ")
+        login, _, shell = found.out.strip().partition("\n")
+        user_id, _, self.address = login.partition(" ")
+        self._has_posix_shell = shell in _POSIX_SHELLS
         self._is_root = user_id == "0"
         self.start("exec cat")  # keeps the connection open for as long as this program lives, however it ends
 
@@ -155,7 +167,7 @@ class Connection:
         """Start a script with pipes.  Its output follows `BEGIN`."""
         if self._is_closed:
             raise MachineError("The connection is closed.")
-        remote = ["env", "LC_ALL=C.UTF-8", *self._sudo, "sh", "-c", f"echo {BEGIN.decode().strip()}; {script}"]
+        remote = ["env", "LC_ALL=C.UTF-8", *self._sudo, *_for_any_shell(f"echo {BEGIN.decode().strip()}; {script}")]
         process = subprocess.Popen(
             [*self._ssh(*(() if may_ask else ("-o", "BatchMode=yes"))), shlex.join(remote)],
             stdin=subprocess.PIPE,
@@ -172,8 +184,13 @@ class Connection:
 
     def shown(self, script: str, *, has_input: bool = False) -> str:
         """The command line with which a person would run the script."""
+        is_plain = re.fullmatch(r"[\w ./:=-]+", script)
+        if not is_plain and not self._has_posix_shell:
+            script = shlex.join(_for_any_shell(script))
+        elif not is_plain and not self._is_root:
+            script = shlex.join(["sh", "-c", script])
         if not self._is_root:
-            script = f"sudo {script}" if re.fullmatch(r"[\w ./:=-]+", script) else f"sudo sh -c {shlex.quote(script)}"
+            script = f"sudo {script}"
         escaped = re.sub(r'[\\"$`]', r"\\\g<0>", script)  # easier to read than nested single quotes
         return f'ssh {"" if has_input else "-n "}{shlex.quote(self.destination)} "{escaped}"'
 

@@ -282,6 +282,20 @@ def test_a_terminal_shows_the_plan_and_where_each_machine_stopped(
     assert "n1: Cannot create the cluster. Port 2377 is in use." in shown
 
 
+def test_address_pools_are_checked_first_and_reach_init(site: Site, swarm: Run) -> None:
+    refused = swarm("cluster", "up", "gone", "--address-pool=10.0.0.1/8")
+    assert (refused.code, "--address-pool has '10.0.0.1/8', which is not" in refused.err) == (2, True)
+    site.machine("n1")
+    pools = ("--address-pool=10.20.0.0/16", "--address-pool=172.20.0.0/14")
+    assert " ".join(pools) in swarm("cluster", "up", "n1", "--print", *pools).out
+
+
+def test_a_cluster_that_exists_keeps_its_pools(pair: Site, swarm: Run) -> None:
+    (pool,) = pair.cluster.snapshot.cluster.spec.address_pools
+    assert swarm("cluster", "up", "n1", "--print", f"--address-pool={pool}").code == 0
+    assert f"exists already with the pool {pool};" in swarm("cluster", "up", "n1", "--address-pool=10.20.0.0/16").err
+
+
 def test_the_first_address_is_not_a_name(swarm: Run) -> None:
     done = swarm("cluster", "up", "n1", "--advertise-address", "n1.example")
     assert (done.code, "must be an IP address, not 'n1.example'" in done.err) == (2, True)

@@ -126,6 +126,14 @@ def test_missing_programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_ma
     assert (found.result, found.remedy) == (result, "apt-get install -y iptables iproute2")
 
 
+def test_an_engine_without_git(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(ENVIRONMENT, "PATH", str(tmp_path))
+    for program in ("nft", "iptables", "ip", "dockerd"):
+        (tmp_path / program).symlink_to("/bin/sh")
+    (found,) = check_list("n1", examine(Machine(Config(), False), [Check.SUBJECT_PROGRAMS])).checks
+    assert (found.result, found.remedy) == (WARNING, "apt-get install -y git")
+
+
 @pytest.fixture
 def kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A machine's root. br_netfilter is built in, nf_conntrack is loaded, and modprobe finds nothing."""

@@ -53,6 +53,8 @@ def programs(machine: Machine) -> Findings:
         yield failure(
             f"This machine lacks {listed(missing)}.", remedy, only_if="nft" in missing or not machine.is_manager
         )
+    elif machine_has("dockerd") and not machine_has("git"):
+        yield warning("This machine lacks git, so it cannot build an image from a Git URL.", install("git"))
     if machine.cluster.uses_wireguard_port and (error := missing_support()):
         remedy = install(PROGRAM if is_installed("wg") else package_of("wg"))
         yield failure(
