@@ -52,6 +52,12 @@ class Apt:
         wanted = [f"{package.name}={package.version}" for package in packages]
         self._run("apt-get", "download", *wanted, timeout_s=600)
 
+    def download_with_dependencies(self, names: Sequence[str]) -> None:
+        """Put these packages into the folder, with all that they depend on."""
+        self._run("apt-get", "update", timeout_s=300)
+        options = ("-y", "--download-only", "--no-install-recommends", "-o", f"Dir::Cache::archives={self._folder}")
+        self._run("apt-get", "install", *options, *names, timeout_s=600)
+
     def _run(self, program: str, *words: str, timeout_s: float = 60) -> str:
         settings = {
             "Dir::Etc::SourceList": self._folder / "sources.list",
