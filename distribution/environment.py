@@ -23,8 +23,7 @@ OLDEST_LIBC = "2.36"  # Debian 12's
 _PAGE = "swarm_manager/http/page"
 _HOME = "usr/lib/raftswarm"
 _WHEELS_ONLY = ("--only-binary", ":all:", "--no-binary", "pysyncobj")  # it has no wheel, and is plain Python
-#: immutables has no wheel for these. They get a link to the extension module of the system's python3-immutables;
-#: while that is missing, the library uses its slower code in Python.
+#: immutables has no wheel for these. They use its slower code in Python, which the other wheels have.
 _WITHOUT_IMMUTABLES = ("3.14",)
 _NOT_RUN = (".c", ".cc", ".cpp", ".h", ".pxd", ".pxi", ".pyx", ".pyi")
 _LAUNCHER = """\
@@ -73,9 +72,6 @@ def install(wheel: Wheel, architecture: str, pythons: Sequence[str], root: Path)
     for python in pythons:
         _add_packages(wheel, architecture, python, packages)
     run([f"{PROCESSORS[architecture]}-linux-gnu-strip", "--strip-unneeded", *packages.rglob("*.so")])  # a fifth less
-    for python in set(pythons).intersection(_WITHOUT_IMMUTABLES):
-        extension = f"immutables/_map.cpython-{python.replace('.', '')}-{PROCESSORS[architecture]}-linux-gnu.so"
-        link(packages / extension, f"/usr/lib/python3/dist-packages/{extension}")
     for python in pythons[1:]:
         (home / "lib" / f"python{python}").symlink_to(packages.parent.name)
     (home / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = false\n")

@@ -49,7 +49,7 @@ _FOR_ENGINE = f"ca-certificates {_FOR_BUILDS} $(grep -qs Y /sys/module/apparmor/
 _DOCKER_IO = f"docker.io $(offered docker-cli {_FOR_ENGINE})"
 _DOCKER_CE = f"docker-ce $(offered {_FOR_ENGINE})"
 # What our package recommends: distribution/debian/control.
-_RECOMMENDED = f"$(offered wireguard-tools python3-immutables {_FOR_BUILDS})"
+_RECOMMENDED = f"$(offered wireguard-tools {_FOR_BUILDS})"
 # `enable` has systemd read all units three times, even if there is nothing to do.
 _START_ENGINE = "systemctl is-enabled --quiet docker || systemctl enable docker\nsystemctl start docker"
 
