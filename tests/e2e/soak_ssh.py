@@ -9,12 +9,13 @@ import pytest
 from swarm_api.releases import RELEASE, VERSION
 
 from testbed import artifacts, faults, releases, roots
+from testbed.apt import Apt
 from testbed.cluster import Testbed
 from testbed.images import catalogue
 from testbed.layout import CHECKOUT
 from testbed.load import Load
 from testbed.machine import Machine
-from testbed.process import wait_until
+from testbed.process import run, wait_until
 from testbed.swarm import Swarm
 from tests.e2e import lossy_relay
 from tests.e2e.installing import documented, load_example_base
@@ -30,14 +31,14 @@ THREE = "root@n1 admin@n2 admin@n3"
 
 @pytest.fixture
 def boot(testbed: Testbed, tmp_path: Path) -> Boot:
-    def run(
+    def start(
         systems: Sequence[str], installed: Sequence[str] = roots.ENGINE_AND_DEPENDENCIES
     ) -> tuple[Laptop, list[Machine]]:
         shutil.copy(artifacts.deb(), tmp_path)
         machines = testbed.renew_machines(systems, installed)
         return Laptop(testbed.add_laptop(), tmp_path), machines
 
-    return run
+    return start
 
 
 @pytest.mark.parametrize("release", roots.RELEASES)
@@ -62,6 +63,26 @@ def test_the_three_commands_of_the_readme(testbed: Testbed, tmp_path: Path, rele
     type_in(up)
     await_answers(Swarm(nodes))
     assert all(node.engine.containers(label="swarm.service.name=rnn_worker") for node in nodes)
+
+
+def test_a_manager_with_python_3_14_and_tcsh(boot: Boot, tmp_path: Path) -> None:
+    """Debian 13 with the Python of the next release stands in for Ubuntu 26.04."""
+    Apt(tmp_path / "forky", "forky").download_with_dependencies(["python3", "tcsh", "libc-bin", "base-files"])
+    run(["sh", "-c", 'cd "$0" && rm -rf lists cache && apt-ftparchive packages . >Packages', tmp_path / "forky"])
+    laptop, machines = boot(["trixie", "bookworm"])
+    new = machines[0]
+    new.copy_in(tmp_path / "forky", "/srv")
+    new.path("/etc/apt/sources.list.d/forky.list").write_text("deb [trusted=yes] file:/srv/forky ./\n")
+    new.shell("apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y python3 tcsh", timeout_s=600)
+    assert "3.14" in new.shell("chsh -s /usr/bin/tcsh admin && python3 -V").stdout
+    laptop.run("swarm-cli cluster up admin@n1 admin@n2 --address-pool 172.24.0.0/13")
+    catalogue.load(machines, ["busybox:local"])
+    laptop.run("swarm-cli network create back")
+    laptop.run("swarm-cli service create --name idle --mode global --network back --init busybox:local sleep 9999")
+    for container in containers([new]):
+        assert "172.24." in new.shell(f"docker exec {container} ping -c 1 tasks.idle").stdout
+    assert (len(containers([new])), len(containers(machines))) == (1, 2)
+    assert "Traceback" not in new.shell("journalctl -u raftswarm").stdout
 
 
 def test_one_machine_alone_runs_the_examples(boot: Boot) -> None:

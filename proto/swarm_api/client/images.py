@@ -1,5 +1,6 @@
 """The client's requests about images on the nodes."""
 
+import builtins
 import queue
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
@@ -35,7 +36,7 @@ class Images:
     def __init__(self, connection: ManagerConnection) -> None:
         self._connection = connection
 
-    def list(self) -> list[NodeImages]:
+    def list(self) -> builtins.list[NodeImages]:  # from Python 3.14 on, `list` alone would be this method
         """The images of each node, by its name; a node that cannot be asked has a `problem`."""
         return sorted(answers_of(self._stub().ListImages(ListImagesRequest())), key=lambda one: one.node)
 

@@ -11,9 +11,11 @@ import os
 import selectors
 import socket
 import ssl
+import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Self
 
 from swarm_api.addresses import split_address
@@ -172,10 +174,18 @@ def _tls_context(credentials: Credentials) -> "ssl.SSLContext":
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.set_alpn_protocols(["h2"])
     context.load_verify_locations(cadata=credentials.ca_pem.decode("ascii", "replace"))
-    descriptor = os.memfd_create("client")  # ssl reads keys only from files; this one is never on disk
-    try:
-        os.write(descriptor, credentials.certificate_pem + b"\n" + credentials.key_pem)
-        context.load_cert_chain(f"/proc/self/fd/{descriptor}")
-    finally:
-        os.close(descriptor)
+    with _private_file() as path:  # ssl reads keys only from files
+        path.write_bytes(credentials.certificate_pem + b"\n" + credentials.key_pem)
+        context.load_cert_chain(path)
     return context
+
+
+@contextlib.contextmanager
+def _private_file() -> Iterator[Path]:
+    """Yield an empty file. It is never on disk, except with a Python that lacks the call: on macOS, or from conda."""
+    if hasattr(os, "memfd_create"):
+        with os.fdopen(os.memfd_create("client")) as file:
+            yield Path(f"/proc/self/fd/{file.fileno()}")
+    else:
+        with tempfile.TemporaryDirectory() as folder:
+            yield Path(folder, "client.pem")

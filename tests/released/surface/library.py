@@ -4,6 +4,7 @@ import ast
 import inspect
 import pkgutil
 from collections.abc import Iterable, Iterator
+from enum import Enum
 from functools import cache
 from importlib import import_module
 from types import ModuleType
@@ -59,7 +60,9 @@ def _enum_values(module: ModuleType) -> Iterator[str]:
 
 def _class_facts(path: str, kind: type) -> Iterator[Fact]:
     caught_as = {f"caught-as:{base.__name__}" for base in kind.__mro__[1:] if issubclass(base, Exception)}
-    yield f"python {path}", caught_as | _call_traits(kind.__new__) | _call_traits(kind.__init__)
+    # Recorded with Python 3.11, where Enum has an `__init__` that takes anything.
+    of_init = {"var_positional", "var_keyword"} if issubclass(kind, Enum) else _call_traits(kind.__init__)
+    yield f"python {path}", caught_as | _call_traits(kind.__new__) | of_init
     for base in kind.__mro__:
         if base.__module__.startswith("swarm_api"):
             for name in (*vars(base), *inspect.get_annotations(base), *_set_on_self(base)):

@@ -72,6 +72,13 @@ def test_a_manager_answers(authority: Authority, start: Start) -> None:
     assert probe(Endpoint(manager.address, authority.credentials()), 3).outcome is ProbeOutcome.ANSWERS
 
 
+def test_with_a_python_without_memory_files(
+    authority: Authority, start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr("os.memfd_create")
+    assert probe(Endpoint(start().address, authority.credentials()), 3).outcome is ProbeOutcome.ANSWERS
+
+
 def test_nothing_listens(authority: Authority) -> None:
     found = probe(Endpoint(f"127.0.0.1:{free_port()}", authority.credentials()), 3)
     assert found.outcome is ProbeOutcome.REFUSED

@@ -130,7 +130,8 @@ def test_templates_without_end_keep_no_manager_busy(part: str) -> None:
 
 def test_a_refused_spec_is_not_kept() -> None:
     """A reference cycle would keep it until the next full garbage collection, and managers seldom have one."""
-    gc.collect()
+    while gc.collect():  # finalizers of earlier tests leave further garbage
+        pass
     gc.disable()
     try:
         with pytest.raises(TemplateError):

@@ -126,6 +126,12 @@ def test_missing_programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_ma
     assert (found.result, found.remedy) == (result, "apt-get install -y iptables iproute2")
 
 
+def test_a_python_without_the_calls_of_linux(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr("os.pidfd_open")
+    found = system.programs(Machine(Config(), False))
+    assert [check.result for check in found if "lacks os.pidfd_open" in check.finding] == [FAILURE]
+
+
 def test_an_engine_without_git(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(ENVIRONMENT, "PATH", str(tmp_path))
     for program in ("nft", "iptables", "ip", "dockerd"):
