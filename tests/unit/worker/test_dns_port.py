@@ -1,9 +1,9 @@
-"""A published port 53 beside the node's resolvers."""
+"""A published port 53 next to the node's resolvers."""
 
 from pathlib import Path
 
 import pytest
-from swarm_worker.engine.dns_port import beside_resolvers
+from swarm_worker.engine.dns_port import around_resolvers
 from swarm_worker.net.firewall.ingress import Ports
 from swarm_worker.net.firewall.nftables import Targets
 from swarm_worker.net.kernel.host import listening_ports
@@ -28,5 +28,5 @@ def test_only_port_53_spares_other_loopback_addresses(port: int) -> None:
 def test_in_host_mode_each_address_is_bound() -> None:
     addresses = ["10.0.0.5", "127.0.0.1", "::"]
     unchanged = [{"HostPort": "5353"}, {"HostIp": "10.0.0.5", "HostPort": "53"}]
-    bound = beside_resolvers({"53/udp": [{"HostPort": "53"}], "53/tcp": unchanged}, lambda: addresses)
+    bound = around_resolvers({"53/udp": [{"HostPort": "53"}], "53/tcp": unchanged}, lambda: addresses)
     assert bound == {"53/udp": [{"HostIp": address, "HostPort": "53"} for address in addresses], "53/tcp": unchanged}

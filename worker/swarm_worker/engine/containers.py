@@ -15,7 +15,7 @@ from swarm_worker.core.events import Container, Phase
 from swarm_worker.engine import parse, registry, spec
 from swarm_worker.engine.anonymous_volumes import split_by_data
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
-from swarm_worker.engine.dns_port import beside_resolvers
+from swarm_worker.engine.dns_port import around_resolvers
 from swarm_worker.engine.images import DockerImages
 from swarm_worker.engine.mount_points import make_mount_points
 from swarm_worker.engine.networks import DockerNetworks
@@ -159,7 +159,7 @@ class DockerRuntime:
             raise RefusedError(unsupported)
         self._refuse_detours(order.task)
         body = spec.create_body(order, self._docker_names(order), version, self._partner(order.task))
-        body["HostConfig"]["PortBindings"] = beside_resolvers(body["HostConfig"]["PortBindings"])
+        body["HostConfig"]["PortBindings"] = around_resolvers(body["HostConfig"]["PortBindings"])
         # The engine drops the image's command only for an entrypoint.
         if container.clear_args and "Entrypoint" not in body:
             with self._api.call(SHORT_TIMEOUT_S) as client:

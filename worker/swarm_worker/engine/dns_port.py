@@ -32,7 +32,7 @@ def machine_addresses() -> list[str]:
     return sorted(found)
 
 
-def beside_resolvers(bindings: _Bindings, addresses: Callable[[], list[str]] = machine_addresses) -> _Bindings:
+def around_resolvers(bindings: _Bindings, addresses: Callable[[], list[str]] = machine_addresses) -> _Bindings:
     """Replace each binding of port 53 on all addresses, which the kernel would refuse, by one for each address."""
 
     def spread(binding: dict[str, Any]) -> list[dict[str, Any]]:

@@ -50,7 +50,7 @@ def _api_port(node: Node) -> int:
 def purpose(view: View, port: PortConfig, of_cluster: Mapping[str, str]) -> str:
     """What the cluster needs the port for, of `cluster_ports`; empty if a service may publish it.
 
-    The resolvers listen on the gateways of the overlay networks only, and nodes publish port 53 beside them.
+    The resolvers listen on the gateways of the overlay networks only, and nodes publish port 53 next to them.
     """
     if port.published_port == _DNS_PORT and not _is_in_overlay(view, port.host_ip):
         return ""
