@@ -109,7 +109,7 @@ from swarm_manager.store.replicated import ReplicatedStore
 _log = structlog.get_logger("manager")
 _SERVER_OPTIONS = (
     ("grpc.so_reuseport", 0),  # else a second manager on the port would silently share it
-    ("grpc.max_receive_message_length", 16 * 1024 * 1024),
+    ("grpc.max_receive_message_length", 24 * 1024 * 1024),  # a deploy with its mounted files
     # Only to close dead connections: heartbeats, not pings, tell whether a node is alive. A busy machine that
     # answers a ping too late would have all its connections cut, and be busier still when they are made again.
     ("grpc.keepalive_time_ms", 30_000),

@@ -23,6 +23,7 @@ NEW_FEATURES: dict[str, str] = {
     "ClusterSpec.routing": "Routing by host name",
     "ServiceSpec.routes": "Routing by host name",
     "ClusterSpec.web": "The web page",
+    "ConfigReference.archive_part": "Sending large mounted files",
     "CreateLoginLinkRequest": "Logging in to the web page",
     "EndWebSessionRequest": "Logging out of the web page",
     "DeleteVolumesRequest": "Deleting volumes in the background",

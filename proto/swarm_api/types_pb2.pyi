@@ -995,8 +995,11 @@ class ConfigReference(_message.Message):
     CONFIG_ID_FIELD_NUMBER: _builtins.int
     CONFIG_NAME_FIELD_NUMBER: _builtins.int
     TARGET_FIELD_NUMBER: _builtins.int
+    ARCHIVE_PART_FIELD_NUMBER: _builtins.int
     config_id: _builtins.str
     config_name: _builtins.str
+    archive_part: _builtins.int
+    """From 1: the configs with this target are the parts of a serialized FileArchive, which the container sees unpacked."""
     @_builtins.property
     def target(self) -> Global___FileTarget: ...
     def __init__(
@@ -1005,14 +1008,72 @@ class ConfigReference(_message.Message):
         config_id: _builtins.str = ...,
         config_name: _builtins.str = ...,
         target: Global___FileTarget | None = ...,
+        archive_part: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["target", b"target"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_id", b"config_id", "config_name", b"config_name", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_part", b"archive_part", "config_id", b"config_id", "config_name", b"config_name", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConfigReference: _TypeAlias = ConfigReference  # noqa: Y015
+
+@_typing.final
+class FileArchive(_message.Message):
+    """A mounted file or folder of a project."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Entry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        PATH_FIELD_NUMBER: _builtins.int
+        IS_FOLDER_FIELD_NUMBER: _builtins.int
+        MODE_FIELD_NUMBER: _builtins.int
+        UID_FIELD_NUMBER: _builtins.int
+        GID_FIELD_NUMBER: _builtins.int
+        DATA_FIELD_NUMBER: _builtins.int
+        path: _builtins.bytes
+        """relative; empty for the first entry, which is the file or folder itself"""
+        is_folder: _builtins.bool
+        mode: _builtins.int
+        uid: _builtins.int
+        gid: _builtins.int
+        data: _builtins.bytes
+        def __init__(
+            self,
+            *,
+            path: _builtins.bytes = ...,
+            is_folder: _builtins.bool = ...,
+            mode: _builtins.int = ...,
+            uid: _builtins.int = ...,
+            gid: _builtins.int = ...,
+            data: _builtins.bytes = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "gid", b"gid", "is_folder", b"is_folder", "mode", b"mode", "path", b"path", "uid", b"uid"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ENTRIES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___FileArchive.Entry]:
+        """a folder precedes its contents"""
+
+    def __init__(
+        self,
+        *,
+        entries: _abc.Iterable[Global___FileArchive.Entry] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FileArchive: _TypeAlias = FileArchive  # noqa: Y015
 
 @_typing.final
 class NetworkAttachmentConfig(_message.Message):

@@ -43,10 +43,10 @@ _PLACE = re.compile(r"(?:\./)?([^:\n]+):([0-9]{1,9})(?::([0-9]{1,9}))?: ")
 class Limits:
     """What compose files may cost a manager."""
 
-    size_bytes: int = 4 * 2**20  # of a request, before and after it is loaded
-    files: int = 500
+    size_bytes: int = 22 * 2**20  # of a request, before and after it is loaded
+    files: int = 10_000
     cpu_s: int = 10
-    memory_bytes: int = 256 * 2**20
+    memory_bytes: int = 512 * 2**20
     wait_s: float = 25.0  # for a turn and the work; a follower waits 30 s for the leader
     running: int = 2
     admitted: int = 32  # running or waiting

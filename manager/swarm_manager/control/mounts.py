@@ -21,6 +21,7 @@ from swarm_manager.core.mounts.kept_folders import with_kept_folders
 from swarm_manager.core.mounts.nesting import with_nested_mounts
 from swarm_manager.core.mounts.renames import inherited_volumes
 from swarm_manager.core.mounts.second_writers import second_writers
+from swarm_manager.core.mounts.sent_files import with_kept_files
 from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.schedule.left_mounts import latest_mounts, without_services
 from swarm_manager.core.state.snapshot import View
@@ -37,11 +38,14 @@ WOULD_BE_REFUSED = f"This deploy would be refused; {_CONSENT}"
 class MountReview:
     """The part of a deploy that concerns mounts.  Deploy its `request`, and then call `conclude`."""
 
-    def __init__(self, before: View, request: DeployStackRequest, survey: Survey | None) -> None:
+    def __init__(
+        self, before: View, request: DeployStackRequest, survey: Survey | None, *, keeps_files: bool = True
+    ) -> None:
         """Without a `survey`, folders keep the places that they have."""
         self._before, self._survey = before, survey
         self._findings = Findings()
         self._latest = latest_mounts(before)
+        request = with_kept_files(before, request, self._latest, self._findings) if keeps_files else request
         request = with_kept_folders(before, request, self._findings)
         self.request = with_nested_mounts(before, request, self._latest, self._findings)
 

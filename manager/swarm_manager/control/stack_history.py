@@ -18,6 +18,7 @@ from swarm_api.control_pb2 import DeployStackRequest, StackChange
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, STACK_HISTORY_LIMIT
 from swarm_api.kinds import NETWORK, name_of
 from swarm_api.objects_pb2 import Stack, StackRevision
+from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, PART_BYTES, is_part, part_names
 from swarm_api.spec.modes import start
 from swarm_api.spec.validation_network import effective
 from swarm_api.text.enums import label
@@ -27,6 +28,8 @@ from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import NotFoundError, RefusedError
 from swarm_manager.store.lookup import first_few
+
+_MAX_OLD_PARTS = 2 * MAX_ARCHIVE_BYTES // PART_BYTES  # every manager has them in memory
 
 
 def revisions_of(view: View, stack: Stack) -> list[StackRevision]:
@@ -54,7 +57,14 @@ def trimmed(revisions: Sequence[StackRevision], used_bytes: int) -> list[StackRe
     kept = list(revisions[:STACK_HISTORY_LIMIT])
     while len(kept) > 1 and sum(one.ByteSize() for one in kept) > (MAX_OBJECT_SIZE_BYTES - used_bytes) // 2:
         kept.pop()
+    while len(kept) > 2 and len(parts_of(kept) - parts_of(kept[:1])) > _MAX_OLD_PARTS:
+        kept.pop()
     return kept
+
+
+def parts_of(revisions: Sequence[StackRevision]) -> set[str]:
+    """Return the names of the parts of archives that these revisions mount."""
+    return part_names(spec for revision in revisions for spec in request_of(revision).services)
 
 
 def summary_of(changes: Sequence[StackChange]) -> str:
@@ -105,7 +115,8 @@ def _recorded(view: View, stack: Stack, keep_replicas: Collection[str]) -> Stack
     )
     for spec in request.services:
         start(spec)  # as every deploy does
-    data_objects = members_of((*view.secrets.values(), *view.configs.values()), name_of(stack))
+    configs = (config for config in view.configs.values() if not is_part(config.spec))  # a part's name says all
+    data_objects = members_of((*view.secrets.values(), *configs), name_of(stack))
     return StackRevision(
         request=zlib.compress(request.SerializeToString()),
         data_ids=(one.id for one in data_objects if not one.replaced_by),

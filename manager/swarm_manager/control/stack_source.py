@@ -7,6 +7,7 @@ from swarm_api.control_pb2 import DeployStackRequest, GetRequest, GetStackSource
 from swarm_api.kinds import CONFIG, SECRET, SERVICE, STACK, name_of
 from swarm_api.objects_pb2 import Stack, StackVariables
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.archives import is_part, part_names
 from swarm_api.specs_pb2 import SecretSpec
 
 from swarm_manager.control.permitted import find, require, sees, visible
@@ -40,12 +41,15 @@ def deployed_stack(view: View, name: str) -> DeployStackRequest:
     if stack is None:
         return DeployStackRequest()
     _require_sight(view, stack)
+    services = [service.spec for service in members_of(visible(view, SERVICE), name)]
+    configs = [config.spec for config in members_of(visible(view, CONFIG), name) if not config.replaced_by]
+    mounted_parts = part_names(services)
     return DeployStackRequest(
         name=name,
         source=stack.source,
         used_variables=stack.variables,
-        services=(service.spec for service in members_of(visible(view, SERVICE), name)),
-        configs=(config.spec for config in members_of(visible(view, CONFIG), name) if not config.replaced_by),
+        services=services,
+        configs=(spec for spec in configs if not is_part(spec) or spec.annotations.name in mounted_parts),
         secrets=(SecretSpec(annotations=secret.spec.annotations) for secret in members_of(visible(view, SECRET), name)),
     )
 

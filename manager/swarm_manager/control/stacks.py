@@ -22,8 +22,9 @@ from swarm_api.control_pb2 import (
 from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, Kind, O, Stored, kind_of, name_of, redacted
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Network, Service, Stack
+from swarm_api.objects_pb2 import Config, Network, Service, Stack
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.archives import is_part, part_names
 from swarm_api.spec.field_diff import changed_fields
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.stack_parts import orphan_warnings, orphans_of, skip_absent_dependencies
@@ -32,6 +33,7 @@ from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control import permitted, route_checks, stack_history
+from swarm_manager.control.archive_parts import store_parts
 from swarm_manager.control.compose_text import ComposeLoader
 from swarm_manager.control.data_objects import new_data_object, require_comparison
 from swarm_manager.control.image_notes import record_images
@@ -51,6 +53,7 @@ from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.control.writes import Decide, check_spec, write
 from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.mounts.findings import Survey
+from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
@@ -93,6 +96,7 @@ class StackRpcs(PreparingServicer):
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
             return response
 
+        await store_parts(self._store, prepared.request, decide)
         return await self._deploy(request, decide)
 
     async def GetStackHistory(self, request: GetRequest) -> GetStackHistoryResponse:
@@ -147,7 +151,7 @@ class Deployment:
         self._before = snapshot
         self._txn = Transaction(snapshot)  # the snapshot with the changes so far
         self._changes = changes
-        self._mounts = MountReview(snapshot, request, survey)
+        self._mounts = MountReview(snapshot, request, survey, keeps_files=not restores)
         self._request = self._mounts.request
         self._summary: list[StackChange] = []
         self._followers: dict[str, Service] = {}  # not in the request, but use a secret or config whose data changes
@@ -161,8 +165,10 @@ class Deployment:
             self._deploy_network(self._labelled(network))
         for secret in request.secrets:
             self._deploy_data_object(SECRET, self._labelled(secret))
+        mounted_parts = part_names(request.services)
         for config in request.configs:
-            self._deploy_data_object(CONFIG, self._labelled(config))
+            if not is_part(config) or config.annotations.name in mounted_parts:
+                self._deploy_data_object(CONFIG, self._labelled(config))
         self._release_ports()
         for service in self._service_specs():
             self._deploy_service(service)
@@ -214,6 +220,9 @@ class Deployment:
             changes.create(stack)
         elif stack != known:
             changes.update(stack)
+        for part in unused_parts(self._before, self._txn, request.name, stack_history.parts_of(stack.history)):
+            changes.followers.add(part.id)
+            changes.delete(part)
         # The audit log names only the first objects of a large change.
         changes.change_set.changes.sort(key=lambda change: change.kind != STACK.number)
         return stack.id
@@ -375,7 +384,8 @@ class Deployment:
         self._note(obj, StackChange.ACTION_CREATED)
 
     def _note(self, obj: Stored, action: "StackChange.Action.ValueType", changed: str = "") -> None:
-        self._summary.append(_change(obj, action, changed))
+        if not (isinstance(obj, Config) and is_part(obj.spec)):
+            self._summary.append(_change(obj, action, changed))
 
 
 def _attachable(spec: NetworkSpec) -> NetworkSpec:

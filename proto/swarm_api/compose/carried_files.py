@@ -3,7 +3,8 @@
 On one machine such a path leads to the user's files.  On a cluster the containers run elsewhere, so the files go with
 the deployment, as configs.  A change of a file then updates the services that mount it.
 
-    a file, or a folder with a few small files    carried to the nodes, read-only
+    a small file, or a folder with a few          a config for each file, read-only
+    a larger file or folder                       an archive (`swarm_api.spec.archives`), read-only
     a folder that is missing or empty             a named volume: it is for data of the container
     anything else                                 a path of the node, as an absolute path is; the user is warned
 """
@@ -20,14 +21,19 @@ from swarm_api.compose.names import Names
 from swarm_api.compose.nested_folders import DataFolders, is_empty
 from swarm_api.control_pb2 import NestedMount
 from swarm_api.naming import STACK_LABEL
+from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, split
 from swarm_api.spec.host_paths import is_below
 from swarm_api.spec.project_folders import path_digest
 from swarm_api.specs_pb2 import ConfigSpec
-from swarm_api.types_pb2 import ConfigReference, FileTarget
+from swarm_api.types_pb2 import ConfigReference, FileArchive, FileTarget
 
 MAX_FILES = 50  # in a folder: each is a mount
 _READABLE = 24  # characters of a name
-MAX_SIZE_BYTES = 256 * 1024  # of all files together: the stack is one entry of the managers' log
+MAX_SIZE_BYTES = 256 * 1024  # of all files outside archives: they share an entry of the managers' log with the stack
+
+
+class NotCarriedError(Exception):
+    """A path cannot be sent.  The text continues a sentence that begins with its mount."""
 
 
 @dataclass(slots=True)
@@ -39,18 +45,18 @@ class CarriedFiles:
     files: FileSource = DISK
     data_folders: DataFolders | None = None  # found with the first relative path
     nested: list[NestedMount] = field(default_factory=list)
+    may_archive: bool = True
+    parts: dict[str, ConfigSpec] = field(default_factory=dict)  # of archives, by name
+    _archives: dict[tuple[Path, ...], list[str]] = field(default_factory=dict)  # the names of their parts
+    _archived_bytes: int = 0
 
     def carry(self, source: Path, target: str, project: Path, mounted: Iterable[str]) -> list[ConfigReference] | None:
-        """The references by which a container sees a file or a folder at `target`; None when it cannot be carried.
+        """The references by which a container sees a file or a folder at `target`; None when it is not small.
 
         `project` is the folder of the compose file, which the names do not depend on.  `mounted` has the targets of all
         mounts: those inside the folder hide its files.
         """
-        inner = [one for one in map(posixpath.normpath, mounted) if not is_below(posixpath.normpath(target), one)]
-
-        def is_shown(path: Path) -> bool:
-            return not any(is_below(_place(path, source, target), one) for one in inner)
-
+        is_shown = _shown_by(source, target, mounted)
         shown = [source] if self.files.is_file(source) else _small_folder(source, is_shown, self.files)
         if shown is None:
             return None
@@ -60,6 +66,48 @@ class CarriedFiles:
             return None
         return [self._reference(path, _place(path, source, target), project) for path in shown]
 
+    def archive(self, source: Path, target: str, mounted: Iterable[str]) -> list[ConfigReference]:
+        """Return the references for what is too much for `carry`.  Raises NotCarriedError."""
+        try:
+            paths = _tree(source, _shown_by(source, target, mounted), self.files)
+            if paths not in self._archives:
+                parts = list(split(self._pack(paths), self.names.stack))
+                self.parts.update((part.annotations.name, part) for part in parts)
+                self._archives[paths] = [part.annotations.name for part in parts]
+        except OSError as error:
+            raise NotCarriedError(f"cannot be read, and is not sent to the nodes ({error.strerror})") from error
+        return [
+            ConfigReference(config_name=name, target=FileTarget(name=target), archive_part=number)
+            for number, name in enumerate(self._archives[paths], 1)
+        ]
+
+    def _pack(self, paths: tuple[Path, ...]) -> FileArchive:
+        files, archive = self.files, FileArchive()
+        sizes = {path: files.size(path) for path in paths if files.is_file(path)}
+        if not sizes:
+            raise NotCarriedError("has only empty subfolders, which are not sent to the nodes")
+        if not self.may_archive:
+            limit = f"{MAX_FILES} files in a folder and {MAX_SIZE_BYTES // 1024} KiB in all"
+            raise NotCarriedError(f"exceeds the {limit} that are sent before 'swarm-cli cluster finalize'")
+        self._require_room(sum(sizes.values()))  # before anything is read
+        for path in paths:
+            entry = archive.entries.add(is_folder=path not in sizes, mode=files.mode(path))
+            entry.path = os.fsencode("/".join(path.parts[len(paths[0].parts) :]))
+            entry.uid, entry.gid = files.owner(path)
+            if path in sizes:
+                entry.data = files.read(path, sizes[path])
+        self._require_room(archive.ByteSize())
+        self._archived_bytes += archive.ByteSize()
+        return archive
+
+    def _require_room(self, size_bytes: int) -> None:
+        if self._archived_bytes + size_bytes > MAX_ARCHIVE_BYTES:
+            used = f", of which other mounts use {self._archived_bytes / 2**20:.1f}" if self._archived_bytes else ""
+            raise NotCarriedError(
+                f"is too large to send to the nodes (it has {size_bytes / 2**20:.1f} MiB, and a stack may send "
+                f"{MAX_ARCHIVE_BYTES // 2**20} MiB{used})"
+            )
+
     def _reference(self, path: Path, target: str, project: Path) -> ConfigReference:
         if path not in self.configs:
             data = self.files.read(path, MAX_SIZE_BYTES) or b"\n"  # 0.1 refuses an empty config
@@ -67,8 +115,9 @@ class CarriedFiles:
             spec.annotations.name = self._unique_name(path, project)
             spec.annotations.labels[STACK_LABEL] = self.names.stack
         mode = self.files.mode(path)
+        uid, gid = map(str, self.files.owner(path))
         return ConfigReference(
-            config_name=self.configs[path].annotations.name, target=FileTarget(name=target, uid="0", gid="0", mode=mode)
+            config_name=self.configs[path].annotations.name, target=FileTarget(name=target, uid=uid, gid=gid, mode=mode)
         )
 
     def volume_for(self, folder: Path, project: Path) -> str:
@@ -85,6 +134,27 @@ class CarriedFiles:
 def is_for_data(source: Path, files: FileSource = DISK) -> bool:
     """Whether a container is to fill this folder: it is missing, or empty."""
     return is_empty(source, files)
+
+
+def _shown_by(source: Path, target: str, mounted: Iterable[str]) -> Callable[[Path], bool]:
+    """Return a test of whether a path below `source` is not hidden by another mount."""
+    inner = [other for other in map(posixpath.normpath, mounted) if not is_below(posixpath.normpath(target), other)]
+    return lambda path: not any(is_below(_place(path, source, target), other) for other in inner)
+
+
+def _tree(source: Path, is_shown: Callable[[Path], bool], files: FileSource) -> tuple[Path, ...]:
+    """Return the path and all that is shown below it, sorted.  Raises NotCarriedError."""
+    found, listed = [source], set()
+    for inner, folders, names in files.walk(source):
+        listed.add(Path(inner))
+        folders[:] = [name for name in folders if is_shown(Path(inner, name))]
+        found += filter(is_shown, (Path(inner, name) for name in (*folders, *names)))
+        if len(found) > MAX_ARCHIVE_ENTRIES:
+            raise NotCarriedError(f"has more than the {MAX_ARCHIVE_ENTRIES:,} files and folders that a mount may send")
+    for path in found:
+        if path not in listed and not files.is_file(path):
+            raise NotCarriedError(f"is not sent, because {path.name!r} is not a regular file or a readable folder")
+    return tuple(sorted(found))
 
 
 def _small_folder(folder: Path, is_shown: Callable[[Path], bool], files: FileSource) -> list[Path] | None:

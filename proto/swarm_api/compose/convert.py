@@ -40,15 +40,20 @@ class Conversion:
     builds: list[Build]  # images that have to be made first
 
 
-def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool = False) -> Conversion:
-    """The request that deploys the project as `stack`; ComposeError names all values that cannot be deployed."""
+def convert(
+    project: Project, stack: str, *, prune: bool = False, dry_run: bool = False, may_archive: bool = True
+) -> Conversion:
+    """The request that deploys the project as `stack`; ComposeError names all values that cannot be deployed.
+
+    Without `may_archive`, large mounted files stay paths of the nodes, as a cluster of release 0.2 needs them.
+    """
     reason = name_error(stack, "stack")
     if reason:
         raise ComposeError(reason)
     warnings = Warnings(project.document, dict.fromkeys(project.warnings), sentences(project.problems))
     project = _without_wrong_keys(project)
     names = names_of(project, stack)
-    carried = CarriedFiles(names, files=project.files)
+    carried = CarriedFiles(names, may_archive=may_archive, files=project.files)
     request = DeployStackRequest(name=stack, source=project.source, prune=prune, dry_run=dry_run)
 
     def add(kind: str, definitions: Mapping[str, Any], make: Callable[[str, Section], Any]) -> None:
@@ -93,6 +98,7 @@ def convert(project: Project, stack: str, *, prune: bool = False, dry_run: bool 
     request.keep_services.extend(names.service(short) for short in project.defined if short not in project.services)
     request.skip_absent_dependencies = bool(request.keep_services)
     request.configs.extend(carried.configs.values())
+    request.configs.extend(carried.parts.values())
     request.nested_mounts.extend(carried.nested)
     external = {names.volumes[short] for short, one in project.section("volumes").items() if _is_external(one)}
     mounted = {mount.source for spec in request.services for mount in spec.task.container.mounts}

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
-from swarm_api.compose.carried_files import CarriedFiles
+from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import Names
 from swarm_api.compose.nested_folders import DataFolders
@@ -172,22 +172,22 @@ def _carry(
     if stays:
         return []
     references = carried.carry(source, mount.target, folder, mounted)
+    takes_new_files = references is not None and not carried.files.is_file(source)
     if references is None:
-        reason = _why_not_carried(source, carried)
-        place.warnings.add(place.position, f"{reason}: {source} must exist on the node of each task.")
-    else:
-        if not mount.read_only:
-            loss = "" if carried.files.is_file(source) else " Files added there are lost with the container."
-            place.warnings.add(place.position, f"is sent to the nodes; containers see it read-only.{loss}")
-        mount.Clear()
-    return references or []
-
-
-def _why_not_carried(source: Path, carried: CarriedFiles) -> str:
-    has_subfolders = any(folders for _, folders, _ in carried.files.walk(source))
-    if has_subfolders and not any(names for _, _, names in carried.files.walk(source)):
-        return "has only empty subfolders, which are not sent to the nodes"
-    return "is too large to send to the nodes, or not a regular file"
+        try:
+            references = carried.archive(source, mount.target, mounted)
+        except NotCarriedError as reason:
+            try:
+                carried.files.node_path(mount.source)
+            except ValueError:
+                raise place.error(f"{source} {reason}; write an absolute path of the nodes") from reason
+            place.warnings.add(place.position, f"{reason}: {source} must exist on the node of each task.")
+            return []
+    if not mount.read_only:
+        loss = " Files added there are lost with the container." if takes_new_files else ""
+        place.warnings.add(place.position, f"is sent to the nodes; containers see it read-only.{loss}")
+    mount.Clear()
+    return references
 
 
 def _require_sent(mount: Mount, carried: CarriedFiles, folders: DataFolders, place: Section) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from swarm_api.compose import ComposeError
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.convert_mounts import FOLDER_KEY
 from swarm_api.compose.file_source import MemoryFile, MemoryFiles
@@ -22,10 +23,11 @@ from swarm_api.compose.volumes import Volume, long_volumes
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import StackVariables
+from swarm_api.spec.archives import archives_of, join
 from swarm_api.spec.host_paths import is_below
 from swarm_api.spec.project_folders import path_digest
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import ConfigReference, Mount
 
 
 class Edit:
@@ -125,7 +127,9 @@ class Edit:
     def _keep_mounted(self, bind: Volume, container: ContainerSpec) -> None:
         source, target = self._project.absolute(bind.keys["source"]), bind.keys["target"]
         mount = next((mount for mount in container.mounts if mount.target == target), None)
-        if mount is None:
+        if parts := archives_of(container).get(target):
+            self._keep_archive(source, parts)
+        elif mount is None:
             self._keep_carried_files(
                 source, target, self._project.folder / str(bind.keys.get(FOLDER_KEY, "")), container
             )
@@ -141,10 +145,17 @@ class Edit:
             path = Path(source, os.path.relpath(file.target.name, target))
             if not file.config_name.endswith(path_digest(os.path.relpath(path, folder))):
                 continue
-            if self._files.is_file(path):
-                self._files.add_mode(path, file.target.mode & 0o111)  # a browser cannot tell that a file is a script
-            else:
-                self._files.add(str(path), MemoryFile(self._configs[file.config_name], file.target.mode))
+            owner = int(file.target.uid or 0), int(file.target.gid or 0)
+            self._files.keep(path, MemoryFile(self._configs[file.config_name], file.target.mode, owner))
+
+    def _keep_archive(self, source: str, parts: list[ConfigReference]) -> None:
+        try:
+            archive = join(self._configs.get(part.config_name, b"") for part in parts)
+        except ValueError as error:
+            raise ComposeError(f"The files of {source} cannot be kept: {error}; deploy from their folder.") from error
+        for entry in archive.entries:
+            file = MemoryFile(entry.data, entry.mode, (entry.uid, entry.gid))
+            self._files.keep(Path(source, os.fsdecode(entry.path)), file, is_folder=entry.is_folder)
 
     def _keep_node_path(self, source: str, mount: Mount) -> None:
         """Write the node's path in the place of one that only the deploying computer could resolve."""

@@ -48,7 +48,10 @@ class FileSource(Protocol):
         """Return the size of an existing file, in bytes."""
 
     def mode(self, path: Path) -> int:
-        """Return the permission bits of an existing file."""
+        """Return the permission bits of an existing file or folder."""
+
+    def owner(self, path: Path) -> tuple[int, int]:
+        """Return the uid and gid of an existing file or folder."""
 
     def walk(self, folder: Path) -> Iterator[Listing]:
         """List a folder and those below it, as `os.walk` does, except that a link does not count as a folder."""
@@ -84,6 +87,10 @@ class DiskFiles(FileSource):
     def mode(self, path: Path) -> int:
         return path.stat().st_mode & 0o777
 
+    def owner(self, path: Path) -> tuple[int, int]:
+        status = path.stat()
+        return status.st_uid, status.st_gid
+
     def walk(self, folder: Path) -> Iterator[Listing]:
         for inner, folders, names in os.walk(folder):
             links = {name for name in folders if Path(inner, name).is_symlink()}
@@ -102,10 +109,14 @@ _UNKNOWN_FOLDERS = re.compile(f"(?:{_UNKNOWN})+(/~)?")
 
 @dataclass(frozen=True, slots=True)
 class MemoryFile:
-    """A file's content and permission bits."""
+    """A file's content, permission bits and owner."""
 
     data: bytes
     mode: int = 0o644
+    owner: tuple[int, int] = (0, 0)
+
+
+_PLAIN_FOLDER = MemoryFile(b"", 0o755)
 
 
 class MemoryFiles(FileSource):
@@ -123,6 +134,7 @@ class MemoryFiles(FileSource):
         self._home = self._place("HOME", f"{_UNKNOWN}/~")
         self._files: dict[Path, MemoryFile] = {}
         self._folders: dict[Path, set[str]] = {self._folder: set()}
+        self._kept_folders: dict[Path, MemoryFile] = {}
         for name, file in files.items():
             self.add(name, file)
 
@@ -148,10 +160,16 @@ class MemoryFiles(FileSource):
         if self._files.pop(path, None) is not None:
             self._folders[path.parent].remove(path.name)
 
-    def add_mode(self, path: Path, bits: int) -> None:
-        """Give an existing file more permission bits."""
-        file = self._files[self._absolute(path)]
-        self._files[self._absolute(path)] = MemoryFile(file.data, file.mode | bits)
+    def keep(self, path: Path, deployed: MemoryFile, *, is_folder: bool = False) -> None:
+        """Add what is deployed.  A file that was sent gets only its owner and x bits, which a browser cannot tell."""
+        path = self._absolute(path)
+        if is_folder:
+            self.add(f"{path}/", deployed)
+            self._kept_folders[path] = deployed
+        elif (sent := self._files.get(path)) is not None:
+            self._files[path] = MemoryFile(sent.data, sent.mode | deployed.mode & 0o111, deployed.owner)
+        else:
+            self.add(str(path), deployed)
 
     def _absolute(self, path: str | Path) -> Path:
         return Path(os.path.normpath(self._folder / path))
@@ -195,7 +213,14 @@ class MemoryFiles(FileSource):
         return len(self._files[self._absolute(path)].data)
 
     def mode(self, path: Path) -> int:
-        return self._files[self._absolute(path)].mode
+        return self._entry(path).mode
+
+    def owner(self, path: Path) -> tuple[int, int]:
+        return self._entry(path).owner
+
+    def _entry(self, path: Path) -> MemoryFile:
+        path = self._absolute(path)
+        return self._files.get(path) or self._kept_folders.get(path, _PLAIN_FOLDER)
 
     def walk(self, folder: Path) -> Iterator[Listing]:
         if (entries := self._folders.get(self._absolute(folder))) is None:

@@ -30,6 +30,7 @@ from swarm_api.images.image_names import is_registry
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS, MAX_NAME_LENGTH, STACK_LABEL, name_error
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.routing.validation import routes_problems
+from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, is_part
 from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.spec.message_checks import fields_with_nul
 from swarm_api.spec.modes import is_job
@@ -350,6 +351,8 @@ def _policies(spec: ClusterSpec) -> Iterator[str]:
 def _stack(request: DeployStackRequest) -> Iterator[str]:
     if (error := name_error(request.name, "stack")) is not None:
         yield error
+    if sum(len(spec.data) for spec in request.configs if is_part(spec)) > MAX_ARCHIVE_BYTES:
+        yield f"The mounted files exceed the {MAX_ARCHIVE_BYTES // 2**20} MiB of a stack; put some into an image."
     parts: tuple[tuple[str, Iterable[Any]], ...] = (
         ("network", request.networks),
         ("secret", request.secrets),

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from swarm_api.addresses import is_ip
 from swarm_api.images.image_names import DIGEST
+from swarm_api.spec.archives import MAX_MOUNTED_PARTS, archives_of
 from swarm_api.spec.templates import TemplateError, sample
 from swarm_api.spec.validation_common import MAX_TEXT_LENGTH, duration_problems
 from swarm_api.specs_pb2 import ContainerSpec
@@ -144,6 +145,12 @@ def _files(spec: ContainerSpec) -> Iterator[str]:
                 yield f"task.container.{field} has the {name} {number!r} for {source}; use a number."
         if target.mode > 0o7777:
             yield f"task.container.{field} has the mode {target.mode:o} for {source}; the highest mode is 7777."
+    configs = [file for file, ref in zip(configs, spec.configs, strict=True) if ref.archive_part <= 1]
+    if sum(ref.archive_part > 0 for ref in spec.configs) > MAX_MOUNTED_PARTS:
+        yield f"task.container.configs has more than {MAX_MOUNTED_PARTS} parts of sent files; mount fewer."
+    for path, parts in archives_of(spec).items():
+        if not path.startswith("/") or [part.archive_part for part in parts] != list(range(1, len(parts) + 1)):
+            yield f"task.container.configs needs an absolute path and all parts for the files at {path}."
     for field, files in (("secrets", secrets), ("configs", configs)):
         for name, count in Counter(target.name for _, _, target in files).items():
             if count > 1 and name:

@@ -146,7 +146,7 @@ def test_overrides_and_env_files_are_applied():
     [
         (Limits(size_bytes=1000), "send only the files"),
         (Limits(files=0), "send only the files"),
-        (Limits(), "exceeds 4096 KiB"),
+        (Limits(size_bytes=4 * 2**20), "exceeds 4096 KiB"),
         (Limits(memory_bytes=2**20), "could not be loaded within"),
     ],
 )

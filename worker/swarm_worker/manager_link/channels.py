@@ -32,6 +32,7 @@ def open_session_channel(address: str, credentials: NodeCredentials) -> grpc.aio
     """The same for sessions, which pace their own attempts: all nodes would dial a dead manager four times a second."""
     options = dict(channel_options(*_OPTIONS, *keepalive(5, 5), connect_timeout_s=_SESSION_CONNECT_TIMEOUT_S))
     options |= {"grpc.initial_reconnect_backoff_ms": 4_000, "grpc.max_reconnect_backoff_ms": 10_000}
+    options["grpc.max_receive_message_length"] = -1  # the first message has the mounted files of all tasks
     return grpc.aio.secure_channel(address, tls_credentials(credentials), list(options.items()))
 
 

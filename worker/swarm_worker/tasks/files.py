@@ -15,13 +15,17 @@ from pathlib import Path, PurePosixPath
 from swarm_api.defaults import SECRETS_FOLDER
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Task
-from swarm_api.types_pb2 import FileTarget
+from swarm_api.spec.archives import archives_of, join
+from swarm_api.types_pb2 import FileTarget, Mount
 
 from swarm_worker.tasks import resolv_conf
+from swarm_worker.tasks.archives import add_mount_points, unpack
 from swarm_worker.tasks.pinned_binds import PinnedBinds
 from swarm_worker.tasks.runtime import FileMount, RefusedError
 
 DEFAULT_MODE = 0o444
+_FOLDER_SUFFIX = ".folder"
+_FILES_OF_ENGINE = ("/etc/hosts", "/etc/hostname", resolv_conf.PATH_IN_CONTAINER)
 _MEMORY = frozenset({"tmpfs", "ramfs"})
 
 
@@ -36,11 +40,14 @@ class TaskFiles:
     def write(self, task: Task, content: Callable[[str], bytes]) -> tuple[FileMount, ...]:
         """Write the task's files; `content` returns the bytes of a key (`secret/ID`, `config/ID`)."""
         wanted = list(_wanted(task))
-        if not wanted:
+        has_archives = bool(archives_of(task.spec.container))
+        if not wanted and not has_archives:
             return ()
         self._create_folder()
         folder = self._folder / task.id
         folder.mkdir(mode=0o700, exist_ok=True)
+        if has_archives and not folder.is_mount():
+            _mount_tmpfs(folder)  # /run is small, and the machine needs it
         if any(target.mode & 0o111 for _, _, target in wanted) and os.statvfs(folder).f_flag & os.ST_NOEXEC:
             _mount_tmpfs(folder)  # Debian mounts /run with noexec, and the container's mount would inherit that
         mounts = []
@@ -48,14 +55,14 @@ class TaskFiles:
             source = folder / str(number)
             _write(source, content(key), target)
             mounts.append(FileMount(source, path))
-        return tuple(mounts)
+        return (*mounts, *_write_archives(task, folder, content)) if has_archives else tuple(mounts)
 
     def write_resolv_conf(self, task: Task, text: str) -> tuple[FileMount, ...]:
         """Write the container's /etc/resolv.conf; nothing when the service brings its own."""
         target = resolv_conf.PATH_IN_CONTAINER
         if not text or target in [mount.target for mount in task.spec.container.mounts]:
             return ()
-        if target in [path for _, path, _ in _wanted(task)]:
+        if target in [path for _, path, _ in _wanted(task)] or target in archives_of(task.spec.container):
             return ()
         self._resolv_confs.mkdir(mode=0o700, parents=True, exist_ok=True)
         resolv_conf.write_in_place(self._resolv_confs / task.id, text)
@@ -82,7 +89,10 @@ class TaskFiles:
             elif source.parent != self._resolv_confs:
                 continue
             source.parent.mkdir(mode=0o700, exist_ok=True)
-            source.touch()
+            if source.suffix == _FOLDER_SUFFIX:
+                source.mkdir(exist_ok=True)
+            else:
+                source.touch()
 
     def remove(self, task_id: str) -> None:
         """Remove the task's files, if it has any."""
@@ -138,8 +148,29 @@ def _wanted(task: Task) -> Iterator[tuple[str, str, FileTarget]]:
         name = secret.target.name or secret.secret_name
         yield SECRET_KEY + secret.secret_id, str(PurePosixPath(SECRETS_FOLDER, name)), secret.target
     for config in spec.configs:
+        if config.archive_part:
+            continue
         name = config.target.name or config.config_name
         yield CONFIG_KEY + config.config_id, str(PurePosixPath("/") / name), config.target
+
+
+def _write_archives(task: Task, folder: Path, content: Callable[[str], bytes]) -> list[FileMount]:
+    spec, roots = task.spec.container, {}
+    is_folder_at = dict.fromkeys((*(path for _, path, _ in _wanted(task)), *_FILES_OF_ENGINE), False)
+    for mount in spec.mounts:
+        source = Path(mount.source)
+        is_folder_at[mount.target] = mount.type != Mount.TYPE_BIND or source.is_dir() or not source.exists()
+    try:
+        for number, (target, parts) in enumerate(archives_of(spec).items()):
+            archive = join(content(CONFIG_KEY + part.config_id) for part in parts)
+            is_folder_at[target] = archive.entries[0].is_folder
+            roots[target] = folder / f"archive{number}{_FOLDER_SUFFIX if is_folder_at[target] else ''}"
+            unpack(archive, roots[target])
+        for target, root in roots.items():
+            add_mount_points(root, target, is_folder_at)
+    except (ValueError, OSError) as error:
+        raise RefusedError(f"The files for {target} cannot be unpacked: {error}; deploy them again.") from error
+    return [FileMount(root, target) for target, root in roots.items()]
 
 
 def _write(path: Path, data: bytes, target: FileTarget) -> None:

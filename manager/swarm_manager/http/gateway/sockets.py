@@ -25,7 +25,7 @@ from swarm_manager.store.interface import Store
 
 SESSION_ENDED = 4401
 MAX_SOCKETS_OF_USER = 32
-_MAX_FRAME_BYTES = 16 * 2**20  # as a message of gRPC
+_MAX_FRAME_BYTES = 24 * 2**20  # as a message of gRPC
 _MAX_STRANGERS_FRAME_BYTES = 256 * 1024
 _MAX_REASON_BYTES = 123  # RFC 6455
 _HEARTBEAT_S = 2.0

@@ -275,7 +275,7 @@ def test_a_folder_with_a_broken_link_stays_a_path_of_the_node(converted: Convert
     (tmp_path / "conf").mkdir()
     (tmp_path / "conf" / "gone").symlink_to("nowhere")
     (warning,) = converted("services: {web: {image: x, volumes: ['./conf:/conf']}}").warnings
-    assert "is too large to send to the nodes, or not a regular file" in warning
+    assert "'gone' is not a regular file" in warning
 
 
 def test_a_folder_of_empty_subfolders_is_not_called_too_large(converted: Convert, tmp_path: Path) -> None:
@@ -313,11 +313,11 @@ services:
 
 def test_a_large_folder_stays_a_path_of_the_nodes(converted: Convert, tmp_path: Path) -> None:
     (tmp_path / "films").mkdir()
-    (tmp_path / "films" / "one").write_bytes(b"x" * 300_000)
+    (tmp_path / "films" / "one").write_bytes(bytes(21 * 2**20))
     result = converted("services: {web: {image: x, volumes: ['./films:/films:ro']}}")
     (mount,) = result.request.services[0].task.container.mounts
     assert (mount.source, mount.read_only, len(result.request.configs)) == (f"{tmp_path}/films", True, 0)
-    assert f"{tmp_path}/films must exist on the node of each task" in result.warnings[0]
+    assert f"may send 20 MiB): {tmp_path}/films must exist on the node of each task" in result.warnings[0]
 
 
 def test_the_keys_of_a_build(converted: Convert, tmp_path: Path) -> None:

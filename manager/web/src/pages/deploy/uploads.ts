@@ -3,8 +3,8 @@ import { formatBytes } from "@/ui";
 import { COMPOSE_FILE, type DraftFile } from "./drafts";
 
 /** The manager's limits, known here so that a film or a whole repository is refused before it is read. */
-const MAX_BYTES = 4 * 1024 ** 2;
-const MAX_FILES = 500;
+const MAX_BYTES = 21 * 1024 ** 2;
+const MAX_FILES = 10_000;
 
 export const YAML_FILE = /\.ya?ml$/i;
 const ENV_FILE = /(^|[./_-])env($|[./_-])/i;

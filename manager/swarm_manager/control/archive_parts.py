@@ -1,0 +1,42 @@
+"""Stores the parts of a deploy's archives (`swarm_api.spec.archives`) ahead of it.
+
+Each new part is a commit of its own, so other writes pass between them, and the deploy's commit has only their names.
+An interrupted deploy continues with the parts that are missing.
+"""
+
+from functools import partial
+
+from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
+from swarm_api.kinds import CONFIG
+from swarm_api.spec.archives import is_part
+from swarm_api.specs_pb2 import ConfigSpec
+
+from swarm_manager.control.data_objects import new_data_object
+from swarm_manager.control.writes import Decide, rehearse, write
+from swarm_manager.core.state.snapshot import Snapshot
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Store
+
+
+async def store_parts(store: Store, request: DeployStackRequest, decide: Decide[DeployStackResponse]) -> None:
+    """Commit the parts that the deploy would create, unless it would be refused."""
+    is_repeated = store.snapshot.requests.get(request.request_id) is not None
+    if request.dry_run or is_repeated or not any(map(is_part, request.configs)):
+        return
+    parts: list[ConfigSpec] = []
+
+    def collect(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
+        response = decide(snapshot, changes)
+        created = (change.object.config.spec for change in changes.change_set.changes if not change.expected_version)
+        parts.extend(filter(is_part, created))
+        return response
+
+    await rehearse(store, collect)
+    for part in parts:
+        await write(store, part, DeployStackResponse, partial(_create, part))
+
+
+def _create(part: ConfigSpec, snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
+    if snapshot.named(CONFIG, part.annotations.name) is None:
+        changes.create(new_data_object(snapshot, part))
+    return DeployStackResponse()

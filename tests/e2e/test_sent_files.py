@@ -1,0 +1,57 @@
+"""Large mounted files on real engines."""
+
+import os
+from hashlib import sha256
+from pathlib import Path
+
+import pytest
+
+from testbed.cluster import Testbed
+from testbed.images.catalogue import TEST_IMAGES
+from testbed.swarm import Swarm
+
+FILE = """
+services:
+  web:
+    image: busybox:local
+    user: "999:999"
+    stop_signal: SIGKILL
+    command: sleep 100000
+    tmpfs: /site/var/cache
+    volumes: ["./big:/big:ro", "./site:/site:ro", "./key:/site/key:ro"]
+    deploy: {placement: {constraints: [node.hostname==NODE]}}
+"""
+SCRIPT = "sha256sum < /big; stat -c %u:%g:%a /big /site/key /site/7; ls /site | wc -l; cat /site/key"
+
+
+@pytest.mark.soak
+def test_files_outlast_their_leader_a_move_and_a_rollback(testbed: Testbed, tmp_path: Path) -> None:
+    hosts = testbed.renew(3, TEST_IMAGES)
+    swarm = Swarm(hosts, managers=3)
+    swarm.form()
+    (tmp_path / "site").mkdir()
+    big, file = os.urandom(16 * 2**20), tmp_path / "compose.yaml"
+    for name, data in {"big": big, "key": b"hush", **{f"site/{number}": b"page" for number in range(3000)}}.items():
+        (tmp_path / name).write_bytes(data)
+        (tmp_path / name).chmod(0o400)
+        os.chown(tmp_path / name, 999, 999)
+    expected = [sha256(big).hexdigest(), "-", *["999:999:400"] * 3, "3002", "hush"]
+
+    def seen() -> list[str]:
+        return swarm.cli("exec", "sent_web", "sh", "-c", SCRIPT).stdout.split()
+
+    leader = swarm.leader()
+    first, second = (host for host in hosts if host is not leader)
+    file.write_text(FILE.replace("NODE", first.name))
+    swarm.cli("up", "-f", file, "-p", "sent")
+    assert seen() == expected
+    (tmp_path / "big").write_bytes(big[::-1])
+    file.write_text(FILE.replace("NODE", second.name))
+    swarm.cli("up", "-f", file, "-p", "sent")
+    assert seen() == [sha256(big[::-1]).hexdigest(), *expected[1:]]
+    leader.power_off()
+    swarm.wait(lambda: swarm.leader() is not leader, "another leader", 120)
+    swarm.cli("stack", "rollback", "sent")
+    assert seen() == expected
+    swarm.cli("down", "-f", file, "-p", "sent")
+    assert "sent_" not in swarm.cli("config", "ls").stdout
