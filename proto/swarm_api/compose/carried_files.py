@@ -92,7 +92,7 @@ class CarriedFiles:
         self._require_room(sum(sizes.values()))  # before anything is read
         for path in paths:
             entry = archive.entries.add(is_folder=path not in sizes, mode=files.mode(path))
-            entry.path = os.fsencode("/".join(path.parts[len(paths[0].parts) :]))
+            entry.path = "/".join(path.parts[len(paths[0].parts) :]).encode(errors="surrogateescape")
             entry.uid, entry.gid = files.owner(path)
             if path in sizes:
                 entry.data = files.read(path, sizes[path])

@@ -155,7 +155,7 @@ class Edit:
             raise ComposeError(f"The files of {source} cannot be kept: {error}; deploy from their folder.") from error
         for entry in archive.entries:
             file = MemoryFile(entry.data, entry.mode, (entry.uid, entry.gid))
-            self._files.keep(Path(source, os.fsdecode(entry.path)), file, is_folder=entry.is_folder)
+            self._files.keep(Path(source, entry.path.decode(errors="surrogateescape")), file, is_folder=entry.is_folder)
 
     def _keep_node_path(self, source: str, mount: Mount) -> None:
         """Write the node's path in the place of one that only the deploying computer could resolve."""

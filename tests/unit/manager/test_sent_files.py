@@ -13,6 +13,8 @@ from swarm_api.defaults import STACK_HISTORY_LIMIT
 from swarm_api.kinds import SERVICE
 from swarm_api.spec.archives import archives_of, join
 from swarm_api.types_pb2 import FileArchive
+from swarm_manager.control.compose_text import ComposeLoader
+from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
 
 from tests.unit.manager import test_compose_text
 
@@ -90,11 +92,12 @@ def test_an_edit_keeps_files_owners_and_modes(project):
 
 
 @pytest.mark.soak
-def test_thousands_of_files_come_with_a_text_and_outlast_an_edit(stacks, cluster):
-    files = {f"site/{number}": os.urandom(4000) for number in range(5000)}
-    stacks.deploy_compose("shop", FILE, files={**files, "key": "key"})
-    stacks.deploy(DeployStackRequest(name="shop", source=FILE, compose={"keep_deployed": True}))
-    assert mounted(cluster) == files["site/0"]
+async def test_thousands_of_files_come_with_a_text(cluster):
+    set_caller(LOCAL_ADMIN)
+    files = [{"path": f"site/{number}", "data": os.urandom(2000)} for number in range(9900)]
+    request = DeployStackRequest(name="shop", source=FILE, compose={"files": [*files, {"path": "key"}]})
+    loaded, _ = await ComposeLoader(cluster).load(request)
+    assert len(join(part.data for part in loaded.configs[1:]).entries) == 9901
 
 
 @pytest.mark.parametrize("path", [b"../out", b"/out", b"in/../../out", b""])

@@ -48,7 +48,7 @@ FILES = {
     "site/index.html": "index",
     "site/css/a.css": "css",
     "run.sh": "true",
-    "large/film": "x" * 300_000,
+    "large/film": "x" * 21 * 2**20,
 }
 SHELL = {
     "PASSWORD": "a \"b\" $c \\n 'd' #e\nf",
