@@ -3,6 +3,7 @@
 certificate file ─┬─ Raft (own thread, own port) ── store ──────┬─ leader loops (while leading)
                   └─ gRPC on TCP (mTLS) ─────┐                  │
                      HTTPS (web page, JSON) ─┤                  │
+                     Docker's API ───────────┤                  │
                      gRPC on a unix socket ──┴─ door ─ servicers┘
 """
 
@@ -47,6 +48,7 @@ from swarm_manager.dispatcher.service import DispatcherRpcs
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.dispatcher.tunnels import DIAL_NODE, Tunnels
 from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotLeaderError, StartError
+from swarm_manager.http.docker.endpoint import DockerEndpoint
 from swarm_manager.http.gateway.connections import HttpServer
 from swarm_manager.http.gateway.port import WebPort
 from swarm_manager.leader.address_mover import AddressMover
@@ -173,6 +175,7 @@ class Manager:
             advertised_host=split_address(self._node.advertise_address)[0],
             problem_file=settings.web_problem_file,
         )
+        self._docker = DockerEndpoint(self._door)
         self._local_server: grpc.aio.Server | None = None
         self._replica: Replica | None = None
         self._key_file: KeyFile | None = None
@@ -304,6 +307,7 @@ class Manager:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._leader_loops().run())
             group.create_task(self._open_ports())
+            group.create_task(self._docker.serve_socket(self._settings.docker_socket))
             group.create_task(self._poll_environment())
             group.create_task(self._refusals.run(self._record_calls))
             if self._settings.audit_export:

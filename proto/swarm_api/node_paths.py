@@ -119,6 +119,11 @@ class NodePaths:
         return self.run_dir / "node.sock"
 
     @property
+    def docker_socket(self) -> Path:
+        """Where a manager serves Docker's API for the whole cluster."""
+        return self.run_dir / "docker.sock"
+
+    @property
     def manager_socket(self) -> Path:
         """Where this node's manager listens; only root may open it, and every caller is an admin."""
         return self.run_dir / "manager.sock"

@@ -24,13 +24,14 @@ _PARSER = ThreadPoolExecutor(1, "json")
 
 async def read_message(request: web.Request, kind: type[M], limit_bytes: int) -> M:
     """Return the request's body as a message. An empty body is an empty message."""
-    body = await _read_body(request, limit_bytes)
+    body = await read_body(request, limit_bytes)
     if len(body) <= _SMALL_BYTES:
         return _parse(body, kind)
     return await asyncio.wrap_future(_PARSER.submit(_parse, body, kind))
 
 
-async def _read_body(request: web.Request, limit_bytes: int) -> bytes:
+async def read_body(request: web.Request, limit_bytes: int) -> bytes:
+    """Return the request's body. Refuse one that is too large, too slow or cut off."""
     body = bytearray()
     try:
         async with asyncio.timeout(_BODY_TIMEOUT_S):

@@ -1,0 +1,83 @@
+"""The HTTP server of Docker's API: what holds for all requests and answers."""
+
+import asyncio
+import logging
+import socket
+from collections.abc import Awaitable, Callable, Iterable
+from contextvars import ContextVar
+from functools import partial
+from typing import Any
+
+from aiohttp import hdrs, web
+
+from swarm_manager.errors import DeniedError
+from swarm_manager.http.docker.answers import Response, as_docker_error, json_answer
+from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.errors import not_served
+from swarm_manager.http.docker.routing import Handler, Route, served_routes
+from swarm_manager.http.docker.translate.versions import NEWEST, format_version, negotiate
+from swarm_manager.rpc.auth import Caller
+from swarm_manager.rpc.door import Door
+
+Identify = Callable[[], Awaitable[Caller]]
+
+ROUTES = served_routes()
+_IDLE_S = 300.0  # longer than clients keep a connection, so that none sends a request into one that closes
+_MAX_LINE_BYTES = 256 * 1024  # queries hold filters and build arguments, and a header all logins to registries
+_HEADERS = {"Api-Version": format_version(NEWEST), "Docker-Experimental": "false", "Ostype": "linux"}
+_identify: ContextVar[Identify] = ContextVar("identify")  # the tasks of a connection inherit it
+
+
+class DockerServer:
+    """Serves Docker's API on connections that others have accepted."""
+
+    def __init__(self, door: Door, routes: Iterable[Route] = ROUTES) -> None:
+        self._door = door
+        self._shared: dict[type, Any] = {}
+        app = web.Application()
+        app.on_response_prepare.append(_add_headers)
+        for route in (*routes, Route(hdrs.METH_ANY, "/{unknown:.*}", _unknown, "")):
+            for prefix in ("/v{api_version:[0-9.]+}", ""):
+                app.router.add_route(route.method, prefix + route.path, partial(self._answer, route.handler))
+        self._runner = web.AppRunner(
+            app,
+            handler_cancellation=True,
+            keepalive_timeout=_IDLE_S,
+            max_line_size=_MAX_LINE_BYTES,
+            max_field_size=_MAX_LINE_BYTES,
+            auto_decompress=False,
+            access_log=None,
+            logger=logging.Logger("aiohttp", logging.CRITICAL),  # else a malformed request logs a traceback
+        )
+
+    async def adopt(self, connection: socket.socket, identify: Identify) -> None:
+        """Take over a connection. `identify` is asked for each of its requests."""
+        if self._runner.server is None:
+            await self._runner.setup()
+        assert self._runner.server is not None
+        _identify.set(identify)
+        await asyncio.get_running_loop().connect_accepted_socket(self._runner.server, connection)
+
+    async def _answer(self, handler: Handler, request: web.Request) -> Response:
+        try:
+            return await handler(await self._admit(request))
+        except Exception as error:  # noqa: BLE001 - as_docker_error logs bugs
+            refusal = as_docker_error(error)
+        if request.writer.output_size and request.transport is not None:
+            request.transport.close()  # the only way to tell that a stream is incomplete
+        return json_answer({"message": str(refusal)}, refusal.status)
+
+    async def _admit(self, request: web.Request) -> Call:
+        if hdrs.ORIGIN in request.headers:  # a browser shows its user's certificate for any site
+            raise DeniedError("Docker's API is not for web pages; send the request without an Origin header")
+        version = negotiate(request.match_info.get("api_version", ""))
+        return Call(request, version, await _identify.get()(), self._door, self._shared)
+
+
+async def _unknown(call: Call) -> Response:
+    raise not_served(f"{call.request.method} /{call.path('unknown')[:200]}", "see 'swarm-cli --help'")
+
+
+async def _add_headers(_request: web.Request, response: Response) -> None:
+    response.headers.update(_HEADERS)
+    response.headers[hdrs.SERVER] = "Raftswarm"

@@ -1,0 +1,56 @@
+"""Where a manager serves Docker's API."""
+
+import asyncio
+import contextlib
+import os
+import socket
+from importlib import import_module
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from swarm_manager.rpc.auth import LOCAL_ADMIN, Caller
+from swarm_manager.rpc.door import Door
+
+if TYPE_CHECKING:
+    from swarm_manager.http.docker.app import DockerServer, Identify
+
+_ACCEPT_RETRY_S = 0.5
+
+
+async def _root() -> Caller:
+    return LOCAL_ADMIN
+
+
+class DockerEndpoint:
+    """Hands connections to the HTTP server, which it loads for the first one."""
+
+    def __init__(self, door: Door, server: "DockerServer | None" = None) -> None:
+        self._door = door
+        self._server = server
+
+    async def adopt(self, connection: socket.socket, identify: "Identify") -> None:
+        """Take over a connection. `identify` is asked for each of its requests."""
+        if self._server is None:
+            app = await asyncio.to_thread(import_module, "swarm_manager.http.docker.app")
+            self._server = self._server or app.DockerServer(self._door)
+        await self._server.adopt(connection, identify)
+
+    async def serve_socket(self, path: Path, identify: "Identify" = _root) -> None:
+        """Serve on a Unix socket that only root can open, until cancelled."""
+        with socket.socket(socket.AF_UNIX) as listener, contextlib.ExitStack() as cleanup:
+            _listen(listener, path)
+            cleanup.callback(path.unlink, missing_ok=True)
+            while True:
+                try:
+                    connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+                    await self.adopt(connection, identify)
+                except OSError:  # this process has no file descriptor left
+                    await asyncio.sleep(_ACCEPT_RETRY_S)
+
+
+def _listen(listener: socket.socket, path: Path) -> None:
+    path.unlink(missing_ok=True)  # left by a manager that was killed
+    listener.bind(os.fspath(path))
+    path.chmod(0o600)  # no one can connect before `listen`
+    listener.listen(socket.SOMAXCONN)
+    listener.setblocking(False)

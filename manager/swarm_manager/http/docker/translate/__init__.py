@@ -1,0 +1,1 @@
+"""Pure functions between the JSON of Docker's API and our messages."""
