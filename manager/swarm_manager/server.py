@@ -49,6 +49,8 @@ from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.dispatcher.tunnels import DIAL_NODE, Tunnels
 from swarm_manager.errors import LEADERSHIP_LOST, ManagerError, NotLeaderError, StartError
 from swarm_manager.http.docker.endpoint import DockerEndpoint
+from swarm_manager.http.docker.port import DockerPort
+from swarm_manager.http.docker.view import DockerViewRpcs
 from swarm_manager.http.gateway.connections import HttpServer
 from swarm_manager.http.gateway.port import WebPort
 from swarm_manager.leader.address_mover import AddressMover
@@ -175,7 +177,15 @@ class Manager:
             advertised_host=split_address(self._node.advertise_address)[0],
             problem_file=settings.web_problem_file,
         )
-        self._docker = DockerEndpoint(self._door)
+        self._docker: DockerEndpoint = DockerEndpoint(self._door)
+        self._docker_port = DockerPort(
+            self._store,
+            self._admission.cluster,
+            self._docker,
+            authenticator.holder_of,
+            listen_host=split_address(self._listen)[0],
+            advertised_host=split_address(self._node.advertise_address)[0],
+        )
         self._local_server: grpc.aio.Server | None = None
         self._replica: Replica | None = None
         self._key_file: KeyFile | None = None
@@ -262,6 +272,7 @@ class Manager:
             "Transfers": TransferRpcs(self._store, self._tunnels),
             "Routes": RouteRpcs(self._store),
             "Overview": OverviewRpcs(self._store, self._overview),
+            "DockerView": DockerViewRpcs(lambda: self._docker, self._authenticator.latest_holder_of),
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
             "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
@@ -321,7 +332,9 @@ class Manager:
 
     async def _open_ports(self) -> None:
         await self._listener.open()  # first, in case the web page is set to this manager's API port
-        await self._web_port.run()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._web_port.run())
+            group.create_task(self._docker_port.run())
 
     async def _serve_metrics(self, endpoint: Endpoint) -> None:
         from swarm_manager.http.metrics import Measured, serve

@@ -22,6 +22,7 @@ NEW_FEATURES: dict[str, str] = {
     "ChangeServicesRequest": "Changing several services at once",
     "ClusterSpec.routing": "Routing by host name",
     "ServiceSpec.routes": "Routing by host name",
+    "ClusterSpec.docker_port": "Docker's API over TCP",
     "ClusterSpec.web": "The web page",
     "ConfigReference.archive_part": "Sending large mounted files",
     "CreateLoginLinkRequest": "Logging in to the web page",

@@ -1356,6 +1356,7 @@ class ClusterSpec(_message.Message):
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
     NAMESPACE_POLICIES_FIELD_NUMBER: _builtins.int
     ENCRYPTED_OVERLAYS_FIELD_NUMBER: _builtins.int
+    DOCKER_PORT_FIELD_NUMBER: _builtins.int
     WEB_FIELD_NUMBER: _builtins.int
     ROUTING_FIELD_NUMBER: _builtins.int
     task_history_limit: _builtins.int
@@ -1371,6 +1372,8 @@ class ClusterSpec(_message.Message):
     """managers need the unlock key after a start"""
     encrypted_overlays: _builtins.bool
     """all overlay networks are encrypted, not only those that ask for it"""
+    docker_port: _builtins.int
+    """where every manager serves Docker's API with mutual TLS; 0: only on its socket"""
     @_builtins.property
     def annotations(self) -> _types_pb2.Annotations: ...
     @_builtins.property
@@ -1448,12 +1451,13 @@ class ClusterSpec(_message.Message):
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
         namespace_policies: _abc.Iterable[Global___NamespacePolicy] | None = ...,
         encrypted_overlays: _builtins.bool = ...,
+        docker_port: _builtins.int = ...,
         web: Global___WebConfig | None = ...,
         routing: _routing_pb2.RoutingConfig | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,6 +1,7 @@
 """`swarm-cli context`: named connections to clusters, for machines outside of them."""
 
 import json
+import sys
 from pathlib import Path
 
 import click
@@ -154,7 +155,8 @@ def remove(names: tuple[str, ...]) -> None:
 @context.command("export")
 @click.argument("name")
 @click.argument("file", metavar="FILE|-")
-def export(name: str, file: str) -> None:
+@click.option("--docker", is_flag=True, help="Write an archive for 'docker context import'.")
+def export(name: str, file: str, docker: bool = False) -> None:
     """Export a context to a file or standard output.
 
     The file contains the private key of the context. Use - for standard output.
@@ -162,16 +164,26 @@ def export(name: str, file: str) -> None:
     from swarm_api.files.atomic_file import write_private
 
     one = find_context(name)
-    document: dict[str, object] = {"managers": list(one.managers)}
+    if docker and file == "-" and sys.stdout.isatty():
+        raise CliError(f"An archive is not for a terminal; name a file, or add '| docker context import {name} -'.")
     try:
-        document |= {part: (one.folder / part).read_text() for part in contexts.FILES}
-        text = json.dumps(document, indent=2) + "\n"
+        data = _exported(one, for_docker=docker)
         if file == "-":
-            echo(text, nl=False)
+            sys.stdout.buffer.write(data)
         else:
-            write_private(Path(file).absolute(), text.encode())
+            write_private(Path(file).absolute(), data)
     except OSError as error:
         raise CliError(f"The context cannot be exported: {error.filename}: {error.strerror}.") from error
+
+
+def _exported(exported: Context, *, for_docker: bool) -> bytes:
+    if for_docker:
+        from swarm_cli.local.docker_context import docker_context
+
+        return docker_context(exported, parse_addresses(current().managers))
+    document: dict[str, object] = {"managers": list(exported.managers)}
+    document |= {part: (exported.folder / part).read_text() for part in contexts.FILES}
+    return (json.dumps(document, indent=2) + "\n").encode()
 
 
 @context.command("import")

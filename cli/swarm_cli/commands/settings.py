@@ -137,6 +137,11 @@ def inspect() -> None:
 )
 @click.option("--insecure-registry-rm", multiple=True, type=_REGISTRY, help="Remove an insecure registry.")
 @click.option("--strategy", type=click.Choice(STRATEGIES), help="Default placement strategy.")
+@click.option(
+    "--docker-port",
+    type=Number(0, 65535),
+    help="Serve Docker's API with mutual TLS on this port of every manager, usually 2376. Default: 0, which is off.",
+)
 @web_options
 @certificate_option
 @compat.allow_privileged_option
@@ -172,6 +177,8 @@ def _apply(spec: ClusterSpec, given: dict[str, Any]) -> None:
     for flag, listed in (("registry_mirror", spec.registry_mirrors), ("insecure_registry", spec.insecure_registries)):
         _edit_list(listed, given[f"{flag}_add"], given[f"{flag}_rm"])
     apply_web(spec.web, given)
+    if given["docker_port"] is not None:
+        spec.docker_port = given["docker_port"]
     if given["autolock"] is not None:
         spec.autolock = given["autolock"] == "on"
     if given["overlay_encryption"] is not None:

@@ -50,6 +50,7 @@ from swarm_manager.ca.early_contexts import EARLY_USER, early_fingerprint, is_ea
 from swarm_manager.ca.rotation import doubted
 from swarm_manager.ca.trust import Trust, TrustSource
 from swarm_manager.ca.user_certificates import refusal
+from swarm_manager.core.access.docker_view import may_view
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, JournalFullError, ManagerError, NotLeaderError, UnavailableError
 from swarm_manager.rpc.caller_proof import LOCAL_ROOT, MAC, CallerProofs
@@ -67,6 +68,8 @@ _ROLE_OF_CERTIFICATE = {
     GUEST: GUEST,
 }
 _CACHE_LIMIT = 4096
+#: With a node's id, the proof of the containers at that node's read-only socket. Only a manager makes it.
+DOCKER_VIEW = b"read-only socket of "
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +101,11 @@ class Caller:
     def is_person(self) -> bool:
         """Whether it is a user with a certificate, and not a node or root on a manager's socket."""
         return self.role == USER and self.proof != LOCAL_ROOT
+
+    @property
+    def is_docker_view(self) -> bool:
+        """Whether it is a container at a read-only socket. It counts as a person, with fixed permissions."""
+        return self.proof.startswith(DOCKER_VIEW)
 
     @property
     def is_unknown_guest(self) -> bool:
@@ -184,6 +192,10 @@ class Authenticator:
         self._freshness.require()
         return await self._certain(lambda view: self._holder(proof, address, view))
 
+    async def latest_holder_of(self, proof: bytes, address: str) -> Caller:
+        """Do the same by an up-to-date state."""
+        return await self.again(await self.holder_of(proof, address), latest=True)
+
     async def again(self, caller: Caller, *, latest: bool = False) -> Caller:
         """The same caller, as the state has it now; `caller` itself when nothing that concerns it has changed.
 
@@ -247,6 +259,8 @@ class Authenticator:
 
     def _holder(self, pem: bytes, address: str, view: View, via: str = "") -> Caller:
         """The caller with this certificate, for whom the manager `via` calls."""
+        if pem.startswith(DOCKER_VIEW):
+            return _docker_view(pem, address, view, via)
         if (shown := web_sessions.WebProof.decode(pem)) is not None:
             return _browser(shown, address, view, via)
         known = self._identify(pem)
@@ -353,6 +367,14 @@ def _browser(shown: web_sessions.WebProof, address: str, view: View, via: str) -
         proof=shown.encode(),
         judged_by=_concerning(view, name, via),
     )
+
+
+def _docker_view(proof: bytes, address: str, view: View, via: str) -> Caller:
+    """Identify the containers at a node's read-only socket. Without `judged_by`, each answer asks again."""
+    node_id = proof.removeprefix(DOCKER_VIEW).decode(errors="replace")
+    if node_id not in view.nodes or not may_view(view, node_id):
+        raise DeniedError("no task on this node has the read-only socket")
+    return Caller(USER, f"(socket of {node_id})", forwarded=bool(via), via=via, address=address, proof=proof)
 
 
 def _concerning(view: View, caller_id: str, via: str) -> tuple[object, ...]:

@@ -25,9 +25,11 @@ from swarm_api.objects_pb2 import Group, Role, User
 from swarm_api.security.identity import GUEST
 
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.access.docker_view import VIEW_GRANTS, withhold
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.refusals import refusal, refusal_but_to_admins
 from swarm_manager.core.access.subjects import EVERYTHING, grants_of
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError
 from swarm_manager.rpc.auth import Authenticator, Caller, Recheck, caller
@@ -47,6 +49,8 @@ def grants(view: View, who: Caller | None = None) -> Grants:
     who = who or caller()
     if who.role == GUEST:
         return _NOTHING
+    if who.is_docker_view:
+        return VIEW_GRANTS
     if not who.is_person or not view.users:  # an earlier version's cluster has no users before it makes a certificate
         return EVERYTHING
     user = view.named(USER, who.id)
@@ -77,16 +81,22 @@ def guarded(handlers: Handlers, rules: Mapping[str, Rule], store: Store) -> Hand
 def _guard(handler: Callable[[Any], Any], rule: Rule, store: Store) -> Callable[[Any], Any]:
     async def answer(request: Any) -> Message:
         await _check(rule, store, caller(), request)
-        response: Message = await handler(request)
-        return response
+        return _as_shown(await handler(request))
 
     async def stream(request: Any) -> AsyncIterator[Message]:
         await _check(rule, store, caller(), request)
         async with aclosing(handler(request)) as messages:
             async for message in messages:
-                yield message
+                yield _as_shown(message)
 
     return stream if inspect.isasyncgenfunction(handler) else answer
+
+
+def _as_shown(answer: Message) -> Message:
+    if caller().is_docker_view:
+        answer = copy_of(answer)
+        withhold(answer)
+    return answer
 
 
 def still_permitted(authenticator: Authenticator, store: Store) -> Recheck:

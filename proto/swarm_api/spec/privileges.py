@@ -8,6 +8,7 @@ people who are not to have power over nodes at all.  `privileged` refuses nothin
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS
+from swarm_api.spec.docker_view import SOCKET_LABEL, has_docker_view
 from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.specs_pb2 import ContainerSpec, PrivilegePolicy, TaskSpec
 
@@ -73,6 +74,8 @@ def _settings_of_node(task: TaskSpec) -> Iterator[str]:
         # A plugin's options may name a folder of the node.
         if mount.volume_driver not in LOCAL_VOLUME_DRIVERS and mount.volume_driver_opts:
             yield f"volumes {mount.source} with options for the driver {mount.volume_driver}"
+    if has_docker_view(spec):
+        yield f"labels {SOCKET_LABEL}"
     if spec.cgroup_parent:
         yield f"cgroup_parent {spec.cgroup_parent}"
     yield from (f"annotations {name}" for name in sorted(spec.annotations))

@@ -326,6 +326,8 @@ def _cluster(spec: ClusterSpec) -> Iterator[str]:
     yield from cluster_network_problems(spec)
     yield from _policies(spec)
     yield from web_problems(spec.web)
+    if spec.docker_port >= 2**16:
+        yield f"The port of Docker's API is {spec.docker_port}; ports are from 1 to 65535."
     yield from routing_problems(spec.routing)
     mirrored = (host for one in spec.registry_mirrors for host in (one.registry, one.mirror))
     for host in (*spec.insecure_registries, *mirrored):

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
+from typing import NoReturn
 
 import grpc
 from google.protobuf.message import Message
@@ -33,6 +34,7 @@ from swarm_manager.dispatcher.service import DispatcherRpcs
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.dispatcher.tunnels import NodeCalls, Tunnels
 from swarm_manager.errors import NotLeaderError
+from swarm_manager.http.docker.view import DockerViewRpcs
 from swarm_manager.membership.service import MembershipRpcs
 from swarm_manager.relay.builds import BuildRpcs
 from swarm_manager.relay.doctor import DoctorRpcs
@@ -105,6 +107,10 @@ async def _no_answer(_: str, __: Message) -> bytes:
     raise StatusError(grpc.StatusCode.UNAVAILABLE, "No one answers.")
 
 
+def _no_docker(*_: object) -> NoReturn:
+    raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "This manager does not serve Docker's API.")
+
+
 def handlers_of(
     store: Store, sessions: Sessions, reports: Reports, nodes: NodeCalls | None = None, record: Record = _no_records
 ) -> Handlers:
@@ -120,6 +126,7 @@ def handlers_of(
         "Ca": CaRpcs(store),
         "Routes": RouteRpcs(store),
         "Overview": OverviewRpcs(store, OverviewFeed(store)),
+        "DockerView": DockerViewRpcs(_no_docker, _no_docker),
         "Doctor": DoctorRpcs(store, nodes or tunnels),
         "Readings": ReadingRpcs(store, nodes or tunnels, sessions),
         "Transfers": TransferRpcs(store, nodes or tunnels),

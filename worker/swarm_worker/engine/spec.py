@@ -11,6 +11,7 @@ from swarm_api import naming
 from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.images.image_names import engine_name, local_name
 from swarm_api.objects_pb2 import Task
+from swarm_api.spec.docker_view import docker_view_env
 from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.privileges import split_option
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
@@ -46,7 +47,7 @@ def create_body(order: CreateOrder, networks: Mapping[str, str], version: ApiVer
         "Domainname": spec.domainname,
         "User": spec.user,
         "WorkingDir": spec.dir,
-        "Env": list(spec.env),
+        "Env": [*spec.env, *docker_view_env(spec)],
         "Tty": spec.tty,
         "OpenStdin": spec.open_stdin,
         "StdinOnce": task.spec.one_off,  # the end of its user's input is the end of its own

@@ -24,6 +24,7 @@ from swarm_worker.config import Config, metrics_endpoint
 from swarm_worker.errors import ManagerError
 from swarm_worker.floating.service import FloatingAddresses
 from swarm_worker.manager_link.channels import ChannelPool, open_session_channel, open_tunnel_channel
+from swarm_worker.manager_link.docker_view import DockerView
 from swarm_worker.manager_link.session import Session
 from swarm_worker.manager_link.tunnels import Tunnels, call_method
 from swarm_worker.net.reconciler import Network
@@ -77,11 +78,15 @@ class NodeServices:
             lambda: identity.credentials, identity.manager_addresses, config.transfer_bytes_per_s
         )
         self._images = Images(config, self._transfers, self._open_to_leader, self._describe)
+        files = TaskFiles(config.run_dir)
+        self._docker_view = DockerView(
+            files.docker_view, self._leader_first, lambda address: open_tunnel_channel(address, identity.credentials)
+        )
         self.agent = Agent(
             runtime,
             network,
             AssignmentsFile(config.state_dir),
-            TaskFiles(config.run_dir),
+            files,
             node_id=node.node_id,
             cluster_id=node.cluster_id,
             provide_image=self._images.provide,
@@ -161,6 +166,7 @@ class NodeServices:
                     from swarm_worker.volumes.staging import clear_noted  # most nodes never need it
 
                     self._spawn(asyncio.to_thread(clear_noted, note))
+                self._group.create_task(self._docker_view.run(), name="docker view")
                 self._group.create_task(self.agent.run(), name="agent")
                 self._group.create_task(self.proxy.run(), name="proxy")
                 self._group.create_task(self._certificates.run(), name="certificates")
@@ -204,6 +210,9 @@ class NodeServices:
 
     def _hears_leader(self) -> bool:
         return self.session.hears_leader()
+
+    def _leader_first(self) -> list[str]:
+        return sorted(self.identity.manager_addresses(), key=lambda address: address != self.session.leader)
 
     def _open_to_leader(self) -> grpc.aio.Channel:
         address = self.session.leader or self.identity.manager_addresses()[0]

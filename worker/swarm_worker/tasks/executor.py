@@ -310,6 +310,7 @@ class TaskExecutor:
                 *files,
                 *self._files.write_resolv_conf(task, self._resolv_conf(task)),
                 *self._files.shared_resolv_conf(task.shares_network_of),
+                *self._files.docker_view_of(task),
             ),
         )
         return self._runtime.create(order)

@@ -16,6 +16,7 @@ from swarm_api.defaults import SECRETS_FOLDER
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.archives import archives_of, join
+from swarm_api.spec.docker_view import SOCKET_FOLDER, has_docker_view
 from swarm_api.types_pb2 import FileTarget, Mount
 
 from swarm_worker.tasks import resolv_conf
@@ -34,6 +35,7 @@ class TaskFiles:
 
     def __init__(self, run_dir: Path) -> None:
         self.binds = PinnedBinds(run_dir)
+        self.docker_view = run_dir / "view" / "shared"  # the folder with the read-only socket
         self._folder = run_dir / "files"
         self._resolv_confs = run_dir / "resolv"
 
@@ -73,6 +75,10 @@ class TaskFiles:
         source = self._resolv_confs / task_id
         return (FileMount(source, resolv_conf.PATH_IN_CONTAINER),) if task_id and source.exists() else ()
 
+    def docker_view_of(self, task: Task) -> tuple[FileMount, ...]:
+        """Return the mount of the read-only socket, if the task asks for it."""
+        return (FileMount(self.docker_view, SOCKET_FOLDER),) if has_docker_view(task.spec.container) else ()
+
     def update_resolv_conf(self, task_id: str, text: str) -> None:
         """Change what the task's container sees, if it has such a file."""
         if text and (self._resolv_confs / task_id).exists():
@@ -111,6 +117,7 @@ class TaskFiles:
         self.keep_only(())
         remove_folder(self._folder)
         shutil.rmtree(self._resolv_confs, ignore_errors=True)
+        shutil.rmtree(self.docker_view.parent, ignore_errors=True)
         self.binds.close()
 
     def _create_folder(self) -> None:

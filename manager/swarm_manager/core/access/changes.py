@@ -22,12 +22,14 @@ from swarm_api.kinds import (
 )
 from swarm_api.naming import STACK_LABEL, VERSION_SEPARATOR, node_name
 from swarm_api.objects_pb2 import Cluster, Config, Network, Node, RootCa, Secret, Service, Stack, Task, User, Volume
+from swarm_api.spec.docker_view import has_docker_view
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import Mount, NodeRole
 
+from swarm_manager.core.access.docker_view import VIEWED_KINDS
 from swarm_manager.core.access.subjects import Subject
 from swarm_manager.core.routes.declared import secret_names
 from swarm_manager.core.state.objects import copy_of
@@ -135,6 +137,8 @@ def _of_cluster(old: Cluster | None, new: Cluster | None) -> Iterator[Need]:
         yield Need("update", "policy")
     if changed & {"web", "routing"}:  # who chooses a site's URL, nodes or key can receive others' logins
         yield Need("update", "policy")
+    if "docker_port" in changed:
+        yield Need("update", "policy")
     if new.spec.web.certificate_secret not in ("", old.spec.web.certificate_secret):
         yield Need("use", SECRET.noun, new.spec.web.certificate_secret)
     if new.unlock_key != old.unlock_key:
@@ -194,6 +198,8 @@ def _references(view: View, change_set: ChangeSet, task: TaskSpec) -> Iterator[N
         if obj is not None:
             yield Need("use", kind.noun, permission_name(obj))
             yield from _of_web_certificate(view, obj)
+    if has_docker_view(task.container):
+        yield from (Need("get", noun, "*") for noun in VIEWED_KINDS)
     partner = shared_service(task)
     if view.id_of_name(SERVICE.number, partner) is not None:  # else the same change creates it
         yield Need("update", SERVICE.noun, partner)  # its localhost is as open to the sidecar as to its own containers

@@ -18,6 +18,7 @@ from swarm_manager.core.state.objects import port_key
 from swarm_manager.core.state.snapshot import View
 
 FOR_WEB_PAGE = "for the managers' web page"
+FOR_DOCKER_API = "for Docker's API on the managers"
 _SSH_PORT, _DNS_PORT = 22, 53
 
 
@@ -37,6 +38,8 @@ def cluster_ports(view: View) -> dict[str, str]:
     found[f"udp/{vxlan_port(view)}"] = found[f"udp/{WIREGUARD_PORT}"] = "for the overlay networks"
     if view.cluster is not None and (port := web_port(view.cluster.spec.web)):
         found.setdefault(f"tcp/{port}", FOR_WEB_PAGE)
+    if view.cluster is not None and (port := view.cluster.spec.docker_port):
+        found.setdefault(f"tcp/{port}", FOR_DOCKER_API)
     return found
 
 

@@ -6,6 +6,7 @@ import socket
 from collections.abc import Awaitable, Callable, Iterable
 from contextvars import ContextVar
 from functools import partial
+from http import HTTPStatus
 from typing import Any
 
 from aiohttp import hdrs, web
@@ -13,8 +14,7 @@ from aiohttp import hdrs, web
 from swarm_manager.errors import DeniedError
 from swarm_manager.http.docker.answers import Response, as_docker_error, json_answer
 from swarm_manager.http.docker.call import Call
-from swarm_manager.http.docker.errors import not_served
-from swarm_manager.http.docker.routing import Handler, Route, served_routes
+from swarm_manager.http.docker.routing import Route, served_routes, unserved_route, unserved_routes
 from swarm_manager.http.docker.translate.versions import NEWEST, format_version, negotiate
 from swarm_manager.rpc.auth import Caller
 from swarm_manager.rpc.door import Door
@@ -36,9 +36,10 @@ class DockerServer:
         self._shared: dict[type, Any] = {}
         app = web.Application()
         app.on_response_prepare.append(_add_headers)
-        for route in (*routes, Route(hdrs.METH_ANY, "/{unknown:.*}", _unknown, "")):
+        unknown = unserved_route(hdrs.METH_ANY, "/{unknown:.*}", "see 'swarm-cli --help'")
+        for route in (*routes, *unserved_routes(), unknown):
             for prefix in ("/v{api_version:[0-9.]+}", ""):
-                app.router.add_route(route.method, prefix + route.path, partial(self._answer, route.handler))
+                app.router.add_route(route.method, prefix + route.path, partial(self._answer, route))
         self._runner = web.AppRunner(
             app,
             handler_cancellation=True,
@@ -58,24 +59,26 @@ class DockerServer:
         _identify.set(identify)
         await asyncio.get_running_loop().connect_accepted_socket(self._runner.server, connection)
 
-    async def _answer(self, handler: Handler, request: web.Request) -> Response:
+    async def _answer(self, route: Route, request: web.Request) -> Response:
         try:
-            return await handler(await self._admit(request))
+            return await route.handler(await self._admit(route, request))
         except Exception as error:  # noqa: BLE001 - as_docker_error logs bugs
             refusal = as_docker_error(error)
         if request.writer.output_size and request.transport is not None:
             request.transport.close()  # the only way to tell that a stream is incomplete
-        return json_answer({"message": str(refusal)}, refusal.status)
+        answer = json_answer({"message": str(refusal)}, refusal.status)
+        if refusal.status == HTTPStatus.SERVICE_UNAVAILABLE:
+            answer.force_close()  # the next connection may reach another manager
+        return answer
 
-    async def _admit(self, request: web.Request) -> Call:
+    async def _admit(self, route: Route, request: web.Request) -> Call:
         if hdrs.ORIGIN in request.headers:  # a browser shows its user's certificate for any site
             raise DeniedError("Docker's API is not for web pages; send the request without an Origin header")
         version = negotiate(request.match_info.get("api_version", ""))
-        return Call(request, version, await _identify.get()(), self._door, self._shared)
-
-
-async def _unknown(call: Call) -> Response:
-    raise not_served(f"{call.request.method} /{call.path('unknown')[:200]}", "see 'swarm-cli --help'")
+        caller = await _identify.get()()
+        if caller.is_docker_view and not route.is_viewed:
+            raise DeniedError("This socket is read-only, and shows only services, tasks, nodes, networks and events")
+        return Call(request, version, caller, self._door, self._shared)
 
 
 async def _add_headers(_request: web.Request, response: Response) -> None:

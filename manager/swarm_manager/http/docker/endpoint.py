@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import socket
+from collections.abc import AsyncGenerator, AsyncIterator
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from swarm_manager.http.docker.app import DockerServer, Identify
 
 _ACCEPT_RETRY_S = 0.5
+_CHUNK_BYTES = 256 * 1024
 
 
 async def _root() -> Caller:
@@ -35,6 +37,23 @@ class DockerEndpoint:
             self._server = self._server or app.DockerServer(self._door)
         await self._server.adopt(connection, identify)
 
+    async def relay(self, chunks: AsyncIterator[bytes], identify: "Identify") -> AsyncGenerator[bytes]:
+        """Yield the output of a connection whose input is `chunks`.
+
+        An empty chunk says that the client has ended its half, and their end that it has gone.
+        """
+        ours, theirs = socket.socketpair()
+        with ours, contextlib.suppress(ConnectionResetError):
+            ours.setblocking(False)
+            await self.adopt(theirs, identify)
+            feeding = asyncio.create_task(_feed(ours, chunks))
+            try:
+                while data := await asyncio.get_running_loop().sock_recv(ours, _CHUNK_BYTES):
+                    yield data
+            finally:
+                feeding.cancel()
+                await asyncio.gather(feeding, return_exceptions=True)
+
     async def serve_socket(self, path: Path, identify: "Identify" = _root) -> None:
         """Serve on a Unix socket that only root can open, until cancelled."""
         with socket.socket(socket.AF_UNIX) as listener, contextlib.ExitStack() as cleanup:
@@ -46,6 +65,17 @@ class DockerEndpoint:
                     await self.adopt(connection, identify)
                 except OSError:  # this process has no file descriptor left
                     await asyncio.sleep(_ACCEPT_RETRY_S)
+
+
+async def _feed(connection: socket.socket, chunks: AsyncIterator[bytes]) -> None:
+    try:
+        async for chunk in chunks:
+            if chunk:
+                await asyncio.get_running_loop().sock_sendall(connection, chunk)
+            else:
+                connection.shutdown(socket.SHUT_WR)
+    finally:
+        connection.shutdown(socket.SHUT_RDWR)  # output that has arrived can still be read
 
 
 def _listen(listener: socket.socket, path: Path) -> None:

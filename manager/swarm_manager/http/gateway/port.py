@@ -5,7 +5,7 @@ import contextlib
 import os
 import socket
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 
 import structlog
@@ -43,7 +43,7 @@ class WebPort:
         self._store = store
         self._cluster = cluster
         self._host = listen_host
-        self._addresses = {host for host in (advertised_host, listen_host) if is_ip(host)}.difference(_ALL_INTERFACES)
+        self._addresses = own_addresses(advertised_host, listen_host)
         self._problem_file = problem_file
         self._connections = Connections(self.config, self._tls, make_server)
 
@@ -54,26 +54,9 @@ class WebPort:
     async def run(self) -> None:
         """Follow the settings until cancelled."""
         self._report("")  # a manager that was killed may have left a problem
-        while True:
-            port = web_port(self.config())
-            async with asyncio.TaskGroup() as group:
-                serving = group.create_task(self._serve(port))
-                await self._port_changed(port)
-                serving.cancel()
-
-    async def _port_changed(self, port: int) -> None:
-        while True:
-            index = self._store.snapshot.index  # read first: the Raft thread may apply a change at any moment
-            if web_port(self.config()) != port:
-                return
-            with contextlib.suppress(TooOldError):
-                async for _ in self._store.follow(index):
-                    if web_port(self.config()) != port:
-                        return
+        await follow_port(self._store, lambda: web_port(self.config()), self._serve)
 
     async def _serve(self, port: int) -> None:
-        if not port:
-            return
         with await self._listen(port) as listener:
             listener.setblocking(False)
             _log.info("the web page's port is open", address=join_address(self._host, port))
@@ -81,21 +64,16 @@ class WebPort:
 
     async def _listen(self, port: int) -> socket.socket:
         """Wait until the port can be opened: a manager works without its web page."""
-        reported = ""
+
+        def report(reason: str) -> None:
+            _log.warning("the web page's port cannot be opened; retrying", port=port, why=reason)
+            self._report(
+                f"Its manager cannot open port {port} for the web page ({reason}): free the port, or choose "
+                "another with 'swarm-cli cluster update --web-port PORT'."
+            )
+
         try:
-            while True:
-                try:
-                    return _listening_socket(self._host, port)
-                except OSError as error:
-                    reason = os.strerror(error.errno or 0).lower()
-                if reason != reported:
-                    reported = reason
-                    _log.warning("the web page's port cannot be opened; retrying", port=port, why=reason)
-                    self._report(
-                        f"Its manager cannot open port {port} for the web page ({reason}): free the port, or choose "
-                        "another with 'swarm-cli cluster update --web-port PORT'."
-                    )
-                await asyncio.sleep(until_next(_RETRY_S))
+            return await listen_when_free(self._host, port, report)
         finally:
             self._report("")
 
@@ -111,6 +89,49 @@ class WebPort:
         cluster = self._cluster()
         assert cluster is not None  # its settings have opened the port
         return current_context(self._store.snapshot, cluster, self._store.raft.node_id, self._addresses)
+
+
+def own_addresses(*hosts: str) -> set[str]:
+    """Return the hosts that a certificate can name as IP addresses."""
+    return set(filter(is_ip, hosts)).difference(_ALL_INTERFACES)
+
+
+async def follow_port(
+    store: Store, wanted: Callable[[], int], serve: Callable[[int], Coroutine[None, None, None]]
+) -> None:
+    """Serve on the port that the cluster's settings name, and on none while that is 0, until cancelled."""
+    while True:
+        await _port_changed(store, wanted, 0)
+        if port := wanted():
+            async with asyncio.TaskGroup() as group:
+                serving = group.create_task(serve(port))
+                await _port_changed(store, wanted, port)
+                serving.cancel()
+
+
+async def _port_changed(store: Store, wanted: Callable[[], int], port: int) -> None:
+    while True:
+        index = store.snapshot.index  # read first: the Raft thread may apply a change at any moment
+        if wanted() != port:
+            return
+        with contextlib.suppress(TooOldError):
+            async for _ in store.follow(index):
+                if wanted() != port:
+                    return
+
+
+async def listen_when_free(host: str, port: int, report: Callable[[str], None]) -> socket.socket:
+    """Return a listening socket as soon as that is possible. Until then, report each new reason."""
+    reported = ""
+    while True:
+        try:
+            return _listening_socket(host, port)
+        except OSError as error:
+            reason = os.strerror(error.errno or 0).lower()
+        if reason != reported:
+            reported = reason
+            report(reason)
+        await asyncio.sleep(until_next(_RETRY_S))
 
 
 def _listening_socket(host: str, port: int) -> socket.socket:

@@ -27,7 +27,12 @@ def current_context(view: View, cluster: Cluster, node_id: str, addresses: Itera
     if (secret := view.named(SECRET, config.certificate_secret)) is not None:
         with contextlib.suppress(CertificateError):  # the leader has checked it, but its OpenSSL may be less strict
             return _context(secret.spec.data)
-    urls = [*web_urls(config), origin_of(f"https://{socket.gethostname()}")]
+    return _context(own_certificate(cluster, node_id, addresses))
+
+
+def own_certificate(cluster: Cluster, node_id: str, addresses: Iterable[str]) -> bytes:
+    """Return that manager's certificate from the cluster's CA, and its key."""
+    urls = [*web_urls(cluster.spec.web), origin_of(f"https://{socket.gethostname()}")]
     hosts = frozenset({*_LOOPBACK, *addresses, *(str(urlsplit(url).hostname) for url in urls if url)})
     ca = CertificateAuthority(cluster.root_ca.certificate_pem, cluster.root_ca.key_pem)
-    return _context(_issue(ca, node_id, hosts, web_certificate.period_start(utc_now())))
+    return _issue(ca, node_id, hosts, web_certificate.period_start(utc_now()))

@@ -1,15 +1,18 @@
 """What clients ask first: ping, version and info."""
 
 import platform
+import time
 
 from aiohttp import web
-from swarm_api.control_pb2 import GetInfoRequest
+from swarm_api.control_pb2 import GetInfoRequest, ListRequest
 from swarm_api.releases import VERSION
 
 from swarm_manager.http.docker.answers import Response, json_answer
 from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL
+from swarm_manager.http.docker.translate.info import info_json
+from swarm_manager.http.docker.translate.times import format_ns
 from swarm_manager.http.docker.translate.versions import ENGINE_VERSION, NEWEST, OLDEST, format_version
 
 routes = Routes()
@@ -45,9 +48,14 @@ async def version(_call: Call) -> Response:
     )
 
 
-@routes.get("/info", differs="Describes the whole cluster.")
+@routes.get("/info", differs="Sums up the cluster, and counts its tasks as containers. Has no settings of engines.")
 async def info(call: Call) -> Response:
     """Describe the cluster as one engine."""
     found = await call.ask(CONTROL.GetInfo, GetInfoRequest(stale=True))
-    swarm = {"NodeID": found.node_id, "LocalNodeState": "active", "ControlAvailable": True, "Nodes": found.nodes}
-    return json_answer({"ID": found.cluster_id, "Name": found.cluster_name, "OSType": "linux", "Swarm": swarm})
+    nodes = (await call.ask(CONTROL.ListNodes, ListRequest(stale=True))).nodes
+    machine = {
+        "Architecture": platform.machine(),
+        "KernelVersion": platform.release(),
+        "SystemTime": format_ns(time.time_ns()),
+    }
+    return json_answer(info_json(found, nodes, None) | machine)

@@ -1,0 +1,53 @@
+"""What containers learn of the cluster through the read-only socket."""
+
+from google.protobuf.message import Message
+from swarm_api.spec.docker_view import has_docker_view
+from swarm_api.specs_pb2 import Permission, RoleBinding
+from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
+
+from swarm_manager.core.access.grants import Grants
+from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.snapshot import View
+
+VIEWED_KINDS = ("service", "task", "network", "node", "cluster")
+VIEW_GRANTS = Grants([RoleBinding(role="view")], {"view": [Permission(verbs=["get"], kinds=VIEWED_KINDS)]})
+#: By message, the fields where people put passwords. A task's error may quote them.
+_WITHHELD = {
+    "ContainerSpec": (
+        "env",
+        "command",
+        "args",
+        "healthcheck",
+        "post_start",
+        "pre_stop",
+        "mounts",
+        "secrets",
+        "configs",
+    ),
+    "TaskSpec": ("log_driver",),
+    "ServiceSpec": ("routes",),
+    "TaskStatus": ("err",),
+    "UpdateStatus": ("message",),
+}
+
+
+def may_view(view: View, node_id: str) -> bool:
+    """Return whether a node is to run a task that has the socket."""
+    return any(
+        has_docker_view(task.spec.container) and is_live(task) and task.desired_state < TASK_STATE_SHUTDOWN
+        for task in view.tasks_on_node(node_id).values()
+    )
+
+
+def withhold(message: Message) -> None:
+    """Clear what the socket does not show, anywhere in the message."""
+    for name in _WITHHELD.get(message.DESCRIPTOR.name, ()):
+        message.ClearField(name)
+    for field, value in message.ListFields():
+        if field.message_type is None:
+            continue
+        parts = value if field.is_repeated else [value]
+        if field.message_type.GetOptions().map_entry:
+            parts = [part for part in value.values() if isinstance(part, Message)]
+        for part in parts:
+            withhold(part)
