@@ -20,6 +20,7 @@ nav:
       - start/limits.md
   - Use:
       - use/compose.md
+      - use/docker.md
       - use/stacks.md
       - use/web.md
       - use/web-deploy.md
@@ -58,6 +59,7 @@ nav:
       - reference/python.md
       - reference/grpc.md
       - reference/http.md
+      - reference/docker-api.md
       - reference/performance.md
       - reference/glossary.md
   - Internals:
