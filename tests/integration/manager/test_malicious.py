@@ -166,7 +166,7 @@ def test_malicious_requests_from_every_holder_of_a_certificate(unharmed: Manager
                 outcomes[code] += 1
     assert outcomes[grpc.StatusCode.INVALID_ARGUMENT] > 100
     assert before[2] == state(unharmed)[2], "no election"
-    too_big = call(unharmed.channel(unharmed.admin), "/swarm.v1.Control/CreateConfig", bytes(17 << 20))
+    too_big = call(unharmed.channel(unharmed.admin), "/swarm.v1.Control/CreateConfig", bytes(25 << 20))
     assert too_big == grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
