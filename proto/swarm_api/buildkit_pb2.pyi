@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -175,3 +176,84 @@ class Health(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Health: _TypeAlias = Health  # noqa: Y015
+
+@_typing.final
+class FilePacket(_message.Message):
+    """fsutil.types.Packet"""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Type:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _TypeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[FilePacket._Type.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        TYPE_STAT: FilePacket._Type.ValueType  # 0
+        TYPE_REQUEST: FilePacket._Type.ValueType  # 1
+        TYPE_DATA: FilePacket._Type.ValueType  # 2
+        TYPE_END: FilePacket._Type.ValueType  # 3
+        TYPE_ERROR: FilePacket._Type.ValueType  # 4
+
+    class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
+    TYPE_STAT: FilePacket.Type.ValueType  # 0
+    TYPE_REQUEST: FilePacket.Type.ValueType  # 1
+    TYPE_DATA: FilePacket.Type.ValueType  # 2
+    TYPE_END: FilePacket.Type.ValueType  # 3
+    TYPE_ERROR: FilePacket.Type.ValueType  # 4
+
+    @_typing.final
+    class Stat(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        PATH_FIELD_NUMBER: _builtins.int
+        MODE_FIELD_NUMBER: _builtins.int
+        SIZE_BYTES_FIELD_NUMBER: _builtins.int
+        MODIFIED_NS_FIELD_NUMBER: _builtins.int
+        LINK_TARGET_FIELD_NUMBER: _builtins.int
+        path: _builtins.bytes
+        mode: _builtins.int
+        """Go's os.FileMode"""
+        size_bytes: _builtins.int
+        modified_ns: _builtins.int
+        link_target: _builtins.bytes
+        def __init__(
+            self,
+            *,
+            path: _builtins.bytes = ...,
+            mode: _builtins.int = ...,
+            size_bytes: _builtins.int = ...,
+            modified_ns: _builtins.int = ...,
+            link_target: _builtins.bytes = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["link_target", b"link_target", "mode", b"mode", "modified_ns", b"modified_ns", "path", b"path", "size_bytes", b"size_bytes"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TYPE_FIELD_NUMBER: _builtins.int
+    STAT_FIELD_NUMBER: _builtins.int
+    FILE_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    type: Global___FilePacket.Type.ValueType
+    file: _builtins.int
+    """its position among the stats"""
+    data: _builtins.bytes
+    @_builtins.property
+    def stat(self) -> Global___FilePacket.Stat: ...
+    def __init__(
+        self,
+        *,
+        type: Global___FilePacket.Type.ValueType = ...,
+        stat: Global___FilePacket.Stat | None = ...,
+        file: _builtins.int = ...,
+        data: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["stat", b"stat"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "file", b"file", "stat", b"stat", "type", b"type"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FilePacket: _TypeAlias = FilePacket  # noqa: Y015

@@ -62,6 +62,7 @@ MAX_PLAIN_CONTAINERS = 64  # whose names a worker reports
 MAX_PLAIN_CONTAINER_NAMES = 4  # of each
 MAX_PROBLEMS = 16  # of its networks, that a worker reports
 MAX_PROBLEM_LENGTH = 1024  # characters of one
+ADDED_DOCKERFILE = ".swarm.Dockerfile"  # where a context's archive has a Dockerfile that is not one of its files
 BUILD_TIMEOUT_S = 3600
 BUILD_CACHE_BYTES = 10 * 2**30  # that a node keeps after a build
 BUILD_DISK_RESERVE_BYTES = 512 * 2**20  # a build is stopped when less is free: the node's tasks need the disk, too

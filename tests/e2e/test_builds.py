@@ -184,3 +184,17 @@ def test_a_task_that_moves_pulls_its_digest_with_the_latest_login(swarm: Swarm, 
     project.cli("up")
     assert project.read("/version") == {"n2": "new"}
     assert "127.0.0.1" not in swarm.hosts[1].run(["docker", "images"]).stdout
+
+
+def test_an_ignored_dockerfile_is_not_in_the_image(swarm: Swarm, tmp_path: Path) -> None:
+    project = Project(swarm, tmp_path / "hidden")
+    (project.folder / "lib/deep").mkdir(parents=True)
+    (project.folder / "lib/deep/kept").write_bytes(bytes(600_000))
+    (project.folder / "lib/deep/kept").chmod(0o4750)
+    (project.folder / "lib.link").symlink_to("lib")
+    (project.folder / ".dockerignore").write_text("*\n!lib/deep/kept\n!lib.link\n")
+    listing = "find /c ! -type d | sort | xargs stat -c '%n %s %a' >/list"
+    (project.folder / "Dockerfile").write_text(f"FROM busybox:local\nCOPY . /c\nRUN {listing}\n")
+    project.write("n1", build=".")
+    project.cli("up")
+    assert project.read("/list") == {"n1": "/c/lib.link 3 777\n/c/lib/deep/kept 600000 4750"}

@@ -14,10 +14,11 @@ from pathlib import Path
 from typing import Any
 
 import grpc
-from swarm_api.buildkit_pb2 import Credentials, Data, Health, Question
+from swarm_api.buildkit_pb2 import Credentials, Data, FilePacket, Health, Question
 from swarm_api.builds_pb2 import AgentRequest, BuildStart
 from swarm_api.images.image_names import registry_host
 
+from swarm_worker.engine.build_files import BuildFiles
 from swarm_worker.engine.http import EngineHttp
 
 AskAgent = Callable[[AgentRequest], Awaitable[bytes]]
@@ -28,10 +29,17 @@ _DEFAULT_AGENT = "default"
 
 
 @contextlib.asynccontextmanager
-async def build_session(engine: EngineHttp, run_dir: Path, start: BuildStart, ask: AskAgent) -> AsyncIterator[str]:
+async def build_session(
+    engine: EngineHttp, run_dir: Path, start: BuildStart, ask: AskAgent, files: BuildFiles | None = None
+) -> AsyncIterator[str]:
     """Answer BuildKit's questions about a build meanwhile; gives the session's id."""
     session_id, answers = secrets.token_hex(16), _Answers(start, ask)
     headers = [f"X-Docker-Expose-Session-Uuid: {session_id}"]
+    if files:
+        sender = grpc.stream_stream_rpc_method_handler(files.send, FilePacket.FromString)
+        answers.methods["/moby.filesync.v1.FileSync/DiffCopy"] = sender
+        # Builds with the same key share the files whose size and time are the same.
+        headers.append(f"X-Docker-Expose-Session-Sharedkey: {session_id}")
     headers += [f"X-Docker-Expose-Session-Grpc-Method: {path}" for path in answers.methods]
     async with contextlib.AsyncExitStack() as stack:
         socket = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="build-", dir=run_dir)), "session")

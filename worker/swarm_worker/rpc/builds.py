@@ -1,17 +1,18 @@
-"""Builds with this node's BuildKit.  The context goes straight to the engine: the worker unpacks nothing."""
+"""Builds with this node's BuildKit.  The worker passes the context on, and unpacks nothing."""
 
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from functools import cached_property
-from pathlib import Path
 
 from swarm_api.buildkit_pb2 import Status
 from swarm_api.builds_pb2 import AgentRequest, BuildImageRequest, BuildImageResponse, BuildStart
-from swarm_api.defaults import BUILD_CACHE_BYTES, BUILD_DISK_RESERVE_BYTES, BUILD_TIMEOUT_S
+from swarm_api.defaults import ADDED_DOCKERFILE, BUILD_CACHE_BYTES, BUILD_DISK_RESERVE_BYTES, BUILD_TIMEOUT_S
 from swarm_api.images.image_names import pinned_name
 from swarm_api.namespaces import namespace_of
+from swarm_api.node_paths import NodePaths
 
+from swarm_worker.engine.build_files import received_files
 from swarm_worker.engine.build_session import build_session
 from swarm_worker.engine.calls import builds, system
 from swarm_worker.engine.folders import Storage
@@ -64,7 +65,7 @@ class BuildRpcs(ContainerRpcs):
     ) -> AsyncGenerator[BuildImageResponse, None]:
         storage = await system.storage(self._engine)
         build = _Build(self._engine, start, requests)
-        work = asyncio.create_task(build.run(self._paths.run_dir, storage))
+        work = asyncio.create_task(build.run(self._paths, storage))
         try:
             while (answer := await build.answers.get()) is not None:
                 yield answer
@@ -142,15 +143,14 @@ class _Build:
         self._reading = asyncio.Lock()  # the requests have the context, then one answer for each request to an agent
         self._shown: set[tuple[str, bool]] = set()
 
-    async def run(self, run_dir: Path, storage: Storage) -> str:
+    async def run(self, paths: NodePaths, storage: Storage) -> str:
         """Build the image; what the engine calls it."""
         try:
             async with asyncio.TaskGroup() as group:
                 guard = group.create_task(
                     _guard(storage, self._start.timeout.ToMilliseconds() / 1000 or BUILD_TIMEOUT_S)
                 )
-                async with build_session(self._engine, run_dir, self._start, self._ask_agent) as session_id:
-                    image_id = await self._solve(session_id)
+                image_id = await self._solve(paths)
                 guard.cancel()
         except ExceptionGroup as failed:
             await self.answers.put(None)
@@ -158,9 +158,18 @@ class _Build:
         await self.answers.put(None)
         return image_id
 
-    async def _solve(self, session_id: str) -> str:
-        context = b"".join([part async for part in self._context()]) if self._start.remote_context else self._context()
-        return await builds.build(self._engine, self._start, session_id, context, self._show)
+    async def _solve(self, paths: NodePaths) -> str:
+        start, files = self._start, None
+        context: bytes | AsyncIterator[bytes] | None = None
+        async with contextlib.AsyncExitStack() as stack:
+            if start.remote_context:
+                context = b"".join([part async for part in self._context()])
+            elif start.dockerfile == ADDED_DOCKERFILE:
+                files = await stack.enter_async_context(received_files(self._context(), paths.state_dir))
+            else:
+                context = self._context()
+            async with build_session(self._engine, paths.run_dir, start, self._ask_agent, files) as session_id:
+                return await builds.build(self._engine, start, session_id, context, self._show)
 
     async def _show(self, status: Status) -> None:
         text = "".join(self._output(status))

@@ -28,11 +28,16 @@ async def build(
     engine: EngineHttp,
     start: BuildStart,
     session_id: str,
-    context: bytes | AsyncIterator[bytes],
+    context: bytes | AsyncIterator[bytes] | None,
     show: Callable[[Status], Awaitable[None]],
 ) -> str:
-    """Build an image, pass the progress to `show`, and return the engine's id of the image."""
+    """Build an image, pass the progress to `show`, and return the engine's id of the image.
+
+    Without a context, BuildKit asks the session for the files.
+    """
     image_id, query = "", [("session", session_id), *_query(start)]
+    if context is None:
+        query.append(("remote", "client-session"))
     request = engine.request("POST", "/build", params=query, data=context, read_bufsize=_LONGEST_LINE_BYTES)
     async with request as response:
         async for line in response.content:
