@@ -192,6 +192,8 @@ class Manager:
 
     async def run(self) -> None:
         """Serve until SIGTERM or SIGINT; StartError when that is impossible."""
+        for warning in self._settings.warnings:
+            _log.warning(warning)
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._stopping.set)

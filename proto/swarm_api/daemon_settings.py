@@ -22,18 +22,24 @@
     image_names_from = "nodes"
 """
 
+import re
 import tomllib
-from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, fields
+from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, TypeVar
 
 from swarm_api.defaults import CONFIG_FILE
+from swarm_api.files.user_text import NOT_UTF_8, UNREADABLE, odd_space_in, read_text
 from swarm_api.node_paths import NodePaths
 
 LOG_LEVELS = ("debug", "info", "warning", "error")
 LOG_FORMATS = ("auto", "console", "json")
 _PATHS = ("state_dir", "run_dir", "config_file", "metrics_token_file")
+_SECTIONS = ("manager", "worker")
+_MAX_FILE_BYTES = 1024 * 1024
+_SHOWN_KEY_CHARACTERS = 60
 
 
 class SettingsError(ValueError):
@@ -48,6 +54,7 @@ class DaemonSettings(NodePaths):
     log_format: str = "auto"
     metrics_token_file: Path | None = None
     config_file: Path | None = None  # None: the usual one, if it exists
+    warnings: tuple[str, ...] = field(default=(), kw_only=True)  # about keys of the file that have no effect
 
 
 S = TypeVar("S", bound=DaemonSettings)
@@ -71,21 +78,47 @@ def load_settings(kind: type[S], section: str, flags: Mapping[str, Any]) -> S:
 def _read(chosen: Path | str | None, kind: type[S], section: str) -> dict[str, Any]:
     path = Path(chosen or CONFIG_FILE)
     try:
-        data = tomllib.loads(path.read_text())
+        data = _parse(read_text(path, _MAX_FILE_BYTES), path)
     except FileNotFoundError as error:
         if chosen is None:
             return {}
         raise SettingsError(f"the configuration file {path} does not exist") from error
-    except (OSError, ValueError) as error:
-        raise SettingsError(f"the configuration file {path} cannot be read: {error}") from error
-    shared = {field.name for field in fields(DaemonSettings)} - {"config_file"}
-    known = [field.name for field in fields(kind) if field.name not in {*shared, "config_file"}]
+    except OSError as error:
+        raise SettingsError(f"the configuration file {path} cannot be read: {error.strerror}") from error
     own = data.get(section, {})
-    for name in own:
-        if name not in known:
-            raise SettingsError(f"{path}: [{section}] has no setting {name!r}; it has {', '.join(known)}")
-    values: dict[str, Any] = {name: data[name] for name in shared if name in data} | own
+    if not isinstance(own, dict):
+        raise SettingsError(f"{path}: {section} must be a section; write the line [{section}] above its settings")
+    inherited = {setting.name for setting in fields(DaemonSettings)}
+    shared = inherited - {"config_file", "warnings"}
+    known = {setting.name for setting in fields(kind)} - inherited
+    values = {name: data[name] for name in shared & data.keys()} | {name: own[name] for name in known & own.keys()}
     for name, value in values.items():
         if not isinstance(value, str):
             raise SettingsError(f"{path}: {name} must be a text in quotes")
-    return values
+        if UNREADABLE.search(value):
+            raise SettingsError(f"{path}: in {name}, {NOT_UTF_8}")
+    return values | {"warnings": tuple(f"{path}: {text}" for text in _unknown_keys(data, section, shared, known))}
+
+
+def _parse(text: str, path: Path) -> dict[str, Any]:
+    try:
+        return tomllib.loads(text)
+    except (ValueError, RecursionError) as error:
+        reason = str(error)
+        if (line := re.search(r"line (\d+)", reason)) and (space := odd_space_in(text.split("\n")[int(line[1]) - 1])):
+            reason = f"in {line[0]}, {space}"
+        raise SettingsError(f"the configuration file {path} cannot be read: {reason}") from error
+
+
+def _unknown_keys(data: Mapping[str, Any], section: str, shared: set[str], known: set[str]) -> Iterator[str]:
+    """Name each key without effect, and the nearest one with an effect. The other daemon checks its own section."""
+    sections = {name: f"[{name}]" for name in (*_SECTIONS, section)}
+    places = sections | {name: f"{name} above the first section" for name in shared}
+    places |= {name: f"{name} in [{section}]" for name in known}
+    unknown = [(name, "the top level") for name in data if name not in shared and name not in sections]
+    unknown += [(name, f"[{section}]") for name in data.get(section, {}) if name not in known]
+    for name, place in unknown:
+        shown = name[:_SHOWN_KEY_CHARACTERS]
+        nearest = get_close_matches(shown.lower(), places, n=1)
+        remedy = f"did you mean {places[nearest[0]]}?" if nearest else "remove it, or move it to its section."
+        yield f"{place} has no setting {shown!r}, so it is ignored; {remedy}"

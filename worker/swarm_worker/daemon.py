@@ -36,6 +36,8 @@ def main(arguments: list[str] | None = None) -> int:
     if only_checks:
         return _check(settings)
     logs.configure(settings.log_level, settings.log_format)
+    for warning in settings.warnings:
+        log.warning(warning)
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]  # containers take some each, also without systemd
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     try:

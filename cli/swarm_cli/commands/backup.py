@@ -1,6 +1,7 @@
 """`backup` and `restore`: the cluster's state in one encrypted file, and a cluster made from it."""
 
 import contextlib
+import io
 import sys
 from pathlib import Path
 
@@ -29,7 +30,7 @@ from swarm_cli.flags.common import format_option
 from swarm_cli.flags.param_type import ParamType
 from swarm_cli.local.daemon import Daemon, local_node_id
 from swarm_cli.local.new_file import new_file
-from swarm_cli.local.password import passphrase_option, read_passphrase
+from swarm_cli.local.password import passphrase_option, passphrases_to_try, read_passphrase
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.runs import moment
@@ -56,7 +57,7 @@ def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> 
     from swarm_api.security.backup_file import write_backup
 
     if check:
-        head = read_backup(file, read_passphrase(passphrase_file, is_new=False))
+        head, _ = _open_backup(file, passphrases_to_try(passphrase_file))
         said = f"{file} is complete: {_contents(head)}."
     else:
         if file == "-" and sys.stdout.isatty():
@@ -77,11 +78,22 @@ def backup(file: str, passphrase_file: str | None, force: bool, check: bool) -> 
 
 def read_backup(file: str, passphrase: bytes) -> BackupHead:
     """The head of a backup, which is read to its end; InputError or CliError if any part is damaged."""
+    return _open_backup(file, [passphrase])[0]
+
+
+def _open_backup(file: str, passphrases: list[bytes]) -> tuple[BackupHead, bytes]:
+    """Return the head of a backup, and the passphrase that opens it."""
     from swarm_api.security import backup_file
 
     try:
-        with contextlib.nullcontext(sys.stdin.buffer) if file == "-" else Path(file).open("rb") as source:
-            return backup_file.read_backup(source, passphrase)[0]
+        with contextlib.nullcontext(sys.stdin.buffer) if file == "-" else Path(file).open("rb") as opened:
+            usual, *older = passphrases
+            source = io.BytesIO(opened.read()) if older and not opened.seekable() else opened
+            for passphrase in older:
+                with contextlib.suppress(backup_file.BackupFileError):
+                    return backup_file.read_backup(source, passphrase)[0], passphrase
+                source.seek(0)
+            return backup_file.read_backup(source, usual)[0], usual
     except OSError as error:
         raise InputError(f"The backup {file} cannot be read: {error.strerror}.") from error
     except backup_file.BackupFileError as error:
@@ -136,8 +148,7 @@ def restore(
     """
     session = current()
     refuse_second(local_node_id(session))
-    passphrase = read_passphrase(passphrase_file, is_new=False)
-    read_backup(file, passphrase)
+    _, passphrase = _open_backup(file, passphrases_to_try(passphrase_file))
     address = with_port(advertise_address or default_address())
     daemon = Daemon.of(session, config_file)
     daemon.ensure_running()

@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 
 import click
 from swarm_api.defaults import API_PORT
-from swarm_api.files.bounded_file import read_bounded
+from swarm_api.files.user_text import read_value
 from swarm_api.text.enums import from_label, label, labels
 from swarm_api.types_pb2 import NodeRole
 
@@ -51,11 +51,9 @@ def read_token(token: str | None, token_file: str | None) -> str:
 
 def _from_file(path: str) -> str:
     try:
-        return read_bounded(path, _LONGEST_TOKEN_BYTES).decode().strip()
+        return read_value(path, _LONGEST_TOKEN_BYTES)
     except OSError as error:
         raise InputError(f"The token file {path} cannot be read: {error.strerror}.") from error
-    except UnicodeDecodeError as error:
-        raise InputError(f"The token file {path} is not text; write only the join token into it.") from error
 
 
 class _CommandFirst(click.Group):

@@ -5,6 +5,7 @@ import sys
 
 import click
 from swarm_api.client.errors import AccessError
+from swarm_api.files.user_text import read_value
 
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import format_option
@@ -82,7 +83,10 @@ def read_unlock_key() -> str:
     if sys.stdin.isatty():
         key = str(click.prompt("Unlock key", hide_input=True, err=True))
     else:
-        key = sys.stdin.read(_LONGEST_KEY)
+        try:
+            key = read_value("-", _LONGEST_KEY)
+        except OSError as error:
+            raise InputError(f"The key cannot be read from standard input: {error.strerror}.") from error
     if not key.strip():
         raise InputError("No key was given: type it when asked, or pipe it in.")
     return key.strip()

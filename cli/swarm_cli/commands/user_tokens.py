@@ -7,6 +7,7 @@ import click
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.client.user_token import make_user_token
 from swarm_api.control_pb2 import ListUsersResponse
+from swarm_api.files.user_text import secret_bytes
 
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
 from swarm_cli.flags.object_names import USER
@@ -64,7 +65,7 @@ def unpack(folder: Path) -> None:
     """
     if sys.stdin.isatty():
         raise click.UsageError("pipe a token into this command, as from 'swarm-cli token create'")
-    echo(write_grpc_folder(sys.stdin.buffer.read(_MAX_TOKEN_BYTES).decode(errors="replace"), folder))
+    echo(write_grpc_folder(secret_bytes(sys.stdin.buffer.read(_MAX_TOKEN_BYTES)).decode(errors="replace"), folder))
 
 
 @token.command("ls")

@@ -2,7 +2,7 @@
 
 import re
 
-from swarm_api.files.bounded_file import read_bounded
+from swarm_api.files.user_text import read_value
 from swarm_api.spec.oidc import MAX_SETTINGS_BYTES
 
 from swarm_cli.errors import InputError
@@ -13,12 +13,9 @@ _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE
 def read_text(file: str, what: str) -> str:
     """Return the text of a file, or of standard input for `-`. Errors call it `what`."""
     try:
-        data = read_bounded(file, MAX_SETTINGS_BYTES)
-        text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").strip()
+        text = read_value(file, MAX_SETTINGS_BYTES)
     except OSError as error:
         raise InputError(f"The {what} cannot be read from {file}: {error.strerror}.") from error
-    except UnicodeError as error:
-        raise InputError(f"The {what} in {file} is not text.") from error
     if not text:
         raise InputError(f"The {what} in {file} is empty.")
     return text
@@ -29,4 +26,4 @@ def read_certificates(file: str) -> str:
     certificates = _CERTIFICATE.findall(read_text(file, "CA"))
     if not certificates:
         raise InputError(f"The file {file} has no certificate in PEM format.")
-    return "\n".join(certificates).replace("\r\n", "\n")
+    return "\n".join(certificates)

@@ -8,12 +8,14 @@ from typing import Any, TypeVar
 import click
 from swarm_api.defaults import MAX_PASSWORD_BYTES
 from swarm_api.files.bounded_file import read_bounded
+from swarm_api.files.user_text import secret_bytes
 
 from swarm_cli.errors import InputError
 
 VARIABLE = "RAFTSWARM_BACKUP_PASSPHRASE"
 _MIN_PASSPHRASE_LENGTH = 12  # a stolen backup can be tried without limit
 _MAX_PASSPHRASE_BYTES = 64 * 1024
+_IS_EMPTY = "The passphrase is empty: a backup contains all secrets and the CA's key, so it needs one."
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
 
@@ -22,7 +24,7 @@ def read_password(*, from_stdin: bool, is_new: bool = False, max_bytes: int = MA
     not_usable = f"The password is too long, or not text: it can have up to {max_bytes} bytes of UTF-8."
     if from_stdin:
         try:
-            found = read_bounded("-", max_bytes + len("\r\n")).removesuffix(b"\n").removesuffix(b"\r")
+            found = secret_bytes(read_bounded("-", 4 * max_bytes))  # UTF-16 takes more bytes
         except OSError as error:
             raise InputError(not_usable) from error
     elif sys.stdin.isatty():
@@ -53,10 +55,7 @@ def passphrase_option(command: _Command) -> _Command:
 def read_passphrase(file: str | None, *, is_new: bool) -> bytes:
     """The passphrase; a new one is typed twice.  InputError when there is none, or a new one is short."""
     if file is not None:
-        try:
-            found = read_bounded(file, _MAX_PASSPHRASE_BYTES).removesuffix(b"\n").removesuffix(b"\r")
-        except OSError as error:
-            raise InputError(f"The passphrase file {file} cannot be read: {error.strerror}.") from error
+        found = secret_bytes(_passphrase_file(file))
     elif VARIABLE in os.environ:
         found = os.fsencode(os.environ[VARIABLE])
     elif sys.stdin.isatty():
@@ -65,10 +64,28 @@ def read_passphrase(file: str | None, *, is_new: bool) -> bytes:
     else:
         raise InputError(f"There is no terminal to ask for the passphrase: give --passphrase-file, or set {VARIABLE}.")
     if not found:
-        raise InputError("The passphrase is empty: a backup contains all secrets and the CA's key, so it needs one.")
+        raise InputError(_IS_EMPTY)
     if is_new and len(found.decode(errors="replace")) < _MIN_PASSPHRASE_LENGTH:
         raise InputError(
             f"The passphrase is too short: a backup contains all secrets and the CA's key, so it needs at least "
             f"{_MIN_PASSPHRASE_LENGTH} characters."
         )
     return found
+
+
+def passphrases_to_try(file: str | None) -> list[bytes]:
+    """Return the passphrase of an existing backup. Releases before 0.3 took a file's bytes, with a byte order mark."""
+    if file is None:
+        return [read_passphrase(None, is_new=False)]
+    data = _passphrase_file(file)
+    forms = dict.fromkeys((secret_bytes(data), data.removesuffix(b"\n").removesuffix(b"\r")))
+    if not any(forms):
+        raise InputError(_IS_EMPTY)
+    return list(filter(None, forms))
+
+
+def _passphrase_file(file: str) -> bytes:
+    try:
+        return read_bounded(file, _MAX_PASSPHRASE_BYTES)
+    except OSError as error:
+        raise InputError(f"The passphrase file {file} cannot be read: {error.strerror}.") from error

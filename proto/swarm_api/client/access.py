@@ -23,6 +23,7 @@ from pathlib import Path
 from swarm_api.addresses import AddressError, complete_address
 from swarm_api.client.errors import AccessError
 from swarm_api.client.user_token import read_user_token
+from swarm_api.files.user_text import decode
 from swarm_api.node_file import NodeFile, NodeFileError
 from swarm_api.node_paths import NodePaths
 from swarm_api.text.similar_names import did_you_mean
@@ -78,7 +79,7 @@ class Context:
         """The addresses in context.toml; AccessError when it cannot be read."""
         path = self.folder / CONTEXT_FILE
         try:
-            managers = tomllib.loads(path.read_text()).get("managers", [])
+            managers = tomllib.loads(decode(path.read_bytes())).get("managers", [])
         except FileNotFoundError:
             raise self.missing() from None
         except (OSError, ValueError) as error:

@@ -95,6 +95,7 @@ def convert(
     for kind, spec_of in (("secrets", secret_spec), ("configs", config_spec)):
         known = getattr(names, kind)
         add(kind, project.used(kind), lambda short, section: spec_of(project, known[short], section))  # noqa: B023 - called at once
+    warnings.sentences.update(dict.fromkeys(project.warnings))  # the services' env files have been read since
     request.keep_services.extend(names.service(short) for short in project.defined if short not in project.services)
     request.skip_absent_dependencies = bool(request.keep_services)
     request.configs.extend(carried.configs.values())

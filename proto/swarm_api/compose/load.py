@@ -28,7 +28,7 @@ from swarm_api.compose.validate import (
     remove_wrong,
     sentences,
 )
-from swarm_api.compose.variables import EnvFiles, layered
+from swarm_api.compose.variables import EnvFiles, Warn, layered
 
 _OVERRIDES = (
     "compose.override.yaml",
@@ -117,15 +117,15 @@ class Project:
 
 
 def _files_and_variables(
-    paths: Sequence[str], env_files: Sequence[str], environ: Mapping[str, str], files: FileSource
+    paths: Sequence[str], env_files: Sequence[str], environ: Mapping[str, str], files: FileSource, warn: Warn
 ) -> tuple[Sequence[str], Lookup]:
     """The named files, or those found from the working folder, whose `.env` goes before the one next to them."""
     named = env_files or [path for path in environ.get("COMPOSE_ENV_FILES", "").split(",") if path]
     start = _folder_of(paths, files)
-    variables = layered(environ.get, start, named, files)
+    variables = layered(environ.get, start, named, files, warn)
     paths = paths or find_files(Path(), variables, files)
     if not named and _folder_of(paths, files) != start:
-        variables = layered(variables, _folder_of(paths, files), (), files)
+        variables = layered(variables, _folder_of(paths, files), (), files, warn)
     return paths, variables
 
 
@@ -170,9 +170,10 @@ def load(
     `files`: where every file is read, and the variables unless `environ` has them.
     """
     paths = [paths] if paths and isinstance(paths, str) else paths
-    paths, variables = _files_and_variables(paths, env_files, files.environ if environ is None else environ, files)
-    folder = _folder_of(paths, files)
     reading = _Reading(OtherFiles(files))
+    shell = files.environ if environ is None else environ
+    paths, variables = _files_and_variables(paths, env_files, shell, files, reading.warn)
+    folder = _folder_of(paths, files)
     unset, malformed = reading.unset, reading.malformed
     read = [read_file(path, files) for path in paths]
     documents = [document for text, label in read for document in parse(text, label)]
@@ -190,7 +191,8 @@ def load(
     except ComposeError as error:
         raise ComposeError(*sentences(malformed), *error.problems) from error
     data = merged.data = without_tags(merged.data)
-    defined, warnings = data.get("services") or {}, declare_volumes(merged, data)
+    defined = data.get("services") or {}
+    reading.warnings += declare_volumes(merged, data)
     _apply_profiles(data, profiles or re.findall(r"[^,\s]+", lookup("COMPOSE_PROFILES") or ""), enabled)
     source = "\n---\n".join(text for text, _ in read)
     project = Project(
@@ -200,9 +202,9 @@ def load(
         merged,
         source,
         lookup,
-        warnings,
+        reading.warnings,
         defined=defined,
-        env_files=EnvFiles(files),
+        env_files=EnvFiles(files, reading.warn),
         files=files,
         uses=reading.uses,
         bases=reading.bases,
@@ -227,6 +229,12 @@ class _Reading:
     uses: list[VariableUse] = field(default_factory=list)
     bases: set[str] = field(default_factory=set)
     is_whole: bool = True  #: no `include` has failed
+    warnings: list[str] = field(default_factory=list)
+
+    def warn(self, sentence: str) -> None:
+        """Note a warning once: an env file may be read for the project and for its services."""
+        if sentence not in self.warnings:
+            self.warnings.append(sentence)
 
 
 def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading: _Reading, depth: int = 1) -> Document:
@@ -235,7 +243,7 @@ def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading
 
     def read_project(wanted: Inclusion) -> Document:
         parts = [document for path in wanted.paths for document in reading.others.read(path)]
-        own = layered(lookup, wanted.folder, wanted.env_files, files)
+        own = layered(lookup, wanted.folder, wanted.env_files, files, reading.warn)
         included = _merged(parts, wanted.folder, own, reading, depth + 1)
         included.data, included.lookup = without_tags(included.data), own
         return included

@@ -13,8 +13,9 @@ from typing import Any
 import yaml
 from yaml.composer import Composer
 
-from swarm_api.compose import ComposeError, TooLargeError
+from swarm_api.compose import ComposeError, TooLargeError, typing_errors
 from swarm_api.compose.file_source import DISK, FileSource
+from swarm_api.files.user_text import NOT_UTF_8, UNREADABLE, decode, odd_space_in
 
 Position = tuple[str | int, ...]
 
@@ -26,6 +27,7 @@ _INTEGER = re.compile(r"[-+]?(?:0b[01_]+|0o[0-7_]+|0x[0-9a-fA-F_]+|[0-9][0-9_]*)
 _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _SPECIAL = {".inf": "inf", "+.inf": "inf", "-.inf": "-inf", ".nan": "nan"}
 _ANCHOR = re.compile(r"&[\w-]+")
+_LOST_STRUCTURE = re.compile(r"(?:-|[a-z_]+:)?[^ -~]")  # a text that would be an item or a key with a plain space
 _MERGE_TAG = "tag:yaml.org,2002:merge"
 _NO_TAG = "?"
 _PLAIN_TAGS = frozenset(
@@ -35,7 +37,6 @@ MAX_SIZE_BYTES = 1024 * 1024  # the managers store half of it
 #: Aliases of aliases of aliases make a large document of a small file; so both are bounded before any is unfolded.
 MAX_PARTS = 20_000
 MAX_CHARACTERS = 4 * 1024 * 1024
-_MAX_KEY_CHARACTERS = 1024  # as YAML has it for keys without `?`
 _MAX_READS = 500
 
 
@@ -118,16 +119,15 @@ def read_file(path: str, files: FileSource = DISK) -> tuple[str, str]:
     if "\0" in path:
         raise ComposeError(f"{path!r} cannot name a compose file: it has a NUL character.")
     try:
-        raw = files.read(path, MAX_SIZE_BYTES)
+        text = decode(files.read(path, MAX_SIZE_BYTES))
     except FileNotFoundError:
         raise ComposeError(f"The compose file {path} does not exist; give the path of one that does.") from None
     except OSError as error:
         raise ComposeError(f"The compose file {path} cannot be read: {error.strerror}.") from error
     name = "standard input" if path == "-" else path
-    try:
-        return raw.decode("utf-8-sig"), name
-    except UnicodeDecodeError as error:
-        raise ComposeError(f"{name} is not UTF-8 text (byte {error.start}): it is not a compose file.") from error
+    if UNREADABLE.search(text) and (line := typing_errors.first_unreadable_value(text)):
+        raise ComposeError(f"{name}:{line}: {NOT_UTF_8}.")
+    return typing_errors.with_replacement_characters(text), name
 
 
 def parse(text: str, name: str) -> list[Document]:
@@ -143,7 +143,7 @@ def parse(text: str, name: str) -> list[Document]:
             document.data = data.value if isinstance(data, Override) else data
             documents.append(document)
     except yaml.MarkedYAMLError as error:
-        raise ComposeError(_syntax_sentence(name, error)) from error
+        raise ComposeError(_syntax_sentence(name, text, error)) from error
     except yaml.YAMLError as error:
         raise ComposeError(f"{name} is not YAML: {' '.join(str(error).split())}.") from error
     except RecursionError:
@@ -176,8 +176,11 @@ class OtherFiles:
         return documents
 
 
-def _syntax_sentence(name: str, error: yaml.MarkedYAMLError) -> str:
+def _syntax_sentence(name: str, text: str, error: yaml.MarkedYAMLError) -> str:
     mark = error.problem_mark or error.context_mark
+    if mark is not None and (cause := typing_errors.hidden_cause(text, mark.line + 1)):
+        line, reason = cause
+        return f"{name}:{line}: not valid YAML: {reason}."
     where = f"{name}:{mark.line + 1}:{mark.column + 1}" if mark is not None else name
     context = f" ({error.context})" if error.context else ""
     problem = error.problem or "cannot be parsed"
@@ -239,6 +242,8 @@ class _Builder:
         if isinstance(node, yaml.SequenceNode):
             return [self.build(item, (*position, number)) for number, item in enumerate(node.value)]
         assert isinstance(node, yaml.ScalarNode)
+        if not node.style and (lost := _LOST_STRUCTURE.match(node.value)) and (problem := odd_space_in(lost[0])):
+            raise self._error(node, problem)
         return resolve_scalar(node)
 
     def _mapping(self, node: yaml.MappingNode, position: Position) -> dict[str, Any]:
@@ -267,8 +272,10 @@ class _Builder:
     def _key(self, node: yaml.Node) -> str:
         if not isinstance(node, yaml.ScalarNode):
             raise self._error(node, "a key must be a string")
-        if len(node.value) > _MAX_KEY_CHARACTERS:
-            raise self._error(node, f"a key is longer than {_MAX_KEY_CHARACTERS} characters")
+        if len(node.value) > typing_errors.MAX_KEY_CHARACTERS:
+            raise self._error(node, typing_errors.LONG_KEY)
+        if not node.style and (problem := odd_space_in(node.value[:1] + node.value[-1:])):
+            raise self._error(node, problem)
         value = resolve_scalar(node)
         if not isinstance(value, str):
             raise self._error(node, f"the key {node.value} must be a string: write it in quotes")

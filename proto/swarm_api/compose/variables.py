@@ -6,7 +6,7 @@ double quotes (escapes and variables), values over several lines inside quotes.
 
 import re
 from collections import ChainMap
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from swarm_api.compose import ComposeError, TooLargeError
@@ -14,9 +14,12 @@ from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.interpolate import Lookup, Template
 from swarm_api.compose.reader import MAX_CHARACTERS
 from swarm_api.files.bounded_file import ENV_FILE_BYTES
+from swarm_api.files.user_text import NOT_UTF_8, UNREADABLE, decode, line_of, odd_space_in, setting_lines
 
 Variables = Mapping[str, str | None]  # None: a NAME without a value
+Warn = Callable[[str], None]
 
+_MAX_WARNINGS = 20  # for one file
 _NONE: Variables = {}
 _NAME = re.compile(r"(?:export[ \t]+)?([\w.\-\[\]]+)[ \t]*")
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$$", "'": "'"}
@@ -25,8 +28,9 @@ _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$$", "'
 class EnvFiles:
     """Reads the env files of services: each once, and again where a variable that it uses has another value."""
 
-    def __init__(self, files: FileSource = DISK) -> None:
+    def __init__(self, files: FileSource = DISK, warn: Warn | None = None) -> None:
         self._files = files
+        self._warn = warn
         self._read: dict[tuple[Path, bool], tuple[dict[str, object], Variables]] = {}  # with the variables it used
         self._repeated_bytes = 0
 
@@ -45,34 +49,42 @@ class EnvFiles:
             used[name] = (lookup(name), earlier.get(name))
             return lookup(name)
 
-        self._read[path, is_raw] = used, read_env_file(path, noted, earlier, is_raw=is_raw, files=self._files)
-        return self._read[path, is_raw][1]
+        found = read_env_file(path, noted, earlier, is_raw=is_raw, files=self._files, warn=self._warn)
+        self._read[path, is_raw] = used, found
+        return found
 
 
 def read_env_file(
-    path: Path, lookup: Lookup, earlier: Variables = _NONE, *, is_raw: bool = False, files: FileSource = DISK
+    path: Path,
+    lookup: Lookup,
+    earlier: Variables = _NONE,
+    *,
+    is_raw: bool = False,
+    files: FileSource = DISK,
+    warn: Warn | None = None,
 ) -> Variables:
     """The variables of an env file, as `parse_env` gives them.  ComposeError when it cannot be read."""
     try:
-        text = files.read(path, ENV_FILE_BYTES).decode("utf-8-sig")
+        text = decode(files.read(path, ENV_FILE_BYTES))
+        return _raw(text) if is_raw else parse_env(text, str(path), lookup, earlier, warn)
     except FileNotFoundError:
         raise ComposeError(f"The env file {path} does not exist.") from None
     except OSError as error:
         raise ComposeError(f"The env file {path} cannot be read: {error.strerror}.") from error
-    except UnicodeDecodeError as error:
-        raise ComposeError(f"The env file {path} is not UTF-8 text (byte {error.start}).") from error
-    return _raw(text) if is_raw else parse_env(text, str(path), lookup, earlier)
 
 
 def _raw(text: str) -> dict[str, str | None]:
-    lines = [line for line in text.splitlines() if line.strip() and not line.lstrip().startswith("#")]
+    lines = setting_lines(text)
     return {line.partition("=")[0].strip(): line.partition("=")[2] if "=" in line else None for line in lines}
 
 
-def parse_env(text: str, name: str, lookup: Lookup, earlier: Variables = _NONE) -> Variables:
+def parse_env(text: str, name: str, lookup: Lookup, earlier: Variables = _NONE, warn: Warn | None = None) -> Variables:
     """The variables in `text`. A value may use what `lookup` knows, else the lines before it, else `earlier` files."""
     parser = _EnvParser(text, name, lookup, earlier)
     parser.run()
+    if warn:
+        for variable, line in parser.unset.items():
+            warn(f"{name}:{line}: The variable {variable} is not set; an empty string is used. Write $$ for a plain $.")
     return parser.found
 
 
@@ -83,13 +95,14 @@ class _EnvParser:
         self._lookup = lookup
         self._at = 0
         self.found: dict[str, str | None] = {}
+        self.unset: dict[str, int] = {}  # the line that first asks for each
         self._known = with_fallback(lookup, ChainMap(self.found, dict(earlier)))
 
     def run(self) -> None:
         while self._skip_blank():
             match = _NAME.match(self._text, self._at)
             if match is None:
-                raise self._error("a line must be NAME=value")
+                raise self._not_a_setting()
             self._at = match.end()
             self.found[match.group(1)] = self._value() if self._take("=:") else self._bare(match.group(1))
 
@@ -111,7 +124,7 @@ class _EnvParser:
 
     def _bare(self, name: str) -> str | None:
         if self._text[self._at : self._line_end()].partition("#")[0].strip():
-            raise self._error("a line must be NAME=value")
+            raise self._not_a_setting()
         self._at = self._line_end()
         return self._lookup(name)
 
@@ -133,23 +146,36 @@ class _EnvParser:
             raise self._error(f"the quote {quote} is never closed")
         self._at = match.end()
         if quote == "'":
-            return match.group(1).replace("\\'", "'")
+            return self._readable(match.group(1)).replace("\\'", "'")
         escaped = re.sub(r"\\(.)", lambda m: _ESCAPES.get(m.group(1), m.group(0)), match.group(1), flags=re.DOTALL)
         return self._substitute(escaped)
 
     def _substitute(self, value: str) -> str:
+        template = Template(self._readable(value))
         try:
-            return Template(value).substitute(self._known, lambda _: None)
+            return template.substitute(self._known, self._note_unset)
         except ValueError as error:
             raise self._error(str(error)) from error
+
+    def _readable(self, text: str) -> str:
+        if UNREADABLE.search(text):
+            raise self._error(NOT_UTF_8)
+        return text
+
+    def _note_unset(self, variable: str) -> None:
+        if variable not in self.unset and len(self.unset) < _MAX_WARNINGS:
+            self.unset[variable] = line_of(self._text, self._at)
+
+    def _not_a_setting(self) -> ComposeError:
+        unexpected = self._readable(self._text[self._at : self._at + 1])
+        return self._error(odd_space_in(unexpected) or "a line must be NAME=value")
 
     def _line_end(self) -> int:
         end = self._text.find("\n", self._at)
         return len(self._text) if end < 0 else end
 
     def _error(self, problem: str) -> ComposeError:
-        line = self._text.count("\n", 0, self._at) + 1
-        return ComposeError(f"{self._name}:{line}: {problem}.")
+        return ComposeError(f"{self._name}:{line_of(self._text, self._at)}: {problem}.")
 
 
 def filled(variables: Variables, lookup: Lookup) -> dict[str, str | None]:
@@ -167,7 +193,9 @@ def with_fallback(outer: Lookup, variables: Variables) -> Lookup:
     return lookup
 
 
-def layered(outer: Lookup, folder: Path, env_files: Sequence[str], files: FileSource = DISK) -> Lookup:
+def layered(
+    outer: Lookup, folder: Path, env_files: Sequence[str], files: FileSource = DISK, warn: Warn | None = None
+) -> Lookup:
     """How a project finds a variable: by `outer`, then in the given env files, or else in the folder's `.env`.
 
     `outer` is the shell, or the project that includes this one.
@@ -175,5 +203,5 @@ def layered(outer: Lookup, folder: Path, env_files: Sequence[str], files: FileSo
     found: dict[str, str | None] = {}
     for path in [Path(name) for name in env_files] or [folder / ".env"]:
         if env_files or files.is_file(path):
-            found.update(read_env_file(path, outer, found, files=files))
+            found.update(read_env_file(path, outer, found, files=files, warn=warn))
     return with_fallback(outer, found)

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarm_api.addresses import AddressError, is_ip, split_address
+from swarm_api.files.user_text import secret_bytes
 
 MIN_TOKEN_LENGTH = 16
 
@@ -61,7 +62,7 @@ def endpoint_at(address: str, token_file: Path | None) -> Endpoint:
 
 def _read_token(file: Path) -> bytes:
     try:
-        token = file.read_bytes().strip()
+        token = secret_bytes(file.read_bytes()).strip()
     except OSError as error:
         raise EndpointError(f"metrics_token_file {file} cannot be read: {error.strerror}") from error
     if len(token) < MIN_TOKEN_LENGTH:

@@ -11,12 +11,11 @@ from pathlib import Path
 
 from swarm_api.client.errors import BuildInputError
 from swarm_api.compose.convert_build import Build
-from swarm_api.defaults import MAX_SECRET_SIZE_BYTES
+from swarm_api.defaults import ADDED_DOCKERFILE, MAX_SECRET_SIZE_BYTES
 from swarm_api.files.bounded_file import read_bounded
+from swarm_api.files.user_text import decode
 from swarm_api.project.dockerfile import Dockerfile
 
-#: Where the archive has the Dockerfile, when it is not a file of the context.
-_ADDED_DOCKERFILE = ".swarm.Dockerfile"
 _PART_SIZE_BYTES = 256 * 1024
 _TOKEN = re.compile(r"\*\*/?|\\.|\[(?:\\.|[^]])+\]|.")
 _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
@@ -29,7 +28,7 @@ class Ignored:
     def __init__(self, text: str) -> None:
         self._rules: list[tuple[re.Pattern[str], bool]] = []
         self._exceptions: list[str] = []  # their beginnings, up to the first wildcard
-        for line in text.splitlines():
+        for line in text.split("\n"):
             if line.startswith("#") or not (rule := line.strip()):
                 continue
             pattern = posixpath.normpath(rule.removeprefix("!").strip()).lstrip("/")
@@ -53,6 +52,14 @@ def _expression(token: re.Match[str]) -> str:
     return token[0] if token[0].startswith("[") else _WILDCARDS.get(token[0], re.escape(token[0][-1]))
 
 
+def _read_rules(file: Path) -> str:
+    """Return the patterns in the encoding of file names, which is the locale's."""
+    try:
+        return os.fsdecode(decode(file.read_bytes()).encode(errors="surrogateescape"))
+    except OSError as error:
+        raise BuildInputError(f"{file} cannot be read: {error.strerror}.") from error
+
+
 class BuildContext:
     """The folder of a build.  Links stay links; devices, pipes and sockets are left out.  Raises OSError."""
 
@@ -65,10 +72,10 @@ class BuildContext:
             self.recipe = written.with_images(bases).encode(errors="surrogateescape")
         self.sent_digest = ""  #: the `digest` of the archive that was last read to its end
         rules = (one for one in (Path(f"{file}.dockerignore"), self._folder / ".dockerignore") if one.exists())
-        self._ignored = Ignored(next((one.read_text("utf-8-sig", "surrogateescape") for one in rules), ""))
+        self._ignored = Ignored(next(map(_read_rules, rules), ""))
         inside = os.path.relpath(file.resolve(), self._folder.resolve())
         is_sent = not (build.inline or bases or inside.startswith("../") or inside in self._ignored)
-        self.dockerfile = inside if is_sent else _ADDED_DOCKERFILE
+        self.dockerfile = inside if is_sent else ADDED_DOCKERFILE
 
     def digest(self) -> str:
         """Read all files, and return a digest of their names, modes and contents. Their times do not count."""
@@ -79,7 +86,7 @@ class BuildContext:
     def __iter__(self) -> Iterator[bytes]:
         """The archive, in parts of less than 512 KiB."""
         part, content = bytearray(), hashlib.sha256(self.recipe)
-        if self.dockerfile == _ADDED_DOCKERFILE:
+        if self.dockerfile == ADDED_DOCKERFILE:
             entry = tarfile.TarInfo(self.dockerfile)
             entry.size = len(self.recipe)
             part += entry.tobuf() + self.recipe + bytes(-entry.size % tarfile.BLOCKSIZE)

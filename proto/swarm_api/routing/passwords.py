@@ -1,8 +1,9 @@
 """The lines of htpasswd files, with the hashes that the proxy's crypt(3) can check."""
 
-import codecs
 import re
 from collections.abc import Sequence
+
+from swarm_api.files.user_text import secret_bytes
 
 MAX_USERS = 100
 # The proxy computes the hash for every request, so a costly one would hold up all routes.
@@ -25,8 +26,7 @@ _REMEDY = "make the line with 'htpasswd -nB NAME'"
 def parse_users(content: str | bytes) -> list[str]:
     """Return the lines `NAME:HASH` of an htpasswd file. Raise ValueError if there is none, or one is unusable."""
     if isinstance(content, bytes):
-        is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        content = content.decode("utf-16" if is_utf16 else "utf-8", errors="replace")
+        content = secret_bytes(content).decode(errors="replace")
     lines = (line.strip() for line in content.removeprefix("\ufeff").splitlines())
     users = [line for line in lines if line and not line.startswith("#")]
     if not users:

@@ -32,7 +32,8 @@ def test_flags_win_over_the_file_and_the_file_over_the_defaults(tmp_path: Path) 
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ('[baker]\noevn = "large"\n', r"\[baker\] has no setting 'oevn'; it has oven"),
+        ("baker = true\n", "baker must be a section"),
+        ('\nstate_dir\u00a0= "/a"', "in line 2, .* no-break space"),
         ("state_dir = 7\n", "state_dir must be a text"),
         ("state_dir = \n", "cannot be read"),
         ('log_level = "loud"', "log_level must be one of debug"),
@@ -44,6 +45,18 @@ def test_a_mistake_is_named(tmp_path: Path, text: str, complaint: str) -> None:
         load_settings(Baker, "baker", written(tmp_path, text))
     with pytest.raises(SettingsError, match="/nowhere does not exist"):
         load_settings(Baker, "baker", {"config_file": "/nowhere"})
+
+
+def test_unknown_keys_are_named_with_the_nearest_known_one(tmp_path):
+    text = 'statedir = "/a"\noven = "large"\n[Baker]\n[baker]\noevn = "large"\n[worker]\nx = 1\n'
+    found = load_settings(Baker, "baker", written(tmp_path, text))
+    assert found.oven == "small"
+    assert [warning.partition("has no setting ")[2] for warning in found.warnings] == [
+        "'statedir', so it is ignored; did you mean state_dir above the first section?",
+        "'oven', so it is ignored; did you mean oven in [baker]?",
+        "'Baker', so it is ignored; did you mean [baker]?",
+        "'oevn', so it is ignored; did you mean oven in [baker]?",
+    ]
 
 
 def test_logs_have_the_events_of_libraries_too() -> None:

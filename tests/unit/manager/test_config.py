@@ -22,10 +22,8 @@ def test_the_manager_s_own_settings(tmp_path: Path) -> None:
     found = read_settings({"config_file": path, "run_dir": "/c"})
     assert (found.raft_dir, found.run_dir, found.listen_address) == (Path("/a/manager/raft"), Path("/c"), "1.2.3.4:5")
     path.write_text("[manager]\nlisten = 1\n")
-    with pytest.raises(
-        StartError, match=r"has no setting 'listen'; it has listen_address, metrics_address, audit_export"
-    ):
-        read_settings({"config_file": path})
+    (warning,) = read_settings({"config_file": path}).warnings
+    assert warning.endswith("'listen', so it is ignored; did you mean listen_address in [manager]?")
 
 
 def test_addresses_that_others_receive_are_ones_they_can_reach() -> None:

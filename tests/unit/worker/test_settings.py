@@ -37,7 +37,7 @@ class TestConfig:
     @pytest.mark.parametrize(
         ("text", "why"),
         [
-            ("[worker]\ndokcer_host = 'x'", r"\[worker\] has no setting 'dokcer_host'"),
+            ("worker = true", "worker must be a section"),
             ("log_level = 'loud'", "log_level must be one of"),
             ("log_level = 3", "must be a text"),
             ("not toml", "cannot be read"),

@@ -1,0 +1,111 @@
+"""Every file that users write reads like a clean one, however it was saved."""
+
+import codecs
+
+import pytest
+from swarm_api.backup_pb2 import BackupHead
+from swarm_api.compose import ComposeError
+from swarm_api.compose.convert import convert
+from swarm_api.compose.load import load
+from swarm_api.daemon_settings import DaemonSettings, load_settings
+from swarm_api.files.user_text import read_value
+from swarm_api.project.build_context import BuildContext
+from swarm_api.security.backup_file import write_backup
+from swarm_cli.flags.service_spec import read_env_file
+from swarm_cli.local.password import read_passphrase
+from swarm_cli.main import run
+
+SAVED = {
+    "mark": lambda text: text.encode("utf-8-sig"),
+    "crlf": lambda text: text.replace("\n", "\r\n").encode(),
+    "cr": lambda text: text.replace("\n", "\r").encode(),
+    "powershell": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
+    "utf-16-be": lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
+    "unmarked utf-16": lambda text: text.encode("utf-16-le"),
+    "utf-32": lambda text: text.encode("utf-32"),
+    "latin-1": lambda text: text.encode("latin-1"),
+}
+WEB = "services:\n  web:\n    image: busybox\n"
+
+
+@pytest.fixture(params=SAVED)
+def save(request, tmp_path):
+    def write(name, text):
+        (tmp_path / name).write_bytes(SAVED[request.param](text))
+        return str(tmp_path / name)
+
+    return write
+
+
+def converted(path):
+    return convert(load([str(path)], name="shop", environ={}), "shop")
+
+
+def test_a_project(save):
+    save(".env", "B=2 # für alle\n")
+    save("app.env", "A=1\n# für alle\n")
+    save("raw.env", "C=$3\n# für alle\n")
+    keys = "    env_file: [app.env, {path: raw.env, format: raw}] # für alle\n    environment: [B]\n"
+    (service,) = converted(save("compose.yaml", WEB + keys)).request.services
+    assert sorted(service.task.container.env) == ["A=1", "B=2", "C=$3"]
+
+
+def test_dockerignore(save, tmp_path):
+    save(".dockerignore", "key\n# für alle\n")
+    (tmp_path / "key").write_text("confidential")
+    (tmp_path / "Dockerfile").write_text("FROM scratch")
+    (build,) = converted(save("compose.yaml", WEB + "    build: .\n")).builds
+    assert b"confidential" not in b"".join(BuildContext(build))
+
+
+def test_settings_and_secrets(save):
+    assert read_env_file(save("app.env", "A=1\n# für alle\nB=2\n")) == ["A=1", "B=2"]
+    settings = {"config_file": save("c.toml", 'log_level = "debug" # für alle\n')}
+    assert load_settings(DaemonSettings, "worker", settings).log_level == "debug"
+    assert read_value(save("token", "abc\n"), 100) == "abc"
+    assert read_passphrase(save("words", "correct horse \n"), is_new=True) == b"correct horse "
+
+
+@pytest.mark.long
+def test_a_backup_that_took_the_mark_for_a_part_of_its_passphrase_opens(tmp_path):
+    passphrase = "correct horse".encode("utf-8-sig")
+    (tmp_path / "words").write_bytes(passphrase + b"\r\n")
+    (tmp_path / "backup").write_bytes(b"".join(write_backup(BackupHead(), [b"state"], passphrase)))
+    assert run(["backup", "--check", "--passphrase-file", str(tmp_path / "words"), str(tmp_path / "backup")]) == 0
+
+
+@pytest.mark.parametrize(
+    ("lines", "said"),
+    [
+        ("\tuser: x", ":4: .* indented with a tab"),
+        ("\u00a0   user: x", ":4:.* no-break space"),
+        ("    user:\u00a0x\n    tty: true", ":4:.* no-break space"),
+        ("    command:\n      -\u00a0x", ":5:.* no-break space"),
+        ("    environment:\n      A\u200b: x", ":5:.* zero width space"),
+        (f"    labels:\n      {'k' * 2000}: x", ":5: .* a key is longer than 1024"),
+        ("    # f\udcfcr\n    user: 'a # f\udcfcr'", ":5: a character is not UTF-8"),
+    ],
+    ids=lambda value: ascii(value[:20]),
+)
+def test_a_mistake_that_editors_hide_is_named(tmp_path, lines, said):
+    (tmp_path / "compose.yaml").write_bytes(f"{WEB}{lines}\n".encode(errors="surrogateescape"))
+    with pytest.raises(ComposeError, match=said):
+        converted(tmp_path / "compose.yaml")
+
+
+@pytest.mark.parametrize(
+    ("line", "said"), [(b"A=f\xfcr", "not UTF-8"), (b"A='f\xfcr'", "not UTF-8"), (b"A\xc2\xa0=1", "no-break space")]
+)
+def test_an_env_file_is_not_guessed_at(tmp_path, line, said):
+    (tmp_path / "compose.yaml").write_text(WEB)
+    (tmp_path / ".env").write_bytes(b"\n" + line)
+    with pytest.raises(ComposeError, match=f".env:2: .*{said}"):
+        converted(tmp_path / "compose.yaml")
+
+
+@pytest.mark.parametrize("name", [".env", "app.env"])
+def test_an_unset_variable_in_an_env_file_warns_once(tmp_path, name):
+    (tmp_path / "compose.yaml").write_text(f"{WEB}    env_file: {name}\n")
+    (tmp_path / name).write_text("A='$quoted'\nPASSWORD=pa$word\n")
+    (warning,) = converted(tmp_path / "compose.yaml").warnings
+    assert f"{name}:2: The variable word is not set" in warning
