@@ -18,6 +18,7 @@ from swarm_worker.manager_link.channels import reason_of
 
 MAX_CONNECTIONS = 64
 _ACCEPT_TIMEOUT_S = 10.0
+_IDLE_S = 300.0  # until the first request
 _CHUNK_BYTES = 64 * 1024
 
 log = structlog.get_logger(__name__)
@@ -63,12 +64,16 @@ class DockerView:
                 await self._connect(reader, writer)
 
     async def _connect(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if not (first := await asyncio.wait_for(reader.read(_CHUNK_BYTES), _IDLE_S)):
+            return
         reason = "no answer"
         for address in self._managers():
             async with self._open_channel(address) as channel:
-                call = DockerViewStub(channel).ConnectDockerView()
+                call = DockerViewStub(channel).ConnectDockerView()  # type: ignore[call-arg]  # `write` sends
                 try:
                     async with asyncio.timeout(_ACCEPT_TIMEOUT_S):
+                        with contextlib.suppress(asyncio.InvalidStateError):  # `read` says why the call has ended
+                            await call.write(DockerBytes(data=first))
                         await call.read()
                 except TimeoutError:
                     continue

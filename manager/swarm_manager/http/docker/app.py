@@ -2,26 +2,37 @@
 
 import asyncio
 import logging
+import pkgutil
 import socket
 from collections.abc import Awaitable, Callable, Iterable
 from contextvars import ContextVar
 from functools import partial
 from http import HTTPStatus
+from importlib import import_module
 from typing import Any
 
 from aiohttp import hdrs, web
 
 from swarm_manager.errors import DeniedError
+from swarm_manager.http.docker import routes as routes_package
 from swarm_manager.http.docker.answers import Response, as_docker_error, json_answer
 from swarm_manager.http.docker.call import Call
-from swarm_manager.http.docker.routing import Route, served_routes, unserved_route, unserved_routes
+from swarm_manager.http.docker.routing import Route, unserved_route, unserved_routes
 from swarm_manager.http.docker.translate.versions import NEWEST, format_version, negotiate
 from swarm_manager.rpc.auth import Caller
 from swarm_manager.rpc.door import Door
 
 Identify = Callable[[], Awaitable[Caller]]
 
-ROUTES = served_routes()
+
+def _served_routes() -> list[Route]:
+    """Import the modules of `routes/`, and return their routes."""
+    found = pkgutil.iter_modules(routes_package.__path__, f"{routes_package.__name__}.")
+    modules = [import_module(module.name) for module in found]
+    return [route for module in modules if hasattr(module, "routes") for route in module.routes.declared]
+
+
+ROUTES = _served_routes()
 _IDLE_S = 300.0  # longer than clients keep a connection, so that none sends a request into one that closes
 _MAX_LINE_BYTES = 256 * 1024  # queries hold filters and build arguments, and a header all logins to registries
 _HEADERS = {"Api-Version": format_version(NEWEST), "Docker-Experimental": "false", "Ostype": "linux"}

@@ -9,6 +9,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import structlog
+
 from swarm_manager.rpc.auth import LOCAL_ADMIN, Caller
 from swarm_manager.rpc.door import Door
 
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
 
 _ACCEPT_RETRY_S = 0.5
 _CHUNK_BYTES = 256 * 1024
+_log = structlog.get_logger("docker")
 
 
 async def _root() -> Caller:
@@ -57,7 +60,11 @@ class DockerEndpoint:
     async def serve_socket(self, path: Path, identify: "Identify" = _root) -> None:
         """Serve on a Unix socket that only root can open, until cancelled."""
         with socket.socket(socket.AF_UNIX) as listener, contextlib.ExitStack() as cleanup:
-            _listen(listener, path)
+            try:
+                _listen(listener, path)
+            except OSError as error:  # a manager works without it
+                _log.warning("the socket of Docker's API cannot be created", path=str(path), why=str(error))
+                return
             cleanup.callback(path.unlink, missing_ok=True)
             while True:
                 try:

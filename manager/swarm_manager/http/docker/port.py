@@ -45,7 +45,7 @@ class DockerPort:
     ) -> None:
         """`holder_of` identifies a caller by certificate and address."""
         self._store = store
-        self._cluster = lambda: cluster() or Cluster()
+        self._cluster: Callable[[], Cluster] = lambda: cluster() or Cluster()
         self._endpoint = endpoint
         self._holder_of = holder_of
         self._host = listen_host

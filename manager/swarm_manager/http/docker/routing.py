@@ -1,13 +1,10 @@
 """How routes are declared. docs/reference/docker-api.md is generated from the declarations."""
 
-import pkgutil
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial, partialmethod
-from importlib import import_module
 
-from swarm_manager.http.docker import routes as routes_package
 from swarm_manager.http.docker.answers import Response
 from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.errors import not_served
@@ -58,13 +55,6 @@ class Routes:
     post = partialmethod(route, "POST")
     put = partialmethod(route, "PUT")
     delete = partialmethod(route, "DELETE")
-
-
-def served_routes() -> list[Route]:
-    """Import the modules of `routes/`, and return their routes."""
-    found = pkgutil.iter_modules(routes_package.__path__, f"{routes_package.__name__}.")
-    modules = [import_module(module.name) for module in found]
-    return [route for module in modules if hasattr(module, "routes") for route in module.routes.declared]
 
 
 def unserved_route(method: str, path: str, instead: str) -> Route:

@@ -22,9 +22,17 @@ class DockerViewRpcs:
 
     async def ConnectDockerView(self, requests: AsyncIterator[DockerBytes]) -> AsyncIterator[DockerBytes]:
         """Serve one connection of a container on the caller's node."""
+        if (first := await anext(requests, None)) is None:
+            return
+
+        async def chunks() -> AsyncIterator[bytes]:
+            yield first.data
+            async for request in requests:
+                yield request.data
+
         identify = partial(self._identify, DOCKER_VIEW + caller().id.encode(), caller().address)
         await identify()
         yield DockerBytes()
-        async with aclosing(self._endpoint().relay((part.data async for part in requests), identify)) as output:
+        async with aclosing(self._endpoint().relay(chunks(), identify)) as output:
             async for data in output:
                 yield DockerBytes(data=data)
