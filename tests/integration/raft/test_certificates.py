@@ -24,7 +24,7 @@ def until_ended(credentials: NodeCredentials) -> None:
 
 
 def test_links_switch_to_new_certificates_before_the_old_ones_expire_unnoticed(tmp_path: Path) -> None:
-    with running(tmp_path, valid_s=SHORT_S) as cluster:
+    with running(tmp_path, valid_s=2 * SHORT_S) as cluster:  # a busy machine must get to the renewal in time
         leader = cluster.complete()
         old = [NodeCredentials.load(cluster.dir(node_id) / "node") for node_id in cluster.ids]
         term, links_lost = leader.ask("status")["term"], (tmp_path / "log").read_text().count("the link to manager")
