@@ -40,6 +40,8 @@ def first_unreadable_value(text: str) -> int | None:
             is_damaged = isinstance(token, yaml.ScalarToken) and "\ufffd" in token.value
             if is_damaged and (found := UNREADABLE.search(text, token.start_mark.index, token.end_mark.index)):
                 return line_of(text, found.start())
+    except yaml.reader.ReaderError:  # it has control characters, too
+        return next((line_of(text, found.start()) for found in UNREADABLE.finditer(text)), None)
     except yaml.YAMLError:
         pass
     return None
