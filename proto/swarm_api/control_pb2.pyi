@@ -1497,6 +1497,7 @@ class ChangeServicesResponse(_message.Message):
 
     SERVICES_FIELD_NUMBER: _builtins.int
     SKIPPED_JOBS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangeServicesResponse.Changed]:
         """including those that already were as requested"""
@@ -1505,15 +1506,20 @@ class ChangeServicesResponse(_message.Message):
     def skipped_jobs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the names of the stack's jobs that were left to run to their end"""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """sentences for the user"""
+
     def __init__(
         self,
         *,
         services: _abc.Iterable[Global___ChangeServicesResponse.Changed] | None = ...,
         skipped_jobs: _abc.Iterable[_builtins.str] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["services", b"services", "skipped_jobs", b"skipped_jobs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["services", b"services", "skipped_jobs", b"skipped_jobs", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

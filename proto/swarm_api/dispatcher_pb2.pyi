@@ -133,6 +133,26 @@ class NetworkAssignment(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class FixedIpv6Entry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NETWORK_ID_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     VNI_FIELD_NUMBER: _builtins.int
@@ -150,6 +170,7 @@ class NetworkAssignment(_message.Message):
     ATTACHABLE_FIELD_NUMBER: _builtins.int
     ATTACHABLE_RANGE_FIELD_NUMBER: _builtins.int
     PLAIN_CONTAINERS_FIELD_NUMBER: _builtins.int
+    FIXED_IPV6_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     name: _builtins.str
     vni: _builtins.int
@@ -180,6 +201,10 @@ class NetworkAssignment(_message.Message):
     def plain_containers(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.PlainContainer]:
         """of this node"""
 
+    @_builtins.property
+    def fixed_ipv6(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """by IPv4 address: the IPv6 addresses that services have chosen"""
+
     def __init__(
         self,
         *,
@@ -200,10 +225,11 @@ class NetworkAssignment(_message.Message):
         attachable: _builtins.bool = ...,
         attachable_range: _builtins.str = ...,
         plain_containers: _abc.Iterable[_objects_pb2.PlainContainer] | None = ...,
+        fixed_ipv6: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable", b"attachable", "attachable_range", b"attachable_range", "driver_opts", b"driver_opts", "encrypted", b"encrypted", "gateway", b"gateway", "ingress", b"ingress", "internal", b"internal", "ipv6_subnet", b"ipv6_subnet", "macvlan", b"macvlan", "name", b"name", "network_id", b"network_id", "overlay_key", b"overlay_key", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "subnet", b"subnet", "vni", b"vni", "vxlan_port", b"vxlan_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable", b"attachable", "attachable_range", b"attachable_range", "driver_opts", b"driver_opts", "encrypted", b"encrypted", "fixed_ipv6", b"fixed_ipv6", "gateway", b"gateway", "ingress", b"ingress", "internal", b"internal", "ipv6_subnet", b"ipv6_subnet", "macvlan", b"macvlan", "name", b"name", "network_id", b"network_id", "overlay_key", b"overlay_key", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "subnet", b"subnet", "vni", b"vni", "vxlan_port", b"vxlan_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

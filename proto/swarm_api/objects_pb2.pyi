@@ -1474,6 +1474,7 @@ class Network(_message.Message):
     IPV6_SUBNET_FIELD_NUMBER: _builtins.int
     PATH_MTU_FIELD_NUMBER: _builtins.int
     ENDPOINTS_FIELD_NUMBER: _builtins.int
+    FIXED_ADDRESSES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     subnet: _builtins.str
     """CIDR, chosen by the allocator"""
@@ -1503,6 +1504,10 @@ class Network(_message.Message):
     def endpoints(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkEndpoint]:
         """Not stored: filled in when a single network is read."""
 
+    @_builtins.property
+    def fixed_addresses(self) -> _containers.RepeatedCompositeFieldContainer[Global___FixedAddress]:
+        """kept for services that name their address"""
+
     def __init__(
         self,
         *,
@@ -1518,14 +1523,49 @@ class Network(_message.Message):
         ipv6_subnet: _builtins.str = ...,
         path_mtu: _builtins.int = ...,
         endpoints: _abc.Iterable[Global___NetworkEndpoint] | None = ...,
+        fixed_addresses: _abc.Iterable[Global___FixedAddress] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec", "unused_since", b"unused_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable_ranges", b"attachable_ranges", "endpoints", b"endpoints", "gateways", b"gateways", "id", b"id", "ipv6_subnet", b"ipv6_subnet", "meta", b"meta", "path_mtu", b"path_mtu", "pending_delete", b"pending_delete", "spec", b"spec", "subnet", b"subnet", "unused_since", b"unused_since", "vni", b"vni"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable_ranges", b"attachable_ranges", "endpoints", b"endpoints", "fixed_addresses", b"fixed_addresses", "gateways", b"gateways", "id", b"id", "ipv6_subnet", b"ipv6_subnet", "meta", b"meta", "path_mtu", b"path_mtu", "pending_delete", b"pending_delete", "spec", b"spec", "subnet", b"subnet", "unused_since", b"unused_since", "vni", b"vni"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Network: _TypeAlias = Network  # noqa: Y015
+
+@_typing.final
+class FixedAddress(_message.Message):
+    """What only the task of one service gets in a network."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    IPV6_ADDRESS_FIELD_NUMBER: _builtins.int
+    DISPLACED_FIELD_NUMBER: _builtins.int
+    service_id: _builtins.str
+    """which has at most one task"""
+    address: _builtins.str
+    """IPv4"""
+    ipv6_address: _builtins.str
+    """empty: the counterpart of `address`"""
+    displaced: _builtins.str
+    """the IPv4 counterpart of `ipv6_address`, which is not given out either"""
+    def __init__(
+        self,
+        *,
+        service_id: _builtins.str = ...,
+        address: _builtins.str = ...,
+        ipv6_address: _builtins.str = ...,
+        displaced: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "displaced", b"displaced", "ipv6_address", b"ipv6_address", "service_id", b"service_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FixedAddress: _TypeAlias = FixedAddress  # noqa: Y015
 
 @_typing.final
 class Secret(_message.Message):

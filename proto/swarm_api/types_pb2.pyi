@@ -1089,7 +1089,9 @@ class NetworkAttachmentConfig(_message.Message):
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
-    def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of a service with one task: at most one of each IP version"""
+
     def __init__(
         self,
         *,

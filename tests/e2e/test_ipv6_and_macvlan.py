@@ -107,6 +107,32 @@ def test_a_virtual_ip_leads_to_all_tasks_which_see_the_client(swarm: Swarm) -> N
     assert inside(swarm, "six_client.1", "curl -6sm 10 stopped; echo $?") == "7", "refused without a task"
 
 
+FIXED = f"""
+services:
+  web:
+    image: {IMAGE}
+    command: [sh, -c, "{SERVE}"]
+    hostname: on-NODE
+    networks: {{default: {{ipv4_address: 172.30.5.2, ipv6_address: "fd00:7::53"}}}}
+    deploy: {{placement: {{constraints: [node.hostname == NODE]}}, update_config: {{monitor: 1ms}}}}
+  client: {{image: {IMAGE}, command: sleep infinity, init: true}}
+networks:
+  default: {{enable_ipv6: true, ipam: {{config: [{{subnet: 172.30.5.0/24}}, {{subnet: "fd00:7::/64"}}]}}}}
+"""
+
+
+def test_fixed_addresses_move_with_their_task(swarm: Swarm, tmp_path) -> None:
+    file = tmp_path / "compose.yml"
+    for node in ("n1", "n2"):
+        file.write_text(FIXED.replace("NODE", node))
+        swarm.cli("stack", "deploy", "-c", file, "fixed")
+        for url in ("172.30.5.2", "-g [fd00:7::53]", "-6 web"):
+            ask = f"curl -sm 5 {url} || true"
+            swarm.wait(lambda ask=ask, node=node: f"on-{node}" in inside(swarm, "fixed_client.1", ask), url, 60)
+    assert inside(swarm, "fixed_client.1", "dig +short tasks.web AAAA") == "fd00:7::53"
+    swarm.cli("stack", "rm", "fixed")
+
+
 def test_packets_larger_than_the_mtu_arrive(swarm: Swarm) -> None:
     for task in ("web.1", "web.2"):
         inside(swarm, "six_client.1", f"ping -6 -c1 -w10 -s 4000 {task}")

@@ -342,8 +342,9 @@ def _update_canary(spec: ServiceSpec, value: str) -> None:
 
 def _networks(spec: ServiceSpec, value: str) -> None:
     del spec.task.networks[:]
-    for name in value.split(","):
-        spec.task.networks.add(target=f"net-{name}")
+    for entry in value.split(","):
+        name, *addresses = entry.split("@")
+        spec.task.networks.add(target=f"net-{name}", addresses=addresses)
 
 
 def _publish(spec: ServiceSpec, value: str) -> None:

@@ -20,6 +20,8 @@ def change_services(
         response = session.client.services.change(action, services, stack=stack, grace_s=grace_s)
     except InvalidRequestError as error:
         raise InputError(str(error)) from error
+    for warning in response.warnings:
+        warn(warning)
     for name in response.skipped_jobs:
         warn(f"{name} is a job, which runs to its end; it is left as it is.")
     for service in response.services:

@@ -87,7 +87,7 @@ data_path_option = click.option(
     type=Number(8, 29),
     default=defaults.SUBNET_PREFIX_LENGTH,
     show_default=True,
-    help="Prefix length of each network's subnet.",
+    help="Prefix length of each network's subnet. With 24, the first networks get larger ones.",
 )
 @click.option(
     "--vxlan-port",

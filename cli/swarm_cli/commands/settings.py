@@ -136,6 +136,13 @@ def inspect() -> None:
     help="Allow HTTP or an untrusted certificate for a registry.",
 )
 @click.option("--insecure-registry-rm", multiple=True, type=_REGISTRY, help="Remove an insecure registry.")
+@click.option(
+    "--address-pool",
+    "address_pools",
+    multiple=True,
+    metavar="CIDR",
+    help="Take the subnets of new networks from this range; repeatable. Existing networks keep theirs.",
+)
 @click.option("--strategy", type=click.Choice(STRATEGIES), help="Default placement strategy.")
 @click.option(
     "--docker-port",
@@ -183,6 +190,8 @@ def _apply(spec: ClusterSpec, given: dict[str, Any]) -> None:
         spec.autolock = given["autolock"] == "on"
     if given["overlay_encryption"] is not None:
         spec.encrypted_overlays = given["overlay_encryption"] == "on"
+    if given["address_pools"]:
+        spec.address_pools[:] = given["address_pools"]
     if given["strategy"] is not None:
         spec.default_strategy = from_label(Placement.Strategy, given["strategy"])
 

@@ -32,7 +32,7 @@ from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.control import permitted, route_checks, stack_history
+from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.archive_parts import store_parts
 from swarm_manager.control.compose_text import ComposeLoader
 from swarm_manager.control.data_objects import new_data_object, require_comparison
@@ -50,7 +50,7 @@ from swarm_manager.control.stack_plan import add_details
 from swarm_manager.control.stack_source import record_variables, refuse_outdated_plan
 from swarm_manager.control.versions import plan_update
 from swarm_manager.control.volumes import require_known_volumes
-from swarm_manager.control.writes import Decide, check_spec, write
+from swarm_manager.control.writes import Decide, check_spec, decide_and_check, write
 from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
@@ -128,9 +128,7 @@ class StackRpcs(PreparingServicer):
         if not request.dry_run:
             return await write(self._store, request, DeployStackResponse, decide)
         snapshot, changes = await self._store.read(), ChangeSetBuilder(now=self._store.clock.read().now)
-        planned = decide(snapshot, changes)
-        permitted.check(snapshot, changes)
-        route_checks.review(snapshot, changes.change_set, planned)
+        planned = decide_and_check(decide, snapshot, changes)
         add_details(planned, snapshot, changes.change_set)
         return planned
 

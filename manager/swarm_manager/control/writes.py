@@ -34,7 +34,7 @@ from swarm_api.spec import validation
 from swarm_api.spec.field_diff import changed_fields
 
 from swarm_manager.audit import records
-from swarm_manager.control import permitted, route_checks, web_checks
+from swarm_manager.control import address_checks, permitted, route_checks, web_checks
 from swarm_manager.control.turns import Mode, Turns, mode_of
 from swarm_manager.core.state.machine import Outcome, reused_id
 from swarm_manager.core.state.objects import copy_of
@@ -73,7 +73,7 @@ async def write(
             if (conflict := reused_id(known, fingerprint)) is not None:
                 raise RefusedError(conflict.reason)
             return builder, _as_committed(reply_type.FromString(known.reply), snapshot, is_repeated=True)
-        return builder, _decide_and_check(decide, snapshot, builder)
+        return builder, decide_and_check(decide, snapshot, builder)
 
     conflict: Conflict | None = None
     turns, mode = _turns.setdefault(store, Turns()), Mode.INDEPENDENT
@@ -105,13 +105,15 @@ async def write(
 
 async def rehearse(store: Store, decide: Decide[M]) -> M:
     """Return the reply of a dry run, which is decided and refused as the write would be, and commits nothing."""
-    return _decide_and_check(decide, await store.read(), ChangeSetBuilder(now=store.clock.read().now))
+    return decide_and_check(decide, await store.read(), ChangeSetBuilder(now=store.clock.read().now))
 
 
-def _decide_and_check(decide: Decide[M], snapshot: Snapshot, changes: ChangeSetBuilder) -> M:
+def decide_and_check(decide: Decide[M], snapshot: Snapshot, changes: ChangeSetBuilder) -> M:
+    """Return the reply of a write or a dry run, after the checks that all of them pass."""
     reply = decide(snapshot, changes)
     permitted.check(snapshot, changes)
     web_checks.check(snapshot, changes.change_set)
+    address_checks.review(snapshot, changes.change_set, reply)
     route_checks.review(snapshot, changes.change_set, reply)
     return reply
 

@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.allocate.addresses import address_number, pool_range
+from swarm_manager.core.allocate.fixed_addresses import chosen_addresses
 from swarm_manager.core.state.objects import is_assigned, is_live, published_ports
 from swarm_manager.core.state.snapshot import VIEW_FIELDS, Snapshot, View
 from swarm_manager.core.state.transaction import Transaction
@@ -130,9 +131,10 @@ def _addresses(view: View) -> Iterator[str]:
         if not network.subnet:
             continue
         span = pool_range(network)
+        chosen = {chosen_addresses(task.spec, network.id)[0] for task in view.tasks_in_network(network.id).values()}
         left_to_engines = [ipaddress.IPv4Network(part) for part in network.attachable_ranges.values()]
         for address in allocated:
-            if address_number(address) not in span:
+            if address_number(address) not in span and address not in chosen:
                 yield f"The address {address} is outside the range of network {network.id}."
             if any(ipaddress.IPv4Address(address) in part for part in left_to_engines):
                 yield f"The address {address} of network {network.id} is one that a node gives to plain containers."

@@ -21,7 +21,7 @@ from swarm_api.spec.modes import is_on_every_node
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeState
 
-from swarm_manager.core.allocate.allocator import allocate_network, allocate_task
+from swarm_manager.core.allocate.allocator import allocate_fixed_addresses, allocate_network, allocate_task
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
 from swarm_manager.core.orchestrate.data_waits import DataWaits
 from swarm_manager.core.orchestrate.dirty import FREED
@@ -122,6 +122,7 @@ def plan(
     for network_id in sorted(scope.networks):
         if (network := txn.networks.get(network_id)) is not None:
             allocate_network(txn, network)
+    allocate_fixed_addresses(txn, scope.services)
     for service_id in sorted(scope.services) if snapshot.volumes else ():
         judge_reports(txn, service_id)
     for service_id in sorted(scope.services):

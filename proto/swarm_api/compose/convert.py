@@ -13,7 +13,7 @@ from swarm_api.compose.convert_build import Build, build_of
 from swarm_api.compose.convert_deploy import has_number
 from swarm_api.compose.convert_files import config_spec, secret_spec
 from swarm_api.compose.convert_mounts import check_volumes
-from swarm_api.compose.convert_networks import network_spec, used_networks
+from swarm_api.compose.convert_networks import drop_addresses, network_spec, used_networks
 from swarm_api.compose.convert_service import service_spec
 from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.load import Project
@@ -24,6 +24,7 @@ from swarm_api.compose.validate import says_what_to_run, sentences
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES
 from swarm_api.naming import name_error
+from swarm_api.spec.modes import has_one_task
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.field_names import in_keys
@@ -45,7 +46,7 @@ def convert(
 ) -> Conversion:
     """The request that deploys the project as `stack`; ComposeError names all values that cannot be deployed.
 
-    Without `may_archive`, large mounted files stay paths of the nodes, as a cluster of release 0.2 needs them.
+    Without `may_archive` it is for release 0.2: large mounted files stay paths of the nodes, and no address is fixed.
     """
     reason = name_error(stack, "stack")
     if reason:
@@ -75,6 +76,10 @@ def convert(
             if (build := warnings.attempt(read)) is not None:
                 builds.append(build)
         spec = service_spec(project, carried, short, section)
+        if not has_one_task(spec):
+            drop_addresses(spec, section, "in a service with several tasks: use the service's name")
+        if not may_archive:
+            drop_addresses(spec, section, "until the cluster is upgraded and finalized")
         size_bytes += spec.ByteSize()
         if size_bytes > MAX_OBJECT_SIZE_BYTES:  # env files and ranges of ports make much of a few words
             limit = f"{MAX_OBJECT_SIZE_BYTES // 1024} KiB"

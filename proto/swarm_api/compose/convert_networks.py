@@ -10,7 +10,7 @@ from swarm_api.compose.validate import aliased_links
 from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.spec.networks import OVERLAY, is_ipv6_config, is_macvlan, is_network, sharing
 from swarm_api.spec.validation_network import driver_options
-from swarm_api.specs_pb2 import IpamConfig, NetworkSpec
+from swarm_api.specs_pb2 import IpamConfig, NetworkSpec, ServiceSpec
 from swarm_api.types_pb2 import NetworkAttachmentConfig, PortConfig
 
 _REPLACED_DRIVERS = ("bridge", "default")
@@ -108,15 +108,18 @@ def attachments(project: Project, names: Names, short: str, section: Section) ->
         options = Section(written_options, (*section.position, "networks", name), section.warnings)
         aliases = dict.fromkeys([short, *further, *options.take("aliases", [])])
         options.take("priority")
-        if address := options.take("ipv4_address"):
-            options.warnings.add(
-                (*options.position, "ipv4_address"),
-                "is not supported yet and has no effect: use the service's name, or in a macvlan network with one "
-                f"task, 'ip_range: {address}/32'.",
-            )
+        addresses = [str(address) for key in ("ipv4_address", "ipv6_address") if (address := options.take(key))]
         options.finish()
-        found.append(NetworkAttachmentConfig(target=names.networks[name], aliases=aliases))
+        found.append(NetworkAttachmentConfig(target=names.networks[name], aliases=aliases, addresses=addresses))
     return found
+
+
+def drop_addresses(spec: ServiceSpec, section: Section, reason: str) -> None:
+    """Take the fixed addresses out of a service that cannot have them, with a warning."""
+    for attachment in spec.task.networks:
+        for address in attachment.addresses:
+            section.warnings.add((*section.position, "networks"), f"names {address}, which has no effect {reason}.")
+        attachment.ClearField("addresses")
 
 
 def _further_names(project: Project, short: str, section: Section) -> list[str]:

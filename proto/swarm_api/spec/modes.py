@@ -54,3 +54,8 @@ def is_stopped(spec: ServiceSpec) -> bool:
 def is_scaled_to_zero(spec: ServiceSpec) -> bool:
     """Whether the service has no replicas, and `start` would give it none."""
     return spec.HasField("replicated") and not spec.replicated.replicas and not spec.replicated.stopped_replicas
+
+
+def has_one_task(spec: ServiceSpec) -> bool:
+    """Return whether the service runs at most one task at a time."""
+    return not is_on_every_node(spec) and max(spec.replicated.replicas, spec.replicated_job.max_concurrent) <= 1

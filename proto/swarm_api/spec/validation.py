@@ -33,7 +33,8 @@ from swarm_api.routing.validation import routes_problems
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, is_part
 from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.spec.message_checks import fields_with_nul
-from swarm_api.spec.modes import is_job
+from swarm_api.spec.modes import has_one_task, is_job
+from swarm_api.spec.networks import is_network
 from swarm_api.spec.permissions import permission_problems
 from swarm_api.spec.routing_config import routing_problems
 from swarm_api.spec.templates import data_template_problems
@@ -142,8 +143,16 @@ def _service_networks(spec: ServiceSpec) -> Iterator[str]:
     for target in _repeated(targets):
         yield f"The service names the network {target} more than once."
     for attachment in spec.task.networks:
-        if attachment.addresses:
-            yield f"A fixed address, as in the network {attachment.target}, is not supported yet."
+        addresses = attachment.addresses
+        for address in addresses:
+            if not is_ip(address) or "%" in address:
+                yield f"The service names the address {address!r}, which is not an IP address."
+        if len({":" in address for address in addresses}) < len(addresses):
+            yield "The service names two addresses of one IP version in a network; keep one."
+        if addresses and not is_network(attachment.target):
+            yield f"The service cannot name an address with the network mode {attachment.target}; use a network."
+        if addresses and not has_one_task(spec):
+            yield f"The address {addresses[0]} is for one task, and the service may have more; remove the address."
 
 
 def _ports(spec: ServiceSpec) -> Iterator[str]:

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
-from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 from typing import NamedTuple
 
 from swarm_api import naming
@@ -121,6 +121,7 @@ class NetworkView:
     path_mtu: int = 0  # the largest packet between its nodes; 0: not known
     refused: tuple[str, ...] = ()  # a sentence for each of its assignments that is invalid
     source: tuple[bytes, ...] = field(default=(), compare=False, repr=False)  # its assignments, encoded
+    fixed_ipv6: Mapping[str, str] = field(default_factory=dict, hash=False)  # by IPv4 address
 
     @property
     def bridge(self) -> str:
@@ -132,6 +133,8 @@ class NetworkView:
 
     def ipv6(self, address: str) -> str:
         """The IPv6 counterpart of an address or a range (CIDR) in this network; empty if it has IPv4 only."""
+        if address in self.fixed_ipv6:
+            return self.fixed_ipv6[address]
         return _ipv6(self.subnet, self.ipv6_subnet, address) if self.ipv6_subnet else ""
 
     def in_ipv6(self) -> "NetworkView":
@@ -419,6 +422,7 @@ class _NetworkBuilder:
             attachable_range=_range_in(self.subnet, network.attachable_range),
             refused=tuple(sorted(self.refused)),
             source=source,
+            fixed_ipv6={_address(ipv4): str(IPv6Address(ipv6)) for ipv4, ipv6 in network.fixed_ipv6.items()},
         )
 
 

@@ -92,7 +92,7 @@ def free_addresses(view: View, network: Network, keep_free: int = 0) -> Iterator
         return
     span = usable_range(network)
     used = view.used_addresses(network.id)
-    if len(used) >= len(span) - keep_free:
+    if _used_count(view, network, span) >= len(span) - keep_free:
         return
     reserved = reserved_addresses(network)
     for number in _circle(span, view.last_addresses.get(network.id)):
@@ -107,12 +107,20 @@ def free_count(view: View, network: Network) -> int:
         return 0
     span, used = usable_range(network), view.used_addresses(network.id)
     reserved = sum(address_number(text) in span for text in reserved_addresses(network) if text not in used)
-    return max(0, len(span) - len(used) - reserved)
+    return max(0, len(span) - _used_count(view, network, span) - reserved)
 
 
 def reserved_addresses(network: Network) -> set[str]:
-    """The addresses that the network's spec keeps from all containers."""
-    return {address for ipam in network.spec.ipam for address in (*ipam.reserved.values(), ipam.gateway) if address}
+    """The addresses that the network's spec keeps from all containers, and those that services have chosen."""
+    kept = {address for ipam in network.spec.ipam for address in (*ipam.reserved.values(), ipam.gateway)}
+    return kept.union(*((fixed.address, fixed.displaced) for fixed in network.fixed_addresses)) - {""}
+
+
+def _used_count(view: View, network: Network, span: range) -> int:
+    """Count the used addresses, without chosen ones outside the range."""
+    used = view.used_addresses(network.id)
+    chosen = (fixed.address for fixed in network.fixed_addresses if fixed.address in used)
+    return len(used) - sum(address_number(address) not in span for address in chosen)
 
 
 def _circle(span: range, last: str | None) -> Iterator[int]:

@@ -4,10 +4,9 @@ Level-triggered: each function adds what is missing and keeps what exists. What 
 later plan, after something was freed; a task that waits for it says so in its status.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from swarm_api.defaults import PUBLISHED_PORTS
-from swarm_api.dual_stack import DualStack
 from swarm_api.naming import INGRESS_NETWORK
 from swarm_api.objects_pb2 import (
     OBJECT_KIND_NETWORK,
@@ -24,6 +23,7 @@ from swarm_api.spec.networks import OVERLAY, is_macvlan
 from swarm_api.types_pb2 import TASK_STATE_PENDING, EndpointSpec, PortConfig
 
 from swarm_manager.core.allocate.addresses import free_address, free_count, pool_of
+from swarm_manager.core.allocate.fixed_addresses import dual_stack, fixed_address_of, reserve_fixed_addresses, take_over
 from swarm_manager.core.allocate.gateways import kept_for_gateways, release_idle_gateways
 from swarm_manager.core.allocate.port_ledger import cluster_ports, host_port_owners, ports_in_use
 from swarm_manager.core.allocate.subnets import free_subnet, free_vni, ipv6_subnet_for
@@ -66,6 +66,18 @@ def _path_mtu(view: View) -> int:
 
 
 # Services
+
+
+def allocate_fixed_addresses(txn: PlanningTransaction, service_ids: Iterable[str]) -> None:
+    """Reserve the addresses that these services name, and release those given up. Call it before other allocations."""
+    concerned = set()
+    for service in filter(None, map(txn.services.get, service_ids)):
+        for attachment in service.spec.task.networks:
+            network = txn.networks.get(attachment.target)
+            if network is not None and (attachment.addresses or network.fixed_addresses):
+                concerned.add(network.id)
+    for network_id in sorted(concerned):
+        reserve_fixed_addresses(txn, allocate_network(txn, txn.networks[network_id]))
 
 
 def allocate_service(txn: PlanningTransaction, service: Service) -> Service:
@@ -187,7 +199,7 @@ def allocate_task(txn: PlanningTransaction, task: Task, full: set[str]) -> Task 
                 return None
             attachment.address = address
             if (network := txn.networks[attachment.network_id]).ipv6_subnet:
-                attachment.ipv6_address = DualStack(network.subnet, network.ipv6_subnet).ipv6(address)
+                attachment.ipv6_address = dual_stack(network).ipv6(address)
     new.status.state = TASK_STATE_PENDING
     new.status.message = ""
     new.status.waiting_for = TaskStatus.WAITING_FOR_NODE
@@ -218,6 +230,10 @@ def _address_or_reason(txn: PlanningTransaction, task: Task, network_id: str, fu
             "perhaps a removed one that a node still has"
         )
         return "", f"Network {name} has no subnet: {reason}."
+    if fixed := fixed_address_of(network, task):
+        if take_over(txn, network, task, fixed.address):
+            return fixed.address, ""
+        return "", f"Its address {fixed.address} in network {name} is still in use by another task."
     if network_id not in full and (address := _address_for_task(txn, network, task)) is not None:
         return address, ""
     full.add(network_id)

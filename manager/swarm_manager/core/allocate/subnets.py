@@ -21,6 +21,8 @@ _INGRESS_EXTRA_BITS = 8
 _ATTACHABLE_EXTRA_BITS = 4
 #: Neither takes more than this part of a pool (in bits: a sixteenth).
 _LARGE_POOL_BITS = 4
+#: With the default setting, networks get this prefix length from the lower half of a pool, which holds 16 at least.
+_ROOMY_PREFIX_LENGTH = 20
 
 #: VXLAN ids have 24 bits. Docker Swarm's overlays start at 4096; lower ones may belong to other networks.
 FIRST_VNI = 4097
@@ -101,10 +103,16 @@ def _from_pools(view: View, network: Network, taken: list[tuple[int, int]]) -> s
         if extra := _INGRESS_EXTRA_BITS * network.spec.ingress + _ATTACHABLE_EXTRA_BITS * network.spec.attachable:
             shortest = max(prefix_length - extra, pool.prefixlen + _LARGE_POOL_BITS)
             prefix_length = min(prefix_length, shortest)
-        if ipv6_subnet := ipv6_config(network.spec).subnet:  # each IPv4 address needs its counterpart
-            prefix_length = max(prefix_length, ipaddress.IPv6Network(ipv6_subnet).prefixlen - EXTRA_BITS)
-        if (found := _first_gap(pool, prefix_length, taken)) is not None:
-            return found
+        choices = [(pool, prefix_length)]
+        lower_half = next(pool.subnets())
+        roomy = max(_ROOMY_PREFIX_LENGTH, lower_half.prefixlen + _LARGE_POOL_BITS)
+        if not extra and prefix_length == SUBNET_PREFIX_LENGTH > roomy:
+            choices.insert(0, (lower_half, roomy))
+        # Each IPv4 address needs its counterpart.
+        widest = ipaddress.IPv6Network(ipv6_config(network.spec).subnet or "::/0").prefixlen - EXTRA_BITS
+        for part, length in choices:
+            if (found := _first_gap(part, max(length, widest), taken)) is not None:
+                return found
     return None
 
 

@@ -38,6 +38,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.access.registries import sources_of
+from swarm_manager.core.allocate.fixed_addresses import fixed_ipv6
 from swarm_manager.core.allocate.gateways import networks_on_every_node
 from swarm_manager.core.allocate.port_ledger import vxlan_port
 from swarm_manager.core.dispatch.assignment_set import NO_PART, NOTHING, Differences, NodeAssignments, Part, piece_of
@@ -195,6 +196,7 @@ def _network(view: View, network: Network, node_id: str) -> Assignment:
         vni=network.vni,
         subnet=network.subnet,
         ipv6_subnet=network.ipv6_subnet,
+        fixed_ipv6=fixed_ipv6(network),
         path_mtu=network.path_mtu,
         gateway=network.gateways[node_id],
         internal=network.spec.internal,

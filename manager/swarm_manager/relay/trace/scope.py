@@ -9,7 +9,6 @@ from ipaddress import IPv6Address, ip_address, ip_network
 
 from swarm_api.addresses import is_ipv6
 from swarm_api.defaults import WIREGUARD_PORT
-from swarm_api.dual_stack import DualStack
 from swarm_api.kinds import SERVICE
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Network, NetworkAttachment, Service, Task
@@ -18,6 +17,7 @@ from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.trace_pb2 import PathEnd
 
 from swarm_manager.control.permitted import described, may_change, sees, visible
+from swarm_manager.core.allocate.fixed_addresses import dual_stack
 from swarm_manager.core.allocate.port_ledger import vxlan_port
 from swarm_manager.core.dispatch.assignments import aliases_of, is_serving, stack_of
 from swarm_manager.core.state.snapshot import View
@@ -128,7 +128,7 @@ class Scope:
                 continue
             allocated = address
             if is_ipv6(address) and network.ipv6_subnet:
-                allocated = DualStack(network.subnet, network.ipv6_subnet).ipv4(IPv6Address(address))
+                allocated = dual_stack(network).ipv4(IPv6Address(address))
             holder_id = self._view.used_addresses(network.id).get(allocated, "").partition("/")[2]
             if (task := self._view.tasks.get(holder_id)) and self._sees(task):
                 return Owner(network, task)

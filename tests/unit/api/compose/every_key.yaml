@@ -79,6 +79,7 @@ services:
     working_dir: /x
   db: {image: x, volumes: [/data], cpus: 1.5, scale: 2}
   hidden: {image: x, profiles: [p]}
+  fixed: {image: x, networks: {own: {ipv4_address: 10.9.0.9, ipv6_address: "fd00::9"}}}
   extended:
     extends: {file: included.yaml, service: included}
     network_mode: host
@@ -138,8 +139,6 @@ services:
       own:
         aliases: [a]
         interface_name: eth5
-        ipv4_address: 10.9.0.9
-        ipv6_address: fd00::9
         link_local_ips: [169.254.0.9]
         mac_address: "02:00:00:00:00:01"
         driver_opts: {a: b}

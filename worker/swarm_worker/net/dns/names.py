@@ -54,6 +54,7 @@ def _zone(network: NetworkView) -> NetworkZone:
         network.attachable_range,
         network.ipv6_subnet,
         plain,
+        network.fixed_ipv6,
     )
 
 

@@ -47,6 +47,7 @@ class NetworkZone:
     attachable_range: str = ""  # the addresses (CIDR) of this node's plain containers
     ipv6_subnet: str = ""  # empty: it has IPv4 only
     plain_containers: Mapping[str, Sequence[str]] = field(default_factory=dict)  # name -> addresses
+    fixed_ipv6: Mapping[str, str] = field(default_factory=dict)  # by IPv4 address
 
     @cached_property
     def encoded(self) -> str:
@@ -84,7 +85,9 @@ class Zones:
         self._by_gateway = {zone.gateway: key for key, zone in networks.items()}
         self._subnets = {key: IPv4Network(zone.subnet) for key, zone in networks.items()}
         self._dual_stacks = {
-            key: DualStack(zone.subnet, zone.ipv6_subnet) for key, zone in networks.items() if zone.ipv6_subnet
+            key: DualStack(zone.subnet, zone.ipv6_subnet, zone.fixed_ipv6)
+            for key, zone in networks.items()
+            if zone.ipv6_subnet
         }
 
     @cached_property

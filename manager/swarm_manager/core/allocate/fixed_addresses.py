@@ -1,0 +1,102 @@
+"""Addresses that a service with one task has chosen for it.
+
+The network lists them, so that nothing else gets one between two tasks.  A task takes the address from its predecessor
+when that has ended, or when its node is down.
+"""
+
+from ipaddress import IPv6Address
+
+from swarm_api.dual_stack import DualStack
+from swarm_api.objects_pb2 import OBJECT_KIND_NETWORK, OBJECT_KIND_TASK, FixedAddress, Network, Service, Task
+from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
+
+from swarm_manager.core.allocate.addresses import free_address
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.snapshot import View
+
+
+def chosen_addresses(spec: TaskSpec, network_id: str) -> tuple[str, str]:
+    """Return the IPv4 and the IPv6 address that the spec names in the network. Either may be empty."""
+    chosen = [address for joined in spec.networks if joined.target == network_id for address in joined.addresses]
+    ipv4 = next((address for address in chosen if ":" not in address), "")
+    return ipv4, next((str(IPv6Address(address)) for address in chosen if ":" in address), "")
+
+
+def services_with_addresses(view: View, network_id: str) -> list[Service]:
+    """Return the services that name an address in the network, without removed ones."""
+    members = (view.services[service_id] for service_id in sorted(view.services_in_network(network_id)))
+    return [s for s in members if not s.pending_delete and any(chosen_addresses(s.spec.task, network_id))]
+
+
+def is_given_away(view: View, network: Network, service: Service) -> bool:
+    """Return whether something else got one of the service's addresses before the service named it."""
+    ipv4, ipv6 = chosen_addresses(service.spec.task, network.id)
+    for address in (ipv4, _ipv4_counterpart(network, ipv6)):
+        if address not in view.used_addresses(network.id):
+            continue
+        holder = _task_with(view, network, address)
+        if holder is None or not (holder.service_id == service.id or any(chosen_addresses(holder.spec, network.id))):
+            return True
+    return False
+
+
+def reserve_fixed_addresses(txn: PlanningTransaction, network: Network) -> None:
+    """Bring the network's list up to date with the specs of its services."""
+    if not network.subnet:
+        return
+    new = copy_of(network)
+    new.ClearField("fixed_addresses")
+    for service in services_with_addresses(txn, network.id):
+        if not is_given_away(txn, network, service):
+            ipv4, ipv6 = chosen_addresses(service.spec.task, network.id)
+            displaced = _ipv4_counterpart(network, ipv6)
+            new.fixed_addresses.add(service_id=service.id, address=ipv4, ipv6_address=ipv6, displaced=displaced)
+    named = {fixed.address for fixed in new.fixed_addresses}
+    earlier = {fixed.service_id: fixed.address for fixed in network.fixed_addresses if fixed.address not in named}
+    for fixed in sorted(new.fixed_addresses, key=lambda fixed: fixed.service_id not in earlier):
+        fixed.address = fixed.address or earlier.get(fixed.service_id) or free_address(txn, new) or ""
+    if new != network:
+        txn.put(OBJECT_KIND_NETWORK, new)
+
+
+def fixed_address_of(network: Network, task: Task) -> FixedAddress | None:
+    """Return what the network keeps for the task's service."""
+    return next((f for f in network.fixed_addresses if f.service_id == task.service_id and f.address), None)
+
+
+def take_over(txn: PlanningTransaction, network: Network, task: Task, address: str) -> bool:
+    """Stop the task's predecessor if that has the address. Return whether the address is free."""
+    holder = _task_with(txn, network, address)
+    if holder is None:
+        return address not in txn.used_addresses(network.id)
+    is_lost = bool(holder.node_id) and txn.node_is_gone(holder.node_id)
+    if (is_lost or holder.id == task.replaces) and holder.desired_state < TASK_STATE_SHUTDOWN:
+        txn.set_desired(holder, TASK_STATE_SHUTDOWN)
+    if is_lost:  # its end will not be reported, and other nodes no longer send to it
+        detached = copy_of(txn.tasks[holder.id])
+        detached.ClearField("networks")
+        detached.networks.extend(joined for joined in holder.networks if joined.network_id != network.id)
+        txn.put(OBJECT_KIND_TASK, detached)
+    return is_lost
+
+
+def dual_stack(network: Network) -> DualStack:
+    """Return how the addresses of a network with IPv6 go together."""
+    return DualStack(network.subnet, network.ipv6_subnet, fixed_ipv6(network))
+
+
+def fixed_ipv6(network: Network) -> dict[str, str]:
+    """Return the chosen IPv6 addresses by their IPv4 addresses."""
+    return {f.address: f.ipv6_address for f in network.fixed_addresses if f.address and f.ipv6_address}
+
+
+def _ipv4_counterpart(network: Network, ipv6: str) -> str:
+    if not (ipv6 and network.ipv6_subnet):
+        return ""
+    return DualStack(network.subnet, network.ipv6_subnet).ipv4(IPv6Address(ipv6))
+
+
+def _task_with(view: View, network: Network, address: str) -> Task | None:
+    return view.tasks.get(view.used_addresses(network.id).get(address, "").removeprefix("task/"))

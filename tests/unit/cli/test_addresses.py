@@ -1,0 +1,70 @@
+"""Fixed addresses, and the size of networks."""
+
+import pytest
+import yaml
+
+pytestmark = pytest.mark.usefixtures("cluster")
+SUBNET = {"ipam": {"config": [{"subnet": "172.30.5.0/24"}]}}
+NOWHERE = {"placement": {"constraints": ["node.hostname == none"]}}
+
+
+@pytest.fixture
+def deploy(swarm, tmp_path):
+    def run(services, network, *options):
+        file = tmp_path / "compose.yaml"
+        named = {name: {"image": "busybox", **keys} for name, keys in services.items()}
+        file.write_text(yaml.safe_dump({"services": named, "networks": {"default": network}}))
+        return swarm("stack", "deploy", "-c", str(file), "shop", *options)
+
+    return run
+
+
+def at(address):
+    return {"networks": {"default": {"ipv4_address": address}}}
+
+
+@pytest.mark.parametrize(
+    ("services", "network", "said"),
+    [
+        ({"a": at("172.30.6.5")}, SUBNET, "not a host's address of 172.30.5.0/24"),
+        ({"a": at("172.30.5.255")}, SUBNET, "not a host's address"),
+        ({"a": at("172.30.5")}, SUBNET, "not an IP address"),
+        ({"a": at("172.30.5.5")}, {}, "names no subnet"),
+        ({"a": at("172.30.5.5"), "b": at("172.30.5.5")}, SUBNET, "Two services would have"),
+    ],
+)
+def test_an_unusable_address_is_refused(deploy, cluster, services, network, said):
+    done = deploy(services, network)
+    assert done.code
+    assert said in done.err
+    assert not cluster.snapshot.services
+
+
+def test_a_service_with_an_address_is_not_scaled_up(deploy, swarm):
+    assert deploy({"dns": at("172.30.5.53")}, SUBNET).code == 0
+    assert "is for one task" in swarm("service", "scale", "shop_dns=2").err
+
+
+def test_an_address_that_was_given_away_is_named(deploy):
+    assert deploy({"web": {}}, SUBNET).code == 0
+    done = deploy({"web": {}, "dns": at("172.30.5.4")}, SUBNET)
+    assert done.code == 0
+    assert "that shop_dns names in shop_default is in use" in done.err
+
+
+def test_a_default_network_holds_a_thousand_tasks(deploy, cluster):
+    assert "full" not in deploy({"web": {"scale": 1000, "deploy": NOWHERE}}, {}, "--detach").err
+    assert len({task.networks[0].address for task in cluster.snapshot.tasks.values()} - {""}) == 1000
+
+
+def test_a_network_that_will_be_full_is_named(deploy, swarm):
+    assert "shop_default will be full" in deploy({"web": {"scale": 250}}, SUBNET, "--dry-run").err
+    assert "full" not in deploy({"web": {}}, SUBNET).err
+    assert "need up to 252 addresses" in swarm("service", "scale", "--detach", "shop_web=250").err
+
+
+def test_new_networks_come_from_a_new_pool(deploy, swarm, cluster):
+    assert swarm("cluster", "update", "--address-pool", "172.24.0.1/13").code
+    assert swarm("cluster", "update", "--address-pool", "172.24.0.0/13").code == 0
+    deploy({"web": {}}, {})
+    assert "172.24.0.0/20" in {network.subnet for network in cluster.snapshot.networks.values()}
