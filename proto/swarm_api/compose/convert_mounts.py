@@ -25,6 +25,10 @@ from swarm_api.syntax.quantities import parse_mode, parse_size
 from swarm_api.types_pb2 import ConfigReference, Mount
 
 _MAX_NESTED = 1000  # mounts of one project
+_ONE_NODE = (
+    "mounts Docker's socket: through it a task sees the containers of one node only, its own. To route requests to "
+    "all nodes, use 'x-routes'."
+)
 _TMPFS_DEFAULTS = frozenset({"rw", "noexec", "nosuid", "nodev"})
 
 #: Has the folder that a path was relative to, where it is written out: it still names something of the project.
@@ -52,6 +56,8 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
         mount = section.warnings.attempt(partial(_mount, project, carried.names, place))
         if mount is None:
             continue
+        if mount.type == Mount.TYPE_BIND and Path(mount.source).name == "docker.sock":
+            place.warnings.add(place.position, _ONE_NODE)
         if volume.kept_as:
             mount.source = carried.volume_for(project.folder / volume.kept_as, project.folder) + volume.suffix
             mount.volume_labels[STACK_LABEL] = carried.names.stack

@@ -177,12 +177,6 @@ def _hooks(container: ContainerSpec, project: Project, section: Section) -> None
                 privileged=written.take("privileged"),
             )
             getattr(container, key).append(hook)
-    if section.take("pre_start"):  # a warning would start the service without, say, its migration
-        raise section.error(
-            'the cluster has no init containers; make each step a service with restart: "no", and depend on it with '
-            "the condition service_completed_successfully",
-            (*section.position, "pre_start"),
-        )
 
 
 def labels_of(project: Project, section: Section) -> dict[str, str]:

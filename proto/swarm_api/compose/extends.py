@@ -127,7 +127,7 @@ def rebased(service: dict[str, Any], inner: Path, outer: Path, files: FileSource
     volumes = service.get("volumes")
     if isinstance(volumes, list):
         moved_service["volumes"] = [_moved_volume(volume, moved) for volume in volumes]
-    if build := service.get("build"):
+    if (build := service.get("build")) and isinstance(build, str | dict):
         parts = {"context": build} if isinstance(build, str) else build
         context = str(parts.get("context", "."))
         moved_service["build"] = parts | {"context": build_context(inner, context, files)}
@@ -140,6 +140,8 @@ def rebased(service: dict[str, Any], inner: Path, outer: Path, files: FileSource
             moved_service[key] = [_moved_env_file(file, inner) for file in listed]
     if isinstance(options := service.get("security_opt"), list):
         moved_service["security_opt"] = [_moved_profile(option, inner, files) for option in options]
+    if isinstance(steps := without_tags(service.get("pre_start")), list):
+        moved_service["pre_start"] = [rebased(step, inner, outer, files) for step in steps]
     return moved_service
 
 

@@ -180,6 +180,8 @@ def path_text(position: Position) -> str:
 
 _BOOLEAN_PATHS = (
     "services.*.(init|privileged|read_only|stdin_open|tty|oom_kill_disable|attach|use_api_socket)",
+    "services.*.per_replica",
+    "services.*.x-job-triggers.triggers.manual",
     "services.*.build.(no_cache|pull|privileged)",
     "services.*.(post_start|pre_stop).*.privileged",
     "services.*.deploy.rollback_config.x-allow-overlap",
@@ -229,6 +231,8 @@ def _type_at(position: Position) -> str | None:
     words = ["*" if isinstance(part, int) else part for part in position]
     if len(words) > 1:
         words[1] = "*"
+    if words[2:4] == ["pre_start", "*"]:  # a step has the keys of a service
+        del words[2:4]
     if len(words) > 3 and words[2] in _BY_NAME:
         words[3] = "*"
     return _TYPES.get(tuple(words))

@@ -13,10 +13,13 @@ from swarm_api.compose.extends import resolve_extends
 from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.include import Inclusion, add_included
 from swarm_api.compose.interpolate import Lookup, Template, VariableUse, interpolate
+from swarm_api.compose.jobs import apply_triggers, move_jobs_to_services
 from swarm_api.compose.merge import in_mergeable_form, merge
 from swarm_api.compose.paths import absolute
+from swarm_api.compose.pre_start import add_steps
 from swarm_api.compose.reader import Document, OtherFiles, Position, parse, read_file, untagged, without_tags
 from swarm_api.compose.route_entries import route_secrets
+from swarm_api.compose.section import Warnings
 from swarm_api.compose.validate import (
     Problem,
     aliased_links,
@@ -188,11 +191,13 @@ def load(
 
     try:
         merged = _merged(documents, folder, lookup, reading)
+        data = merged.data = without_tags(merged.data)
+        defined, of_jobs = data.get("services") or {}, Warnings(merged)
+        apply_triggers(defined, of_jobs)
+        add_steps(defined, of_jobs)
     except ComposeError as error:
         raise ComposeError(*sentences(malformed), *error.problems) from error
-    data = merged.data = without_tags(merged.data)
-    defined = data.get("services") or {}
-    reading.warnings += declare_volumes(merged, data)
+    reading.warnings += [*of_jobs.sentences, *declare_volumes(merged, data)]
     _apply_profiles(data, profiles or re.findall(r"[^,\s]+", lookup("COMPOSE_PROFILES") or ""), enabled)
     source = "\n---\n".join(text for text, _ in read)
     project = Project(
@@ -253,6 +258,7 @@ def _merged(documents: Sequence[Document], folder: Path, lookup: Lookup, reading
         earlier = None if document is merged else merged.data
         if earlier is not None and document.data is None:
             continue
+        move_jobs_to_services(document, earlier)
         malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault, reading.uses)))
         document.data = in_mergeable_form(document.data)
         malformed.extend(remove_malformed(document, without_tags(document.data), earlier))
@@ -273,6 +279,7 @@ def _reader_of_others(lookup: Lookup, reading: _Reading) -> Callable[[Path], Doc
 
     def read(path: Path) -> Document:
         document, *_ = reading.others.read(str(path))
+        move_jobs_to_services(document)
         malformed.extend(remove_wrong(document, interpolate(document, lookup, unset.setdefault, reading.uses)))
         document.data = in_mergeable_form(document.data)
         if isinstance(document.data, dict) and isinstance(services := document.data.get("services"), dict):

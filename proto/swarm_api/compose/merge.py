@@ -42,7 +42,11 @@ def _mergeable(key: str, value: Any) -> Any:
         return {name: _mergeable(name, inner) if name in _PAIRS else inner for name, inner in value.items()}
     if isinstance(value, dict) and key == "extra_hosts":
         return host_entries(value)
-    if isinstance(value, list) and key not in (*_REPLACED, "post_start", "pre_stop") and not key.startswith("x-"):
+    if (
+        isinstance(value, list)
+        and key not in (*_REPLACED, "pre_start", "post_start", "pre_stop")
+        and not key.startswith("x-")
+    ):
         return _merge_lists([], value, key)
     return value
 

@@ -47,7 +47,7 @@ def schema() -> _Schema:
 
 def violations(data: Any) -> _Violations:
     """All that is wrong with a compose file's data, which have no tags."""
-    return _check(data, schema(), ())
+    return check(data, schema(), ())
 
 
 def kind_of(value: Any) -> str:
@@ -60,7 +60,8 @@ def lacks(key: str) -> str:
     return f"lacks the key {key!r}."
 
 
-def _check(value: Any, rules: _Schema, position: Position) -> _Violations:
+def check(value: Any, rules: _Schema, position: Position) -> _Violations:
+    """Yield all that is wrong with one value, by these rules."""
     rules = _resolved(rules)
     options = [_resolved(option) for option in rules["oneOf"]] if "oneOf" in rules else [rules]
     fitting = next((option for option in options if _has_type(value, option)), None)
@@ -83,7 +84,7 @@ def _check_mapping(mapping: dict[str, Any], rules: _Schema, position: Position) 
     for key, value in mapping.items():
         applying = [known[key]] if key in known else [one for text, one in patterns.items() if re.search(text, key)]
         for inner in applying:
-            yield from _check(value, inner, (*position, key))
+            yield from check(value, inner, (*position, key))
         if not applying and rules.get("additionalProperties") is False:
             hint = "; own keys begin with 'x-'." if known else "; names are of letters, digits, '.', '_' and '-'."
             yield (*position, key), f"is not a key of the compose format{did_you_mean(key, known) or hint}"
@@ -94,7 +95,7 @@ def _check_list(items: list[Any], rules: _Schema, position: Position) -> _Violat
         yield position, "has the same item twice."
     if "items" in rules:
         for number, item in enumerate(items):
-            yield from _check(item, rules["items"], (*position, number))
+            yield from check(item, rules["items"], (*position, number))
 
 
 def _complaint(scalar: Any, rules: _Schema) -> str:

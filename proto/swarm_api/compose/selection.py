@@ -6,6 +6,7 @@ from typing import Any
 
 from swarm_api.compose import ComposeError
 from swarm_api.compose.load import Project
+from swarm_api.compose.pre_start import STEP_OF
 from swarm_api.compose.validate import dependencies
 from swarm_api.text.similar_names import did_you_mean
 
@@ -19,8 +20,8 @@ def selected(project: Project, names: Sequence[str], *, with_dependencies: bool)
         if name in wanted:
             continue
         wanted[name] = None
-        if with_dependencies:
-            left += [other for other in dependencies(project.services[name]) if other in project.services]
+        others = (other for other in dependencies(project.services[name]) if other in project.services)
+        left += [other for other in others if with_dependencies or project.services[other].get(STEP_OF) == name]
     services = {name: service for name, service in project.services.items() if name in wanted}
     problems = [one for one in project.problems if not one.service or one.service in wanted]
     return replace(project, data={**project.data, "services": services}, problems=problems)

@@ -68,6 +68,8 @@ def _is_said_elsewhere(place: Position, words: str, data: Any, earlier: Any) -> 
     """Whether the schema only misses something that an earlier file or a default gives."""
     if words == lacks("condition"):  # of `depends_on`; `extends` and `include` may give it, too
         return True
+    if len(place) > 4 and place[2] == "pre_start":  # a step has the keys of a service, which `add_steps` checks
+        return True
     for key in place:
         if not (isinstance(data, dict) and isinstance(earlier, dict)):
             return False
@@ -128,8 +130,18 @@ def reference_problems(document: Document, data: Mapping[str, Any], *, is_whole:
     for name, service in services.items():
         for key, text in _service_problems(data, service, hints):
             yield Problem(text and f"{document.where(('services', name, key))}: services.{name}{text}", name, key)
+    yield from _container_name_clashes(document, services)
     if cycle := find_cycle(services, lambda name: dependencies(services.get(name) or {})):
         yield Problem(f"{document.path}: services depend on each other in a cycle: {' -> '.join(cycle)}.")
+
+
+def _container_name_clashes(document: Document, services: Mapping[str, Any]) -> Iterator[Problem]:
+    owners: dict[str, str] = {}
+    for name, service in services.items():
+        if (wanted := service.get("container_name")) and owners.setdefault(wanted, name) != name:
+            place = ("services", name, "container_name")
+            text = f"is {wanted!r}, which the service {owners[wanted]} has, too; rename one."
+            yield Problem(f"{document.where(place)}: {path_text(place)} {text}", name, "container_name")
 
 
 def says_what_to_run(service: Mapping[str, Any]) -> bool:

@@ -118,5 +118,5 @@ def _long_form(text: str, warn: Callable[[str], None]) -> dict[str, Any]:
         elif option in _FOREIGN_OPTIONS:
             warn(f"has the option {option!r}, which has no effect, as in docker compose.")
         elif option not in _IGNORED_OPTIONS:  # it may be a misspelled `ro`
-            raise ValueError(f"{option!r} is not a volume option")
+            warn(f"has the unknown option {option!r}, which has no effect; only 'ro' makes a mount read-only.")
     return found

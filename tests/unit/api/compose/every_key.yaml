@@ -5,6 +5,9 @@ include:
   - {path: included.yaml, env_file: e.env, project_directory: elsewhere}
 models: {m: {model: x}}
 services:
+  stepped:
+    image: app
+    pre_start: [{command: migrate, image: tools, user: root, privileged: true, working_dir: /a, environment: [A=b]}]
   plain:
     develop: {watch: [{action: sync, path: ., target: /x}]}
     annotations: {a: b}

@@ -81,7 +81,7 @@ def test_each_is_reported_once(tmp_path: Path, text: str, lines: list[int]) -> N
         "ports: [x, y]",
         "ports: [x, {target: y}]",
         "volumes: ['a::b', 'c:/d:']",
-        "volumes: ['/a:/b:x', '/c:d']",
+        "volumes: ['/a:b', '/c:d']",
         "tmpfs: [a, b]",
         "devices: [a, b]",
         "extra_hosts: [a, b]",

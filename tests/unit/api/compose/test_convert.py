@@ -557,7 +557,6 @@ def test_a_bridge_becomes_an_overlay_and_that_is_said(converted: Convert) -> Non
         ("restart: sometimes", "services.web.restart: 'sometimes' is not a restart policy"),
         ("healthcheck: {test: [curl]}", "begins with CMD"),
         ("volumes: ['/a:b']", "absolute target"),
-        ("volumes: ['/a:/b:zz']", "'zz' is not a volume option"),
         ("devices: ['a:b']", "is not a device"),
         ("extra_hosts: [a]", "is not an extra host"),
         ("env_file: no.env", "services.web.env_file[0]: The env file "),

@@ -121,11 +121,6 @@ def test_paths_of_a_build_begin_in_the_folder_of_the_file(tmp_path: Path) -> Non
     assert made.local_flags == (f"--build-context=a={tmp_path}/lib", "--build-context=b=docker-image://x")
 
 
-def test_steps_before_the_start_are_not_skipped(tmp_path: Path) -> None:
-    with pytest.raises(ComposeError, match=r"services\.web\.pre_start: .*service_completed_successfully"):
-        converted({"services": {"web": {"image": "x", "pre_start": [{"command": "migrate"}]}}}, tmp_path)
-
-
 @pytest.mark.parametrize("device", ["nvidia.com/gpu=all", {"source": "nvidia.com/gpu=all"}])
 def test_a_cdi_name_requests_a_device(tmp_path: Path, device: str | dict[str, str]) -> None:
     made = converted({"services": {"web": {"image": "x", "devices": [device, "/dev/fuse"]}}}, tmp_path)
