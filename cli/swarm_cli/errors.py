@@ -12,7 +12,7 @@ CliError(Exception)      any of the errors below; the text is one sentence; exit
 
 from collections.abc import Mapping
 
-from swarm_api.client.errors import BuildInputError, ClientError, NoManagerError, NotConvergedError
+from swarm_api.client.errors import BuildInputError, ClientError, InvalidRequestError, NoManagerError, NotConvergedError
 from swarm_api.compose import ComposeError
 
 EXIT_FAILED = 1
@@ -78,7 +78,7 @@ def exit_code(error: Exception) -> int:
     """The exit code for an error."""
     if isinstance(error, CliError):
         return error.exit_code
-    if isinstance(error, BuildInputError):
+    if isinstance(error, BuildInputError | InvalidRequestError):
         return EXIT_USAGE
     if isinstance(error, NoManagerError):
         return EXIT_NO_MANAGER

@@ -47,7 +47,8 @@ def problem_of(status: TaskStatus) -> str:
     container, text = status.container, status.err
     if not text and container.health:
         text = f"unhealthy: {container.health}"
-    if not text and status.state in TERMINAL and container.exit_code:
+    was_stopped = status.state == TaskState.TASK_STATE_SHUTDOWN and not container.oom_killed  # the code is our signal's
+    if not text and status.state in TERMINAL and container.exit_code and not was_stopped:
         text = f"exit code {container.exit_code}" + (" (out of memory)" if container.oom_killed else "")
     return " ".join(text.split())
 

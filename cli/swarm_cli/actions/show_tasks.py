@@ -9,7 +9,7 @@ from swarm_api.client.errors import DeniedError
 from swarm_api.control_pb2 import ListTasksResponse
 from swarm_api.naming import name_in_file, task_name
 from swarm_api.objects_pb2 import Task
-from swarm_api.states import state_name
+from swarm_api.states import is_over, is_wanted, state_name
 from swarm_api.text.enums import choices
 from swarm_api.types_pb2 import TaskState
 
@@ -45,6 +45,7 @@ def show_tasks(
     running: bool,
     filters: dict[str, list[str]],
     services_of: str = "",
+    with_history: bool = True,
 ) -> None:
     """Print the tasks that match the filters; with `services_of`, only the names of their services in that stack."""
     check_filter(filters, "desired-state", choices(TaskState))
@@ -55,6 +56,7 @@ def show_tasks(
         places = (task.node_id, node_name(task.node_id, nodes))
         return (
             (not running or desired == "running")
+            and (with_history or is_wanted(task) or not is_over(task))
             and _any(filters.get("id"), task.id.startswith)
             and _any(filters.get("name"), lambda start: any(task_name(task, one).startswith(start) for one in places))
             and _any(filters.get("desired-state"), desired.__eq__)
@@ -69,7 +71,8 @@ def show_tasks(
         for name in dict.fromkeys(task.service_annotations.name for task in shown if not task.spec.one_off):
             echo(name_in_file(services_of, name))
         return
-    session.show(ListTasksResponse(tasks=shown), lambda: task_table(shown, nodes, whole=no_trunc))
+    hidden = (task for task in tasks if not matches(task))
+    session.show(ListTasksResponse(tasks=shown), lambda: task_table(shown, nodes, whole=no_trunc, hidden=hidden))
 
 
 def task_names(session: Session, tasks: Sequence[Task]) -> dict[str, str]:

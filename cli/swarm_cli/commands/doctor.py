@@ -11,7 +11,7 @@ from swarm_api.text.plain_data import to_data
 
 from swarm_cli.commands.cluster import config_option, data_path_option, listen_option, refuse_second, with_port
 from swarm_cli.commands.join_token import read_token, token_options
-from swarm_cli.errors import EXIT_FAILED, CliError, DaemonError
+from swarm_cli.errors import EXIT_FAILED, CliError, DaemonError, InputError
 from swarm_cli.flags.common import format_option
 from swarm_cli.flags.object_names import NODE
 from swarm_cli.local.daemon import Daemon, local_node_id, node_paths
@@ -97,7 +97,7 @@ def doctor(
 def _of_this_machine(session: Session, config_file: str | None, request: JoinRequest) -> list[Check]:
     if os.geteuid() != 0:
         if request.remote_addresses:
-            raise CliError("--before-join checks the machine that it runs on: run it with sudo on the new machine.")
+            raise InputError("--before-join checks the machine that it runs on: run it with sudo on the new machine.")
         raise CliError("Checking this machine needs root: use sudo, or give a --context to check a cluster.")
     command = [*Daemon(node_paths(session), config_file).command(), "--check"]
     done = subprocess.run(command, input=request.SerializeToString(), capture_output=True, check=False)

@@ -21,7 +21,7 @@ from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_cli.actions.list_images import list_images
 from swarm_cli.actions.remove_images import remove_everywhere
-from swarm_cli.errors import CliError
+from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import each, filter_option, format_option, is_dangling, quiet_option, wide_option
 from swarm_cli.local.consent import ask
 from swarm_cli.render.inspect import show_objects
@@ -124,7 +124,7 @@ def push(names: tuple[str, ...]) -> None:
     """
     for name in names:
         if ID_PREFIX.fullmatch(name) and docker.image_id(name) and not docker.image_id(f"{name}:latest"):
-            raise CliError(f"{name} is an ID, but nodes need a name; give it one with 'docker tag {name} NAME'.")
+            raise InputError(f"{name} is an ID, but nodes need a name; give it one with 'docker tag {name} NAME'.")
     for name in names:
         push_image(current().client, name, progress=show_event)
     missed = sorted(node_name(one) for one in current().client.nodes.list() if one.status.state != NODE_STATE_READY)

@@ -19,7 +19,7 @@ from swarm_cli.actions.node_changes import show_moves, warn_of
 from swarm_cli.commands.cluster import ignore_option
 from swarm_cli.errors import CliError, InputError, MachinesError
 from swarm_cli.flags.common import DEFAULT_TIMEOUT_S
-from swarm_cli.flags.param_type import Number, ParamType
+from swarm_cli.flags.param_type import SECONDS, Number, ParamType
 from swarm_cli.local import contexts
 from swarm_cli.local.consent import ask, yes_option
 from swarm_cli.local.password import read_password
@@ -60,10 +60,9 @@ _package_option = click.option(
 _timeout_option = click.option(
     "--timeout",
     "timeout_s",
-    type=click.FloatRange(min=0),
+    type=SECONDS,
     default=DEFAULT_TIMEOUT_S,
     show_default=True,
-    metavar="SECONDS",
     help="Time to wait for each node before exiting with code 4; 0 for no limit.",
 )
 

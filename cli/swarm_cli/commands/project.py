@@ -13,7 +13,6 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import UnknownServiceError, can_stop, in_stack
-from swarm_api.states import is_over, is_wanted
 
 from swarm_cli.actions.deploy import deploy
 from swarm_cli.actions.process import names_in_project
@@ -122,8 +121,7 @@ def ps(services: tuple[str, ...], project: ProjectChoice, show_all: bool, only_s
     if only_services and current().format != "table":
         raise click.UsageError("--services prints only names; leave out --format")
     tasks = current().client.tasks.list(service_ids=[one.id for one in deployed_services(project, services)])
-    shown = [task for task in tasks if show_all or is_wanted(task) or not is_over(task)]
-    show_tasks(current(), shown, services_of=project.stack() if only_services else "", **options)
+    show_tasks(current(), tasks, with_history=show_all, services_of=project.stack() if only_services else "", **options)
 
 
 @click.command()

@@ -4,7 +4,7 @@ import os
 import sys
 
 import click
-from swarm_api.client.errors import AccessError
+from swarm_api.client.errors import AccessError, InvalidRequestError
 from swarm_api.files.user_text import read_value
 
 from swarm_cli.errors import CliError, InputError
@@ -74,7 +74,10 @@ def unlock() -> None:
     if not os.access(socket, os.R_OK | os.W_OK):
         raise AccessError("Only root may unlock a manager: use sudo.")
     with Client(Access((Endpoint(f"unix:{socket}"),))) as client:
-        client.unlock(read_unlock_key())
+        try:
+            client.unlock(read_unlock_key())
+        except InvalidRequestError as error:  # a wrong key is a failure, not bad usage
+            raise CliError(str(error)) from error
     echo("The manager is unlocked and starts.")
 
 

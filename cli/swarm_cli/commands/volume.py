@@ -19,7 +19,7 @@ from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest
 
 from swarm_cli.actions.volumes import move_volumes
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
-from swarm_cli.errors import CliError
+from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import (
     each,
     filter_option,
@@ -194,7 +194,7 @@ def backup(name: str, file: str, node: str, live: bool, force: bool) -> None:
     The backup is consistent: the command fails if a file changes during the backup. FILE may be - for standard output.
     """
     if file == "-" and sys.stdout.isatty():
-        raise CliError("A backup is not written to a terminal; name a file, or redirect the output.")
+        raise InputError("A backup is not written to a terminal; name a file, or redirect the output.")
     with nullcontext(sys.stdout.buffer) if file == "-" else new_file(Path(file), force=force) as target:
         write_archive(current().client.volumes.backup(BackupVolumeRequest(volume=name, node=node, live=live)), target)
     if file != "-":

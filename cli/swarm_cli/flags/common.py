@@ -11,6 +11,7 @@ from swarm_api.text.similar_names import did_you_mean
 
 from swarm_cli.errors import EXIT_FAILED, CliError
 from swarm_cli.flags.output_format import OUTPUT_FORMAT
+from swarm_cli.flags.param_type import SECONDS
 from swarm_cli.render.output import echo
 from swarm_cli.session import current
 
@@ -136,10 +137,9 @@ def wait_limits(command: _Command, timeout_flags: Sequence[str] = ("--timeout",)
     command = click.option(
         *timeout_flags,
         "timeout_s",
-        type=click.FloatRange(min=0),
+        type=SECONDS,
         default=DEFAULT_TIMEOUT_S,
         show_default=True,
-        metavar="SECONDS",
         help="Time to wait before exiting with code 4; 0 for no limit. The operation continues in the background.",
     )(command)
     return click.option("--quiet", "-q", is_flag=True, help="Suppress progress output.")(command)
@@ -150,10 +150,9 @@ def removal_options(command: _Command, timeout_flag: str = "--timeout") -> _Comm
     command = click.option(
         timeout_flag,
         "timeout_s",
-        type=click.FloatRange(min=0),
+        type=SECONDS,
         default=60,
         show_default=True,
-        metavar="SECONDS",
         help="Time to wait for containers to stop; 0 for no limit.",
     )(command)
     return click.option(

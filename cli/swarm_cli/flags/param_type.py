@@ -1,11 +1,14 @@
 """Types of flags and arguments."""
 
+import math
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import click
+from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.syntax.csv_fields import split_pair
 from swarm_api.syntax.quantities import parse_duration, parse_duration_ns, parse_nano_cpus, parse_size
 from swarm_api.text.enums import choices
@@ -57,6 +60,23 @@ def parse_moment(text: str) -> datetime:
         raise ValueError(f"{text!r} is not a time: write 1d, 30m, or a time such as 2026-12-17T09:00") from None
 
 
+def parse_seconds(text: str) -> float:
+    """Return the seconds in `1m30s`, or in a plain number of any notation."""
+    with suppress(ValueError):
+        if (seconds := float(text)) >= 0:
+            return seconds
+    return parse_duration_ns(text) / 10**9
+
+
+def _parse_grace(text: str) -> int:
+    seconds = parse_seconds(text)
+    if seconds > MAX_STOP_TIMEOUT_S:
+        raise ValueError(f"{text!r} is too long: containers get at most {MAX_STOP_TIMEOUT_S} seconds to stop")
+    return math.ceil(seconds)
+
+
+SECONDS = ParamType("duration", parse_seconds)
+GRACE_SECONDS = ParamType("duration", _parse_grace)
 SIZE = ParamType("bytes", parse_size)
 CPUS = ParamType("cpus", parse_nano_cpus)
 DURATION = ParamType("duration", parse_duration)

@@ -7,7 +7,8 @@ from typing import Any, TypeVar
 
 import click
 from swarm_api.compose.load import Project, load
-from swarm_api.defaults import MAX_STOP_TIMEOUT_S
+
+from swarm_cli.flags.param_type import GRACE_SECONDS
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -87,7 +88,6 @@ grace_option = click.option(
     "--timeout",
     "-t",
     "grace_s",
-    type=click.IntRange(0, MAX_STOP_TIMEOUT_S),
-    metavar="SECONDS",
+    type=GRACE_SECONDS,
     help="Time to wait before killing the containers. Default: their stop_grace_period.",
 )

@@ -7,7 +7,7 @@ from typing import IO
 
 from swarm_api.files.atomic_file import replacing
 
-from swarm_cli.errors import CliError
+from swarm_cli.errors import CliError, InputError
 
 
 @contextlib.contextmanager
@@ -27,7 +27,7 @@ def new_file(path: Path, *, force: bool | None = None) -> Iterator[IO[bytes]]:
 
 def _refuse_taken(path: Path, *, force: bool | None) -> None:
     if path.is_dir():
-        raise CliError(f"{path} is a folder: name a file.")
+        raise InputError(f"{path} is a folder: name a file.")
     if path.exists() and not force:
         remedy = "choose another name" if force is None else "choose another name, or replace it with --force"
         raise CliError(f"{path} exists already: {remedy}.")

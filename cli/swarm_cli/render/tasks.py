@@ -6,7 +6,7 @@ from swarm_api import naming
 from swarm_api.ids import short_id
 from swarm_api.objects_pb2 import Node, Task
 from swarm_api.spec.task_template import container_fields
-from swarm_api.states import is_over, is_wanted, message_of, problem_of, state_name
+from swarm_api.states import is_failure, is_over, is_wanted, message_of, problem_of, state_name
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
 
@@ -25,6 +25,7 @@ _COLUMNS = (
 )
 _LONG, _SHORT = 200, 80  # characters of an error: of the last one in a slot, and of those before it
 _FAULT = "replaced: its node had a network problem"
+_PREPARED = "prepared"  # what a worker says of a ready task that waits for nothing on its node
 _STYLES = {
     TaskState.TASK_STATE_RUNNING: "green",
     TaskState.TASK_STATE_COMPLETE: "green",
@@ -36,17 +37,24 @@ _STYLES = {
 
 
 def task_table(
-    tasks: Iterable[Task], nodes: Mapping[str, Node], *, whole: bool = False, now_s: float | None = None
+    tasks: Iterable[Task],
+    nodes: Mapping[str, Node],
+    *,
+    whole: bool = False,
+    now_s: float | None = None,
+    hidden: Iterable[Task] = (),
 ) -> Table:
     """One line for each task; as in Docker, `\\_` marks tasks that were replaced.
 
     When a service's tasks have several versions, as during an update or a canary, a column says which are new.
+    A task that does not run yet shows the error of the one that it replaces, if that is among the `hidden`.
     """
     tasks = list(tasks)
     outdated = _outdated(tasks)
     with_version = bool(outdated)
     table = Table((*_COLUMNS[:3], Column("VERSION", rank=2), *_COLUMNS[3:]) if with_version else _COLUMNS)
     evaded = {task.replaces for task in tasks if task.evades_network_fault}
+    failed = {task.id: task for task in hidden if is_failure(task.status)}
     previous = None
     explained = set()  # slots whose last error is in the table
     for task in tasks:
@@ -65,6 +73,10 @@ def task_table(
             f"{state} {ago(task.status.timestamp, now_s)}".strip(), _STYLES.get(task.status.state, "yellow")
         )
         most = _SHORT if slot in explained else _LONG
+        reason = Cell(loss or why(task, whole=whole, most=most), "red" if loss or task.status.err else "")
+        if not loss and task.replaces in failed and _is_restarting(task):
+            last_try = f"last try: {why(failed[task.replaces], whole=whole)}"
+            reason = Cell("; ".join(filter(None, (reason.text, last_try))), "red")
         table.add(
             task.id if whole else short_id(task.id),
             f" \\_ {name}" if slot == previous else name,
@@ -73,7 +85,7 @@ def task_table(
             node_name(task.node_id, nodes),
             state_name(task.desired_state).capitalize(),
             Cell("Unknown", "red") if is_wanted(task) and _loss(task, nodes) else reported,
-            Cell(loss or why(task, whole=whole, most=most), "red" if loss or task.status.err else ""),
+            reason,
             ports(task),
             of=task,
         )
@@ -81,6 +93,10 @@ def task_table(
         if task.status.err:
             explained.add(slot)
     return table
+
+
+def _is_restarting(task: Task) -> bool:
+    return TaskState.TASK_STATE_ASSIGNED <= task.status.state < TaskState.TASK_STATE_RUNNING
 
 
 def _outdated(tasks: Iterable[Task]) -> dict[str, set[int]]:
@@ -119,6 +135,7 @@ def why(task: Task, *, whole: bool = False, most: int = _LONG) -> str:
     text = problem_of(task.status)
     if not text and task.status.state < TaskState.TASK_STATE_RUNNING:
         text = " ".join(message_of(task.status).split())
+        text = "" if text == _PREPARED else text
     # The scheduler's reasons end with commands, and half a command may do something else.
     whole = whole or task.status.state == TaskState.TASK_STATE_PENDING
     return text if whole or len(text) <= most else f"{text[: most - 1]}…"

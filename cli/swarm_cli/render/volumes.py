@@ -1,5 +1,6 @@
 """Volumes and their moves."""
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from swarm_api.kinds import name_of
@@ -13,6 +14,7 @@ from swarm_cli.render.units import ago, size
 
 _COLUMNS = (Column("NAME"), Column("NODES"), Column("USED BY"), Column("DRIVER", rank=2), Column("CREATED", rank=1))
 _SIZE_COLUMNS = (Column("NAME"), Column("NODE"), Column("SIZE"))
+_RUN_SUFFIX = re.compile(r"_run_[0-9a-f]{6}$")
 _STATES = {Volume.NodeData.STATE_MISSING: "missing", Volume.NodeData.STATE_OCCUPIED: "given-up copy"}
 _PHASES = {VolumeMove.PHASE_CHECKING: "checking both nodes", VolumeMove.PHASE_STOPPING: "stopping its tasks"}
 
@@ -36,8 +38,8 @@ def volume_table(volumes: Iterable[Volume], nodes: Mapping[str, str], absent: Ma
 
 
 def volume_users(volume: Volume) -> set[str]:
-    """The names of the services that write the volume, or did."""
-    return {user.partition("/")[0] for data in volume.data for user in data.users}
+    """The names of the services that write the volume, or did. A `run` counts as its service."""
+    return {_RUN_SUFFIX.sub("", user.partition("/")[0]) for data in volume.data for user in data.users}
 
 
 def size_table(sizes: Sequence[VolumeSize], nodes: Mapping[str, str]) -> Table:

@@ -116,7 +116,7 @@ def test_a_file_is_never_overwritten_unasked(
     assert swarm("backup", str(path), *passphrase, "--force").code == 0
     assert opened(path.read_bytes())[0].index == backed_up.snapshot.index
     done = swarm("backup", str(tmp_path), *passphrase, "--force")
-    assert (done.code, "is a folder" in done.err) == (1, True)
+    assert (done.code, "is a folder" in done.err) == (2, True)
 
 
 def test_a_manager_that_goes_away_in_the_middle_leaves_no_file(

@@ -410,4 +410,4 @@ def test_what_is_no_exported_context(swarm: Run, tmp_path: Path) -> None:
 def test_before_join_says_on_which_machine_it_runs(swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     done = swarm("doctor", "--before-join", "n1")
-    assert done.code == 1 and "with sudo on the new machine" in done.err
+    assert done.code == 2 and "with sudo on the new machine" in done.err

@@ -141,7 +141,7 @@ def test_networks(cluster: ServedCluster, swarm: Run) -> None:
     assert swarm("network", "create", "x", "--ip-range", "10.9.0.0/25").code == 2
     assert swarm("network", "rm", "net").out == "net\n"
     refused = swarm("network", "create", "--subnet", "10.8.0.0/24", "--gateway", "10.8.0.1", "x")
-    assert (refused.code, "gateway of a network cannot be chosen" in refused.err) == (1, True)
+    assert (refused.code, "gateway of a network cannot be chosen" in refused.err) == (2, True)
 
 
 def test_networks_with_ipv6(cluster: ServedCluster, swarm: Run) -> None:
@@ -187,7 +187,7 @@ MACVLAN = "--subnet 192.168.1.0/24 --gateway 192.168.1.1 --ip-range 192.168.1.2/
 )
 def test_bad_macvlan_networks(flags: str, words: str, cluster: ServedCluster, swarm: Run) -> None:
     refused = swarm("network", "create", "-d", "macvlan", *flags.split(), "lan")
-    assert (refused.code, words in refused.err) == (1, True)
+    assert (refused.code, words in refused.err) == (2, True)
 
 
 def test_a_macvlan_range_of_one_address_is_a_fixed_address(cluster: ServedCluster, swarm: Run) -> None:
@@ -271,7 +271,7 @@ def test_a_network_is_encrypted_by_its_option(cluster: ServedCluster, swarm: Run
     found = {one.spec.annotations.name: is_encrypted(None, one) for one in cluster.snapshot.networks.values()}
     assert (found["red"], found["blue"]) == (True, False)
     done = swarm("network", "create", "--opt", "encrypted=maybe", "green")
-    assert (done.code, "it is true or false" in done.err) == (1, True)
+    assert (done.code, "it is true or false" in done.err) == (2, True)
 
 
 def test_join_token(cluster: ServedCluster, swarm: Run) -> None:

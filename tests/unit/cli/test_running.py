@@ -140,4 +140,4 @@ def test_too_many_replicas_of_one_service_scale_none(web: ServedCluster, swarm: 
     swarm("service", "create", "--name", "db", "nginx:1")
     done = swarm("service", "scale", "web=1", f"db={count}")
     assert web.service("web").spec.replicated.replicas == 3
-    assert (done.code, f"Cannot scale db to {count}: a service has at most 100000" in done.err) == (1, True)
+    assert (done.code, f"Cannot scale db to {count}: a service has at most 100000" in done.err) == (2, True)

@@ -481,7 +481,7 @@ def test_inspect_shows_a_task_with_all_it_went_through(cluster: ServedCluster, s
 )
 def test_errors_name_flags(flags: str, sentence: str, cluster: ServedCluster, swarm: Run) -> None:
     done = swarm("service", "create", "-d", "--name", "web", *flags.split())
-    assert (done.code, sentence in done.err) == (1, True), done.err
+    assert (done.code, sentence in done.err) == (2, True), done.err
 
 
 def test_a_mistyped_constraint_is_corrected(cluster: ServedCluster, swarm: Run) -> None:

@@ -77,7 +77,7 @@ def test_what_is_wrong_is_said_in_the_users_words(cluster: ServedCluster, swarm:
         ("auth can-i update", 2, "give a verb and a kind, such as 'update service', or --list"),
         (
             "auth can-i delete service",
-            1,
+            2,
             "'delete' is not a verb; use get, create, update, remove, use, exec, or * for all.",
         ),
     ):
