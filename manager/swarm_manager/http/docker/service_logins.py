@@ -20,7 +20,7 @@ from swarm_manager.rpc.status import StatusError
 
 @asynccontextmanager
 async def with_login(call: Call, spec: ServiceSpec) -> AsyncIterator[list[str]]:
-    """Store the request's login for the service, and give the warnings. A new one is removed if the block is refused."""
+    """Store the request's login, and give the warnings. A new one is removed if the block is refused."""
     auth = _registry_auth(call)
     if not auth.text("password"):
         has_token = auth.text("identitytoken") or auth.text("registrytoken")

@@ -35,10 +35,9 @@ async def find_service(call: Call, name: str) -> Service:
 
 async def visible_networks(call: Call) -> Networks:
     """Return the networks that the caller may see, which may be none."""
-    networks: Networks = {}
     with unless_denied():
-        networks = {network.id: network for network in (await call.ask(CONTROL.ListNetworks, ListRequest())).networks}
-    return networks
+        return {network.id: network for network in (await call.ask(CONTROL.ListNetworks, ListRequest())).networks}
+    return {}
 
 
 @contextmanager
