@@ -21,10 +21,11 @@ from swarm_manager.http.docker.translate.tables import read, show
 
 from tests.unit.manager.docker_api.served import Api
 
-WEB = {"Name": "web", "Labels": {"tier": "front"}, "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}}
+BLOG = {"Name": "blog", "Labels": {"tier": "front"}, "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}}
+NAMED = '{"name": ["blo"]}'
 OURS = Parse(
     """
-    annotations { name: "web" } replicated { stopped_replicas: 3 } rebalance: true
+    annotations { name: "blog" } replicated { stopped_replicas: 3 } rebalance: true
     routes {} depends_on { service: "db" }
     update { parallelism: 2 max_failure_ratio: 0.4 canary { percent: 10 } }
     endpoint { session_affinity: SESSION_AFFINITY_CLIENT_IP ports { target_port: 80 local: LOCAL_ONLY } }
@@ -110,21 +111,21 @@ def test_a_label_leaves_a_node_in_maintenance() -> None:
 
 
 async def test_the_life_of_a_service(api: Api) -> None:
-    created = await api.ok("POST", "/services/create", WEB | {"Novel": 1})
+    created = await api.ok("POST", "/services/create", BLOG | {"Novel": 1})
     assert "Raftswarm ignores Novel." in created["Warnings"]
     assert await api.ok("GET", "/services", filters='{"label": ["tier=back"]}') == []
-    [service] = await api.ok("GET", "/services", filters='{"name": ["we"]}', status="1")
+    [service] = await api.ok("GET", "/services", filters=NAMED, status="1")
     assert service["ServiceStatus"]["DesiredTasks"] == 1
 
-    version, scaled = str(service["Version"]["Index"]), WEB | {"Mode": {"Replicated": {"Replicas": 2}}}
-    await api.ok("POST", "/services/web/update", scaled, version=version)
-    status, error = await api.send("POST", "/services/web/update", WEB, version=version)
+    version, scaled = str(service["Version"]["Index"]), BLOG | {"Mode": {"Replicated": {"Replicas": 2}}}
+    await api.ok("POST", "/services/blog/update", scaled, version=version)
+    status, error = await api.send("POST", "/services/blog/update", BLOG, version=version)
     assert (status, error["message"][-22:]) == (409, "update out of sequence")
 
-    await api.ok("DELETE", "/services/web")
-    assert await api.ok("GET", "/services") == []
-    assert await api.send("GET", "/services/web") == (404, {"message": "service web not found"})
-    query = {"since": "1", "filters": '{"service": ["web"], "event": ["remove"]}'}
+    await api.ok("DELETE", "/services/blog")
+    assert await api.ok("GET", "/services", filters=NAMED) == []
+    assert await api.send("GET", "/services/blog") == (404, {"message": "service blog not found"})
+    query = {"since": "1", "filters": '{"service": ["blog"], "event": ["remove"]}'}
     async with api.client.get("/events", params=query) as response:
         event = json.loads(await response.content.readline())
     assert (event["Type"], event["Action"], event["Actor"]["ID"]) == ("service", "remove", created["ID"])
@@ -132,20 +133,20 @@ async def test_the_life_of_a_service(api: Api) -> None:
 
 @pytest.mark.parametrize(("path", "data"), [("/secrets", None), ("/configs", "eA==")])
 async def test_only_a_config_gives_its_data_back(api: Api, path: str, data: str | None) -> None:
-    await api.ok("POST", f"{path}/create", {"Name": "key", "Data": "eA=="})
-    [stored] = await api.ok("GET", path)
+    await api.ok("POST", f"{path}/create", {"Name": "blog", "Data": "eA=="})
+    [stored] = await api.ok("GET", path, filters=NAMED)
     version = str(stored["Version"]["Index"])
-    await api.ok("POST", f"{path}/key/update", stored["Spec"] | {"Labels": {"a": "b"}}, version=version)
+    await api.ok("POST", f"{path}/blog/update", stored["Spec"] | {"Labels": {"a": "b"}}, version=version)
     spec = (await api.ok("GET", f"{path}/{stored['ID']}"))["Spec"]
     assert (spec.get("Data"), spec["Labels"]) == (data, {"a": "b"})
 
 
 @pytest.mark.parametrize(
     ("change", "status", "secrets"),
-    [({}, 201, ["web_registry.docker.io"]), ({"Networks": [{"Target": "no"}]}, 404, [])],
+    [({}, 201, ["blog_registry.docker.io"]), ({"Networks": [{"Target": "no"}]}, 404, [])],
 )
 async def test_a_login_is_kept_with_its_service(api: Api, change: Json, status: int, secrets: list[str]) -> None:
     headers = {"X-Registry-Auth": base64.urlsafe_b64encode(b'{"username": "u", "password": "p"}').decode()}
-    async with api.client.post("/services/create", json=WEB | change, headers=headers) as response:
+    async with api.client.post("/services/create", json=BLOG | change, headers=headers) as response:
         assert response.status == status
-    assert [secret["Spec"]["Name"] for secret in await api.ok("GET", "/secrets")] == secrets
+    assert [secret["Spec"]["Name"] for secret in await api.ok("GET", "/secrets", filters=NAMED)] == secrets
