@@ -601,6 +601,7 @@ class ContainerStatus(_message.Message):
     PAUSED_FIELD_NUMBER: _builtins.int
     EXITED_FIELD_NUMBER: _builtins.int
     ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
+    RUN_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -617,6 +618,10 @@ class ContainerStatus(_message.Message):
     def anonymous_volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AnonymousVolume]:
         """those that are kept if they get data"""
 
+    @_builtins.property
+    def run(self) -> Global___RunStatus:
+        """of a standalone container, once it exists"""
+
     def __init__(
         self,
         *,
@@ -629,10 +634,11 @@ class ContainerStatus(_message.Message):
         paused: _builtins.bool = ...,
         exited: _builtins.bool = ...,
         anonymous_volumes: _abc.Iterable[Global___AnonymousVolume] | None = ...,
+        run: Global___RunStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["run", b"run"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "health", b"health", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -850,6 +856,7 @@ class Task(_message.Message):
     FOLDERS_TO_MAKE_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     PREDECESSORS_FIELD_NUMBER: _builtins.int
+    RUN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     slot: _builtins.int
@@ -918,6 +925,10 @@ class Task(_message.Message):
     def predecessors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The ids of other services' tasks whose data it takes over. Its node starts it when their containers have ended."""
 
+    @_builtins.property
+    def run(self) -> Global___WantedRun:
+        """of a standalone container: that of its service"""
+
     def __init__(
         self,
         *,
@@ -949,10 +960,11 @@ class Task(_message.Message):
         folders_to_make: _abc.Iterable[_builtins.str] | None = ...,
         data: _abc.Iterable[_types_pb2.ExpectedData] | None = ...,
         predecessors: _abc.Iterable[_builtins.str] | None = ...,
+        run: Global___WantedRun | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1286,6 +1298,7 @@ class Service(_message.Message):
     SEEN_IMAGES_FIELD_NUMBER: _builtins.int
     IMAGE_PLATFORMS_FIELD_NUMBER: _builtins.int
     DELETES_VOLUMES_FIELD_NUMBER: _builtins.int
+    RUN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -1341,6 +1354,10 @@ class Service(_message.Message):
     def image_platforms(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImagePlatforms]:
         """Where the images of its current and earlier specs run, as far as that is known."""
 
+    @_builtins.property
+    def run(self) -> Global___WantedRun:
+        """of a standalone container"""
+
     def __init__(
         self,
         *,
@@ -1364,14 +1381,126 @@ class Service(_message.Message):
         seen_images: Global___SeenImages | None = ...,
         image_platforms: _abc.Iterable[Global___ImagePlatforms] | None = ...,
         deletes_volumes: _builtins.bool = ...,
+        run: Global___WantedRun | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Service: _TypeAlias = Service  # noqa: Y015
+
+@_typing.final
+class WantedRun(_message.Message):
+    """What the user of a standalone container has asked for."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    STOPPED_FIELD_NUMBER: _builtins.int
+    STOP_SIGNAL_FIELD_NUMBER: _builtins.int
+    STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    """counts starts and restarts; 0: it was only created"""
+    stopped: _builtins.bool
+    """that run is to end, or has ended"""
+    stop_signal: _builtins.str
+    """for the latest stop or restart; empty: that of the spec"""
+    @_builtins.property
+    def stop_grace_period(self) -> _duration_pb2.Duration:
+        """likewise"""
+
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        stopped: _builtins.bool = ...,
+        stop_signal: _builtins.str = ...,
+        stop_grace_period: _duration_pb2.Duration | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["number", b"number", "stop_grace_period", b"stop_grace_period", "stop_signal", b"stop_signal", "stopped", b"stopped"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WantedRun: _TypeAlias = WantedRun  # noqa: Y015
+
+@_typing.final
+class RunStatus(_message.Message):
+    """What the node of a standalone container has done."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Phase:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _PhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[RunStatus._Phase.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        PHASE_CREATED: RunStatus._Phase.ValueType  # 0
+        PHASE_RUNNING: RunStatus._Phase.ValueType  # 1
+        PHASE_RESTARTING: RunStatus._Phase.ValueType  # 2
+        """it has exited, and will be started again"""
+        PHASE_EXITED: RunStatus._Phase.ValueType  # 3
+
+    class Phase(_Phase, metaclass=_PhaseEnumTypeWrapper): ...
+    PHASE_CREATED: RunStatus.Phase.ValueType  # 0
+    PHASE_RUNNING: RunStatus.Phase.ValueType  # 1
+    PHASE_RESTARTING: RunStatus.Phase.ValueType  # 2
+    """it has exited, and will be started again"""
+    PHASE_EXITED: RunStatus.Phase.ValueType  # 3
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    RESTART_COUNT_FIELD_NUMBER: _builtins.int
+    STARTED_AT_FIELD_NUMBER: _builtins.int
+    FINISHED_AT_FIELD_NUMBER: _builtins.int
+    HEALTH_FIELD_NUMBER: _builtins.int
+    IMAGE_ID_FIELD_NUMBER: _builtins.int
+    SPEC_VERSION_FIELD_NUMBER: _builtins.int
+    UPDATE_ERROR_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    """the latest `WantedRun.number` that it has started, or failed to start"""
+    phase: Global___RunStatus.Phase.ValueType
+    error: _builtins.str
+    """why it could not be started"""
+    restart_count: _builtins.int
+    """by its restart policy, in this run"""
+    started_at: _builtins.str
+    """RFC 3339, by the node's clock; empty: never"""
+    finished_at: _builtins.str
+    """likewise"""
+    health: _builtins.str
+    """starting, healthy or unhealthy; empty: it has no health check"""
+    image_id: _builtins.str
+    spec_version: _builtins.int
+    """the latest `Task.spec_version` that it has applied, or failed to apply"""
+    update_error: _builtins.str
+    """why it failed to"""
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        phase: Global___RunStatus.Phase.ValueType = ...,
+        error: _builtins.str = ...,
+        restart_count: _builtins.int = ...,
+        started_at: _builtins.str = ...,
+        finished_at: _builtins.str = ...,
+        health: _builtins.str = ...,
+        image_id: _builtins.str = ...,
+        spec_version: _builtins.int = ...,
+        update_error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "finished_at", b"finished_at", "health", b"health", "image_id", b"image_id", "number", b"number", "phase", b"phase", "restart_count", b"restart_count", "spec_version", b"spec_version", "started_at", b"started_at", "update_error", b"update_error"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RunStatus: _TypeAlias = RunStatus  # noqa: Y015
 
 @_typing.final
 class NetworkEndpoint(_message.Message):

@@ -748,6 +748,7 @@ class TaskSpec(_message.Message):
     FORCE_UPDATE_FIELD_NUMBER: _builtins.int
     ON_DISCONNECT_FIELD_NUMBER: _builtins.int
     ONE_OFF_FIELD_NUMBER: _builtins.int
+    STANDALONE_FIELD_NUMBER: _builtins.int
     force_update: _builtins.int
     """a change replaces the tasks even if nothing else changed"""
     on_disconnect: Global___TaskSpec.OnDisconnect.ValueType
@@ -767,6 +768,10 @@ class TaskSpec(_message.Message):
     def networks(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.NetworkAttachmentConfig]: ...
     @_builtins.property
     def log_driver(self) -> _types_pb2.Driver: ...
+    @_builtins.property
+    def standalone(self) -> Global___Standalone:
+        """set: it is a standalone container (standalone.proto)"""
+
     def __init__(
         self,
         *,
@@ -779,14 +784,47 @@ class TaskSpec(_message.Message):
         force_update: _builtins.int = ...,
         on_disconnect: Global___TaskSpec.OnDisconnect.ValueType = ...,
         one_off: _builtins.bool = ...,
+        standalone: Global___Standalone | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "log_driver", b"log_driver", "placement", b"placement", "resources", b"resources", "restart", b"restart"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "log_driver", b"log_driver", "placement", b"placement", "resources", b"resources", "restart", b"restart", "standalone", b"standalone"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "force_update", b"force_update", "log_driver", b"log_driver", "networks", b"networks", "on_disconnect", b"on_disconnect", "one_off", b"one_off", "placement", b"placement", "resources", b"resources", "restart", b"restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "force_update", b"force_update", "log_driver", b"log_driver", "networks", b"networks", "on_disconnect", b"on_disconnect", "one_off", b"one_off", "placement", b"placement", "resources", b"resources", "restart", b"restart", "standalone", b"standalone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TaskSpec: _TypeAlias = TaskSpec  # noqa: Y015
+
+@_typing.final
+class Standalone(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AUTO_REMOVE_FIELD_NUMBER: _builtins.int
+    STDIN_ONCE_FIELD_NUMBER: _builtins.int
+    PORT_GROUP_FIELD_NUMBER: _builtins.int
+    CLIENT_DATA_FIELD_NUMBER: _builtins.int
+    auto_remove: _builtins.bool
+    """remove it, and its anonymous volumes, when it has exited"""
+    stdin_once: _builtins.bool
+    """its input ends when that of the first attached client does"""
+    port_group: _builtins.str
+    """containers of one group share the ports that they publish under the same number"""
+    client_data: _builtins.str
+    """what its creator wants to read back; without effect"""
+    def __init__(
+        self,
+        *,
+        auto_remove: _builtins.bool = ...,
+        stdin_once: _builtins.bool = ...,
+        port_group: _builtins.str = ...,
+        client_data: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_remove", b"auto_remove", "client_data", b"client_data", "port_group", b"port_group", "stdin_once", b"stdin_once"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Standalone: _TypeAlias = Standalone  # noqa: Y015
 
 @_typing.final
 class ReplicatedService(_message.Message):

@@ -10,6 +10,7 @@ from swarm_api.containers_pb2_grpc import ContainersStub
 from swarm_api.control_pb2_grpc import ControlStub
 from swarm_api.images_pb2_grpc import ImagesStub
 from swarm_api.registries_pb2_grpc import RegistriesStub
+from swarm_api.standalone_pb2_grpc import StandaloneContainersStub
 from swarm_api.volumes_pb2_grpc import VolumesStub
 
 
@@ -36,4 +37,5 @@ CONTAINERS = ContainersStub(DOOR)
 CONTROL = ControlStub(DOOR)
 IMAGES = ImagesStub(DOOR)
 REGISTRIES = RegistriesStub(DOOR)
+STANDALONE = StandaloneContainersStub(DOOR)
 VOLUMES = VolumesStub(DOOR)
