@@ -21,7 +21,7 @@ OUT_OF_SEQUENCE = "update out of sequence"  # scripts and libraries try again wh
 
 def is_listed(service: Service) -> bool:
     """Return whether Docker's clients know this as a service. For them, a removed one is gone at once."""
-    return not service.pending_delete
+    return not service.pending_delete and not service.spec.task.HasField("standalone")
 
 
 async def find_service(call: Call, name: str) -> Service:

@@ -25,7 +25,7 @@ from swarm_manager.http.docker.translate.services import is_up_to_date, task_jso
 routes = Routes()
 
 
-@routes.get("/tasks")
+@routes.get("/tasks", differs="The slots of a job count from 0 as in Docker, and from 1 in `swarm-cli`.")
 async def list_tasks(call: Call) -> Response:
     """List the tasks that pass the filters."""
     filters = call.filters("id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date")
@@ -52,7 +52,8 @@ async def inspect_task(call: Call) -> Response:
 
 def _passes(task: Task, filters: Filters) -> bool:
     return (
-        filters.begins("id", task.id)
+        not task.spec.HasField("standalone")
+        and filters.begins("id", task.id)
         and filters.begins("name", f"{stable_task_name(task)}.{task.id}")
         and filters.labels(task.service_annotations.labels)
         and filters.equals("desired-state", label(TaskState, task.desired_state))
