@@ -156,7 +156,7 @@ def edit(text: str) -> Callable[[ServiceSpec], None]:
         ("s.task.container.ulimits.add(name='nofile', soft=2, hard=1)", "exceeds the hard 1"),
         ("s.task.networks.add()", "without a name"),
         ("[s.task.networks.add(target='net') for _ in '12']", "names the network net more than once"),
-        ("s.task.networks.add(target='net').addresses.append('10.0.0.9')", "A fixed address"),
+        ("s.task.networks.add(target='net').addresses.append('10.0.9')", "not an IP address"),
         ("s.task.networks.add(target='service:web')", "shares its own network"),
         ("[s.task.networks.add(target=t) for t in ('service:db', 'net')]", "put db into them"),
         ("s.task.networks.add(target='service:db'); s.endpoint.ports.add(target_port=80)", "publish its ports there"),
