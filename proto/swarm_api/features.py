@@ -16,6 +16,8 @@ from swarm_api.releases import RELEASE, Release
 #: Requests, fields and enum values, and what people call them.
 NEW_FEATURES: dict[str, str] = {
     "DeployStackRequest.builds": "Asking which images have to be built",
+    "InspectImageRequest": "Inspecting an image",
+    "ResolveImageRequest.login": "A login for one pull",
     "NoteImageRequest": "Noting an image for the next deploy",
     "RemoveImagesRequest": "Removing images from all nodes at once",
     "UpdateServiceRequest.refresh_image": "Having the managers pin an image again",

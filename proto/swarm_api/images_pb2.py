@@ -29,15 +29,21 @@ from swarm_api import transfers_pb2 as swarm__api_dot_transfers__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/images.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\x1a\x17swarm_api/objects.proto\x1a\x19swarm_api/transfers.proto\x1a\x15swarm_api/types.proto\"_\n\x0bImageOnNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12%\n\x08platform\x18\x95\x03 \x01(\x0b\x32\x12.swarm.v1.Platform\"\x1b\n\nImageNames\x12\r\n\x05names\x18\x01 \x03(\t\":\n\rImageManifest\x12\x0e\n\x06\x63onfig\x18\x01 \x01(\x0c\x12\x19\n\x11layer_sizes_bytes\x18\x02 \x03(\x04\"\x13\n\x11ListImagesRequest\"{\n\nNodeImages\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\x12\x1f\n\x06images\x18\x04 \x03(\x0b\x32\x0f.swarm.v1.Image\x12\x1c\n\x04\x64isk\x18\x05 \x01(\x0b\x32\x0e.swarm.v1.Disk\"\xf0\x01\n\x05Image\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tengine_id\x18\x02 \x01(\t\x12\r\n\x05names\x18\x03 \x03(\t\x12\x0f\n\x07\x64igests\x18\x04 \x03(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x04\x12.\n\ncreated_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x16\n\x0ehas_containers\x18\x07 \x01(\x08\x12\x12\n\nis_managed\x18\x08 \x01(\x08\x12\x0f\n\x07is_kept\x18\t \x01(\x08\x12\x14\n\x0bshown_names\x18\xf0\x01 \x03(\t\x12\x11\n\x08services\x18\xf1\x01 \x03(\t\"s\n\x12UploadImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\x12)\n\x08manifest\x18\x02 \x01(\x0b\x32\x17.swarm.v1.ImageManifest\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"\x82\x01\n\x13UploadImageResponse\x12\x34\n\x07missing\x18\x01 \x03(\x0b\x32#.swarm.v1.UploadImageResponse.Layer\x12\x0c\n\x04node\x18\x02 \x01(\t\x1a\'\n\x05Layer\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x04\"D\n\x12SpreadImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x14\n\x0c\x66rom_manager\x18\x03 \x01(\x08\"f\n\rImageProgress\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x0f\n\x07is_done\x18\x03 \x01(\x08\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x19\n\x10\x66oreign_platform\x18\x95\x03 \x01(\t\"I\n\x12RemoveImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\x15\n\x13RemoveImageResponse\"\xde\x01\n\x13RemoveImagesRequest\x12\r\n\x05names\x18\x01 \x03(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\x12\x32\n\x05prune\x18\x03 \x01(\x0e\x32#.swarm.v1.RemoveImagesRequest.Prune\x12(\n\x08services\x18\x04 \x03(\x0b\x32\x16.swarm.v1.ServiceImage\x12\x10\n\x07\x64ry_run\x18\xf0\x01 \x01(\x08\"9\n\x05Prune\x12\x0e\n\nPRUNE_NONE\x10\x00\x12\x11\n\rPRUNE_MANAGED\x10\x01\x12\r\n\tPRUNE_ALL\x10\x02\"P\n\x0cServiceImage\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x10\n\x08is_built\x18\x04 \x01(\x08\"\x81\x01\n\x0cImageRemoval\x12\r\n\x05image\x18\x01 \x01(\t\x12\x0f\n\x07refusal\x18\x02 \x01(\t\x12*\n\x05nodes\x18\x03 \x03(\x0b\x32\x1b.swarm.v1.ImageRemoval.Node\x1a%\n\x04Node\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07problem\x18\x02 \x01(\t\"4\n\x10\x46indImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\neverywhere\x18\x02 \x01(\x08\"\xc9\x01\n\x11\x46indImageResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x30\n\x05trust\x18\x02 \x01(\x0e\x32!.swarm.v1.FindImageResponse.Trust\x12)\n\x07sources\x18\x03 \x03(\x0b\x32\x18.swarm.v1.TransferSource\x12\x0f\n\x07summary\x18\x04 \x01(\t\":\n\x05Trust\x12\x0e\n\nTRUST_NONE\x10\x00\x12\x11\n\rTRUST_WORKERS\x10\x01\x12\x0e\n\nTRUST_FULL\x10\x02\x32\xa8\x05\n\x06Images\x12W\n\nListImages\x12\x1b.swarm.v1.ListImagesRequest\x1a\x14.swarm.v1.NodeImages\"\x14\xa2\xbb\x18\x04user\xb2\xbb\x18\x08get node0\x01\x12k\n\x0bUploadImage\x12\x1c.swarm.v1.UploadImageRequest\x1a\x1d.swarm.v1.UploadImageResponse\"\x1b\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\xc0\xbc\x18\x01(\x01\x30\x01\x12_\n\x0bSpreadImage\x12\x1c.swarm.v1.SpreadImageRequest\x1a\x17.swarm.v1.ImageProgress\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node0\x01\x12\x63\n\x0bRemoveImage\x12\x1c.swarm.v1.RemoveImageRequest\x1a\x1d.swarm.v1.RemoveImageResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\x12\x64\n\x0cRemoveImages\x12\x1d.swarm.v1.RemoveImagesRequest\x1a\x16.swarm.v1.ImageRemoval\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate node0\x01\x12Z\n\tFindImage\x12\x1a.swarm.v1.FindImageRequest\x1a\x1b.swarm.v1.FindImageResponse\"\x12\xa2\xbb\x18\x0eworker,manager0\x01\x12P\n\x0eListKeptImages\x12\x14.swarm.v1.ImageNames\x1a\x14.swarm.v1.ImageNames\"\x12\xa2\xbb\x18\x0eworker,managerb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/images.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\x1a\x17swarm_api/objects.proto\x1a\x19swarm_api/transfers.proto\x1a\x15swarm_api/types.proto\"_\n\x0bImageOnNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12%\n\x08platform\x18\x95\x03 \x01(\x0b\x32\x12.swarm.v1.Platform\"\x1b\n\nImageNames\x12\r\n\x05names\x18\x01 \x03(\t\":\n\rImageManifest\x12\x0e\n\x06\x63onfig\x18\x01 \x01(\x0c\x12\x19\n\x11layer_sizes_bytes\x18\x02 \x03(\x04\"\x13\n\x11ListImagesRequest\"{\n\nNodeImages\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\x12\x1f\n\x06images\x18\x04 \x03(\x0b\x32\x0f.swarm.v1.Image\x12\x1c\n\x04\x64isk\x18\x05 \x01(\x0b\x32\x0e.swarm.v1.Disk\"\xcd\x02\n\x05Image\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tengine_id\x18\x02 \x01(\t\x12\r\n\x05names\x18\x03 \x03(\t\x12\x0f\n\x07\x64igests\x18\x04 \x03(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x04\x12.\n\ncreated_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x16\n\x0ehas_containers\x18\x07 \x01(\x08\x12\x12\n\nis_managed\x18\x08 \x01(\x08\x12\x0f\n\x07is_kept\x18\t \x01(\x08\x12\x14\n\x0bshown_names\x18\xf0\x01 \x03(\t\x12\x11\n\x08services\x18\xf1\x01 \x03(\t\x12,\n\x06labels\x18\xf4\x03 \x03(\x0b\x32\x1b.swarm.v1.Image.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"#\n\x13InspectImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"7\n\x14InspectImageResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x13\n\x0b\x65ngine_json\x18\x02 \x01(\x0c\"s\n\x12UploadImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\x12)\n\x08manifest\x18\x02 \x01(\x0b\x32\x17.swarm.v1.ImageManifest\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"\x82\x01\n\x13UploadImageResponse\x12\x34\n\x07missing\x18\x01 \x03(\x0b\x32#.swarm.v1.UploadImageResponse.Layer\x12\x0c\n\x04node\x18\x02 \x01(\t\x1a\'\n\x05Layer\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x04\"D\n\x12SpreadImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x14\n\x0c\x66rom_manager\x18\x03 \x01(\x08\"f\n\rImageProgress\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x0f\n\x07is_done\x18\x03 \x01(\x08\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x19\n\x10\x66oreign_platform\x18\x95\x03 \x01(\t\"I\n\x12RemoveImageRequest\x12$\n\x05image\x18\x01 \x01(\x0b\x32\x15.swarm.v1.ImageOnNode\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\x15\n\x13RemoveImageResponse\"\xde\x01\n\x13RemoveImagesRequest\x12\r\n\x05names\x18\x01 \x03(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\x12\x32\n\x05prune\x18\x03 \x01(\x0e\x32#.swarm.v1.RemoveImagesRequest.Prune\x12(\n\x08services\x18\x04 \x03(\x0b\x32\x16.swarm.v1.ServiceImage\x12\x10\n\x07\x64ry_run\x18\xf0\x01 \x01(\x08\"9\n\x05Prune\x12\x0e\n\nPRUNE_NONE\x10\x00\x12\x11\n\rPRUNE_MANAGED\x10\x01\x12\r\n\tPRUNE_ALL\x10\x02\"P\n\x0cServiceImage\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x10\n\x08is_built\x18\x04 \x01(\x08\"\x81\x01\n\x0cImageRemoval\x12\r\n\x05image\x18\x01 \x01(\t\x12\x0f\n\x07refusal\x18\x02 \x01(\t\x12*\n\x05nodes\x18\x03 \x03(\x0b\x32\x1b.swarm.v1.ImageRemoval.Node\x1a%\n\x04Node\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07problem\x18\x02 \x01(\t\"4\n\x10\x46indImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\neverywhere\x18\x02 \x01(\x08\"\xc9\x01\n\x11\x46indImageResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x30\n\x05trust\x18\x02 \x01(\x0e\x32!.swarm.v1.FindImageResponse.Trust\x12)\n\x07sources\x18\x03 \x03(\x0b\x32\x18.swarm.v1.TransferSource\x12\x0f\n\x07summary\x18\x04 \x01(\t\":\n\x05Trust\x12\x0e\n\nTRUST_NONE\x10\x00\x12\x11\n\rTRUST_WORKERS\x10\x01\x12\x0e\n\nTRUST_FULL\x10\x02\x32\xe9\x06\n\x06Images\x12W\n\nListImages\x12\x1b.swarm.v1.ListImagesRequest\x1a\x14.swarm.v1.NodeImages\"\x14\xa2\xbb\x18\x04user\xb2\xbb\x18\x08get node0\x01\x12i\n\x0cInspectImage\x12\x1d.swarm.v1.InspectImageRequest\x1a\x1e.swarm.v1.InspectImageResponse\"\x1a\xa2\xbb\x18\x04user\xb2\xbb\x18\x0e\x63reate service\x12T\n\x0b\x41\x64mitUpload\x12\x15.swarm.v1.ImageOnNode\x1a\x15.swarm.v1.ImageOnNode\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\x12k\n\x0bUploadImage\x12\x1c.swarm.v1.UploadImageRequest\x1a\x1d.swarm.v1.UploadImageResponse\"\x1b\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\xc0\xbc\x18\x01(\x01\x30\x01\x12_\n\x0bSpreadImage\x12\x1c.swarm.v1.SpreadImageRequest\x1a\x17.swarm.v1.ImageProgress\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node0\x01\x12\x63\n\x0bRemoveImage\x12\x1c.swarm.v1.RemoveImageRequest\x1a\x1d.swarm.v1.RemoveImageResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node\x12\x64\n\x0cRemoveImages\x12\x1d.swarm.v1.RemoveImagesRequest\x1a\x16.swarm.v1.ImageRemoval\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bupdate node0\x01\x12Z\n\tFindImage\x12\x1a.swarm.v1.FindImageRequest\x1a\x1b.swarm.v1.FindImageResponse\"\x12\xa2\xbb\x18\x0eworker,manager0\x01\x12P\n\x0eListKeptImages\x12\x14.swarm.v1.ImageNames\x1a\x14.swarm.v1.ImageNames\"\x12\xa2\xbb\x18\x0eworker,managerb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.images_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_IMAGE_LABELSENTRY']._loaded_options = None
+  _globals['_IMAGE_LABELSENTRY']._serialized_options = b'8\001'
   _globals['_IMAGES'].methods_by_name['ListImages']._loaded_options = None
   _globals['_IMAGES'].methods_by_name['ListImages']._serialized_options = b'\242\273\030\004user\262\273\030\010get node'
+  _globals['_IMAGES'].methods_by_name['InspectImage']._loaded_options = None
+  _globals['_IMAGES'].methods_by_name['InspectImage']._serialized_options = b'\242\273\030\004user\262\273\030\016create service'
+  _globals['_IMAGES'].methods_by_name['AdmitUpload']._loaded_options = None
+  _globals['_IMAGES'].methods_by_name['AdmitUpload']._serialized_options = b'\242\273\030\004user\262\273\030\013update node'
   _globals['_IMAGES'].methods_by_name['UploadImage']._loaded_options = None
   _globals['_IMAGES'].methods_by_name['UploadImage']._serialized_options = b'\242\273\030\004user\262\273\030\013update node\300\274\030\001'
   _globals['_IMAGES'].methods_by_name['SpreadImage']._loaded_options = None
@@ -61,37 +67,43 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_NODEIMAGES']._serialized_start=373
   _globals['_NODEIMAGES']._serialized_end=496
   _globals['_IMAGE']._serialized_start=499
-  _globals['_IMAGE']._serialized_end=739
-  _globals['_UPLOADIMAGEREQUEST']._serialized_start=741
-  _globals['_UPLOADIMAGEREQUEST']._serialized_end=856
-  _globals['_UPLOADIMAGERESPONSE']._serialized_start=859
-  _globals['_UPLOADIMAGERESPONSE']._serialized_end=989
-  _globals['_UPLOADIMAGERESPONSE_LAYER']._serialized_start=950
-  _globals['_UPLOADIMAGERESPONSE_LAYER']._serialized_end=989
-  _globals['_SPREADIMAGEREQUEST']._serialized_start=991
-  _globals['_SPREADIMAGEREQUEST']._serialized_end=1059
-  _globals['_IMAGEPROGRESS']._serialized_start=1061
-  _globals['_IMAGEPROGRESS']._serialized_end=1163
-  _globals['_REMOVEIMAGEREQUEST']._serialized_start=1165
-  _globals['_REMOVEIMAGEREQUEST']._serialized_end=1238
-  _globals['_REMOVEIMAGERESPONSE']._serialized_start=1240
-  _globals['_REMOVEIMAGERESPONSE']._serialized_end=1261
-  _globals['_REMOVEIMAGESREQUEST']._serialized_start=1264
-  _globals['_REMOVEIMAGESREQUEST']._serialized_end=1486
-  _globals['_REMOVEIMAGESREQUEST_PRUNE']._serialized_start=1429
-  _globals['_REMOVEIMAGESREQUEST_PRUNE']._serialized_end=1486
-  _globals['_SERVICEIMAGE']._serialized_start=1488
-  _globals['_SERVICEIMAGE']._serialized_end=1568
-  _globals['_IMAGEREMOVAL']._serialized_start=1571
-  _globals['_IMAGEREMOVAL']._serialized_end=1700
-  _globals['_IMAGEREMOVAL_NODE']._serialized_start=1663
-  _globals['_IMAGEREMOVAL_NODE']._serialized_end=1700
-  _globals['_FINDIMAGEREQUEST']._serialized_start=1702
-  _globals['_FINDIMAGEREQUEST']._serialized_end=1754
-  _globals['_FINDIMAGERESPONSE']._serialized_start=1757
-  _globals['_FINDIMAGERESPONSE']._serialized_end=1958
-  _globals['_FINDIMAGERESPONSE_TRUST']._serialized_start=1900
-  _globals['_FINDIMAGERESPONSE_TRUST']._serialized_end=1958
-  _globals['_IMAGES']._serialized_start=1961
-  _globals['_IMAGES']._serialized_end=2641
+  _globals['_IMAGE']._serialized_end=832
+  _globals['_IMAGE_LABELSENTRY']._serialized_start=787
+  _globals['_IMAGE_LABELSENTRY']._serialized_end=832
+  _globals['_INSPECTIMAGEREQUEST']._serialized_start=834
+  _globals['_INSPECTIMAGEREQUEST']._serialized_end=869
+  _globals['_INSPECTIMAGERESPONSE']._serialized_start=871
+  _globals['_INSPECTIMAGERESPONSE']._serialized_end=926
+  _globals['_UPLOADIMAGEREQUEST']._serialized_start=928
+  _globals['_UPLOADIMAGEREQUEST']._serialized_end=1043
+  _globals['_UPLOADIMAGERESPONSE']._serialized_start=1046
+  _globals['_UPLOADIMAGERESPONSE']._serialized_end=1176
+  _globals['_UPLOADIMAGERESPONSE_LAYER']._serialized_start=1137
+  _globals['_UPLOADIMAGERESPONSE_LAYER']._serialized_end=1176
+  _globals['_SPREADIMAGEREQUEST']._serialized_start=1178
+  _globals['_SPREADIMAGEREQUEST']._serialized_end=1246
+  _globals['_IMAGEPROGRESS']._serialized_start=1248
+  _globals['_IMAGEPROGRESS']._serialized_end=1350
+  _globals['_REMOVEIMAGEREQUEST']._serialized_start=1352
+  _globals['_REMOVEIMAGEREQUEST']._serialized_end=1425
+  _globals['_REMOVEIMAGERESPONSE']._serialized_start=1427
+  _globals['_REMOVEIMAGERESPONSE']._serialized_end=1448
+  _globals['_REMOVEIMAGESREQUEST']._serialized_start=1451
+  _globals['_REMOVEIMAGESREQUEST']._serialized_end=1673
+  _globals['_REMOVEIMAGESREQUEST_PRUNE']._serialized_start=1616
+  _globals['_REMOVEIMAGESREQUEST_PRUNE']._serialized_end=1673
+  _globals['_SERVICEIMAGE']._serialized_start=1675
+  _globals['_SERVICEIMAGE']._serialized_end=1755
+  _globals['_IMAGEREMOVAL']._serialized_start=1758
+  _globals['_IMAGEREMOVAL']._serialized_end=1887
+  _globals['_IMAGEREMOVAL_NODE']._serialized_start=1850
+  _globals['_IMAGEREMOVAL_NODE']._serialized_end=1887
+  _globals['_FINDIMAGEREQUEST']._serialized_start=1889
+  _globals['_FINDIMAGEREQUEST']._serialized_end=1941
+  _globals['_FINDIMAGERESPONSE']._serialized_start=1944
+  _globals['_FINDIMAGERESPONSE']._serialized_end=2145
+  _globals['_FINDIMAGERESPONSE_TRUST']._serialized_start=2087
+  _globals['_FINDIMAGERESPONSE_TRUST']._serialized_end=2145
+  _globals['_IMAGES']._serialized_start=2148
+  _globals['_IMAGES']._serialized_end=3021
 # @@protoc_insertion_point(module_scope)

@@ -39,6 +39,16 @@ class ImagesStub:
                 request_serializer=swarm__api_dot_images__pb2.ListImagesRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_images__pb2.NodeImages.FromString,
                 _registered_method=True)
+        self.InspectImage = channel.unary_unary(
+                '/swarm.v1.Images/InspectImage',
+                request_serializer=swarm__api_dot_images__pb2.InspectImageRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.InspectImageResponse.FromString,
+                _registered_method=True)
+        self.AdmitUpload = channel.unary_unary(
+                '/swarm.v1.Images/AdmitUpload',
+                request_serializer=swarm__api_dot_images__pb2.ImageOnNode.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.ImageOnNode.FromString,
+                _registered_method=True)
         self.UploadImage = channel.stream_stream(
                 '/swarm.v1.Images/UploadImage',
                 request_serializer=swarm__api_dot_images__pb2.UploadImageRequest.SerializeToString,
@@ -76,6 +86,20 @@ class ImagesServicer:
 
     def ListImages(self, request, context):
         """The images in the engines, with one answer for each node. A caller who may not see all services gets those of the ones it sees.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def InspectImage(self, request, context):
+        """How the engine of a node describes an image. Who may create a service can run any image, and so may read this. NOT_FOUND: no node has it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AdmitUpload(self, request, context):
+        """The node that UploadImage would choose, for a caller that wants to know of a refusal before it has the image.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -133,6 +157,16 @@ def add_ImagesServicer_to_server(servicer, server):
                     servicer.ListImages,
                     request_deserializer=swarm__api_dot_images__pb2.ListImagesRequest.FromString,
                     response_serializer=swarm__api_dot_images__pb2.NodeImages.SerializeToString,
+            ),
+            'InspectImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.InspectImage,
+                    request_deserializer=swarm__api_dot_images__pb2.InspectImageRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.InspectImageResponse.SerializeToString,
+            ),
+            'AdmitUpload': grpc.unary_unary_rpc_method_handler(
+                    servicer.AdmitUpload,
+                    request_deserializer=swarm__api_dot_images__pb2.ImageOnNode.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.ImageOnNode.SerializeToString,
             ),
             'UploadImage': grpc.stream_stream_rpc_method_handler(
                     servicer.UploadImage,
@@ -192,6 +226,60 @@ class Images:
             '/swarm.v1.Images/ListImages',
             swarm__api_dot_images__pb2.ListImagesRequest.SerializeToString,
             swarm__api_dot_images__pb2.NodeImages.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def InspectImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Images/InspectImage',
+            swarm__api_dot_images__pb2.InspectImageRequest.SerializeToString,
+            swarm__api_dot_images__pb2.InspectImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AdmitUpload(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Images/AdmitUpload',
+            swarm__api_dot_images__pb2.ImageOnNode.SerializeToString,
+            swarm__api_dot_images__pb2.ImageOnNode.FromString,
             options,
             channel_credentials,
             insecure,

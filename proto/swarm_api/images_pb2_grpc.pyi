@@ -36,6 +36,10 @@ class ImagesStub:
     def __new__(cls, channel: _aio.Channel) -> ImagesAsyncStub: ...
     ListImages: _grpc.UnaryStreamMultiCallable[_images_pb2.ListImagesRequest, _images_pb2.NodeImages]
     """The images in the engines, with one answer for each node. A caller who may not see all services gets those of the ones it sees."""
+    InspectImage: _grpc.UnaryUnaryMultiCallable[_images_pb2.InspectImageRequest, _images_pb2.InspectImageResponse]
+    """How the engine of a node describes an image. Who may create a service can run any image, and so may read this. NOT_FOUND: no node has it."""
+    AdmitUpload: _grpc.UnaryUnaryMultiCallable[_images_pb2.ImageOnNode, _images_pb2.ImageOnNode]
+    """The node that UploadImage would choose, for a caller that wants to know of a refusal before it has the image."""
     UploadImage: _grpc.StreamStreamMultiCallable[_images_pb2.UploadImageRequest, _images_pb2.UploadImageResponse]
     """Puts an image on one node. The node answers the first request with the layers that it lacks, and the other requests carry these,
     in that order. The call ends when the node has the image.
@@ -60,6 +64,10 @@ class ImagesAsyncStub(ImagesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     ListImages: _aio.UnaryStreamMultiCallable[_images_pb2.ListImagesRequest, _images_pb2.NodeImages]  # type: ignore[assignment]
     """The images in the engines, with one answer for each node. A caller who may not see all services gets those of the ones it sees."""
+    InspectImage: _aio.UnaryUnaryMultiCallable[_images_pb2.InspectImageRequest, _images_pb2.InspectImageResponse]  # type: ignore[assignment]
+    """How the engine of a node describes an image. Who may create a service can run any image, and so may read this. NOT_FOUND: no node has it."""
+    AdmitUpload: _aio.UnaryUnaryMultiCallable[_images_pb2.ImageOnNode, _images_pb2.ImageOnNode]  # type: ignore[assignment]
+    """The node that UploadImage would choose, for a caller that wants to know of a refusal before it has the image."""
     UploadImage: _aio.StreamStreamMultiCallable[_images_pb2.UploadImageRequest, _images_pb2.UploadImageResponse]  # type: ignore[assignment]
     """Puts an image on one node. The node answers the first request with the layers that it lacks, and the other requests carry these,
     in that order. The call ends when the node has the image.
@@ -87,6 +95,22 @@ class ImagesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_images_pb2.NodeImages], _abc.AsyncIterator[_images_pb2.NodeImages]]:
         """The images in the engines, with one answer for each node. A caller who may not see all services gets those of the ones it sees."""
+
+    @_abc_1.abstractmethod
+    def InspectImage(
+        self,
+        request: _images_pb2.InspectImageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_images_pb2.InspectImageResponse, _abc.Awaitable[_images_pb2.InspectImageResponse]]:
+        """How the engine of a node describes an image. Who may create a service can run any image, and so may read this. NOT_FOUND: no node has it."""
+
+    @_abc_1.abstractmethod
+    def AdmitUpload(
+        self,
+        request: _images_pb2.ImageOnNode,
+        context: _ServicerContext,
+    ) -> _typing.Union[_images_pb2.ImageOnNode, _abc.Awaitable[_images_pb2.ImageOnNode]]:
+        """The node that UploadImage would choose, for a caller that wants to know of a refusal before it has the image."""
 
     @_abc_1.abstractmethod
     def UploadImage(

@@ -63,6 +63,7 @@ class ResolveImageRequest(_message.Message):
     PULL_FIELD_NUMBER: _builtins.int
     SOURCES_FIELD_NUMBER: _builtins.int
     NEEDS_PLATFORMS_FIELD_NUMBER: _builtins.int
+    LOGIN_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """its name decides which logins are used; it need not exist"""
     image: _builtins.str
@@ -74,6 +75,10 @@ class ResolveImageRequest(_message.Message):
     def sources(self) -> _types_pb2.RegistrySources:
         """set by the manager"""
 
+    @_builtins.property
+    def login(self) -> _types_pb2.RegistrySource:
+        """with a password: used for the image's registry in place of the cluster's, and not stored"""
+
     def __init__(
         self,
         *,
@@ -82,10 +87,11 @@ class ResolveImageRequest(_message.Message):
         pull: _builtins.bool = ...,
         sources: _types_pb2.RegistrySources | None = ...,
         needs_platforms: _builtins.bool = ...,
+        login: _types_pb2.RegistrySource | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["sources", b"sources"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["login", b"login", "sources", b"sources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "needs_platforms", b"needs_platforms", "pull", b"pull", "service", b"service", "sources", b"sources"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "login", b"login", "needs_platforms", b"needs_platforms", "pull", b"pull", "service", b"service", "sources", b"sources"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

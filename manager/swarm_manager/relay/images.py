@@ -7,8 +7,16 @@ from math import inf
 from weakref import WeakValueDictionary
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.images.image_names import all_names, digest_in, is_digest, listed_name, local_name, needed_images
-from swarm_api.images.listing import short_name, shown_names
+from swarm_api.images.image_names import (
+    all_names,
+    digest_in,
+    is_digest,
+    listed_name,
+    local_name,
+    needed_images,
+    pinned_name,
+)
+from swarm_api.images.listing import ID_PREFIX, short_name, shown_names
 from swarm_api.images_pb2 import (
     FindImageRequest,
     FindImageResponse,
@@ -16,6 +24,7 @@ from swarm_api.images_pb2 import (
     ImageOnNode,
     ImageProgress,
     ImageRemoval,
+    InspectImageRequest,
     ListImagesRequest,
     NodeImages,
     RemoveImageRequest,
@@ -112,6 +121,26 @@ class ImageRpcs:
         async with aclosing(parts.answers()) as listed:
             async for one in listed:
                 yield one
+
+    async def InspectImage(self, request: InspectImageRequest) -> bytes:
+        """Return what the engine of a node says of the image that a task would get."""
+        view, name = await self._store.catch_up(), _required(request.name)
+        claims = await sources.search(view, self._nodes, name)
+        if not any(claims.values()) and (digest_in(name) or ID_PREFIX.fullmatch(request.name)):
+            name = pinned_name(name, digest_in(name)) if "@" in name else request.name
+            claims = await sources.survey(self._nodes, claims, name)
+        holders = [node_id for node_id, found in claims.items() if found]
+        managers = [node_id for node_id in holders if sources.is_manager(view.nodes[node_id])]
+        if not holders:
+            raise NotFoundError(f"No node has the image {request.name}.")
+        if len({claims[node_id] for node_id in managers or holders}) > 1:
+            raise RefusedError(f"The nodes have different images named {name}; pull, load or build it again.")
+        node_id = min(managers or holders)
+        return await answer_of(self._nodes, node_id, "InspectImage", InspectImageRequest(name=claims[node_id]))
+
+    async def AdmitUpload(self, request: ImageOnNode) -> ImageOnNode:
+        """Return the node that would take the caller's image."""
+        return ImageOnNode(name=request.name, node_id=_upload_node(await self._store.catch_up()).id)
 
     async def UploadImage(self, requests: AsyncIterator[UploadImageRequest]) -> AsyncIterator[UploadImageResponse]:
         """Put an image into a node's engine."""

@@ -42,6 +42,9 @@ class RegistryRpcs:
         view = await self._store.catch_up()
         require_image_for(view, request.service, request.image)
         request.sources.CopyFrom(sources_of(view, request.service, request.image))
+        for source in request.sources.sources:
+            if request.login.password and source.host == parse_image(request.image).registry:
+                source.username, source.password = request.login.username, request.login.password
         if request.pull:
             return await self._recorded(self._trusted_node(view), request, "pull image to", request.image)
         return await answer_of(self._nodes, self._trusted_node(view).id, method(), request)

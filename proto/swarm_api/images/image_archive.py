@@ -80,12 +80,12 @@ def sizes_of(manifest: ImageManifest) -> dict[str, int]:
 
 
 class SavedImage:
-    """The first image in a file of `docker save`.  Everything blocks, and raises OSError; any thread may read."""
+    """One image in a file of `docker save`.  Everything blocks, and raises OSError; any thread may read."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, position: int = 0) -> None:
         self._path = path
         with self._member("manifest.json") as index:
-            entry = json.loads(index.read(MAX_MANIFEST_BYTES))[0]
+            entry = json.loads(index.read(MAX_MANIFEST_BYTES))[position]
             try:
                 with self._member(entry["Config"]) as file:
                     self.config = file.read(MAX_MANIFEST_BYTES)
@@ -134,6 +134,16 @@ class SavedImage:
                 yield file, "+zstd" if start == _ZSTD else "+gzip" if start.startswith(_GZIP) else ""
         except (tarfile.TarError, zlib.error, EOFError, ValueError, LookupError, TypeError) as error:
             raise BadImageError(f"what 'docker save' wrote is not a whole image ({error})") from error
+
+
+def saved_tags(path: Path) -> list[list[str]]:
+    """Return the names of each image in a file of `docker save`. Raise BadImageError for any other file."""
+    try:
+        with tarfile.open(path, "r:") as archive:
+            index = (archive.extractfile("manifest.json") or io.BytesIO()).read(MAX_MANIFEST_BYTES)
+        return [list(map(str, entry["RepoTags"] or ())) for entry in json.loads(index)]
+    except (tarfile.TarError, ValueError, LookupError, TypeError) as error:
+        raise BadImageError("it is not a whole file of 'docker save'") from error
 
 
 def pieces_of(file: IO[bytes]) -> Iterator[bytes]:

@@ -60,6 +60,7 @@ class DockerImages:
                     size_bytes=max(one["Size"], 0),
                     created_at=Timestamp(seconds=max(one["Created"], 0)),
                     has_containers=one["Id"] in used,
+                    labels=one.get("Labels"),
                 )
                 for one in client.images()
             ]

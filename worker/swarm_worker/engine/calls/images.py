@@ -9,6 +9,11 @@ from swarm_worker.engine.http import EngineHttp
 from swarm_worker.engine.registry import auth_of
 
 
+async def inspect(engine: EngineHttp, engine_id: str) -> object:
+    """Return the engine's description of an image."""
+    return await engine.get(f"/images/{engine_id}/json")
+
+
 async def remove(engine: EngineHttp, name: str, *, force: bool) -> None:
     """Remove the name, and the image if it has no other."""
     await engine.delete(f"/images/{quote(name, safe='')}", force=str(int(force)))
