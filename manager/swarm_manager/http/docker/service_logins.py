@@ -21,7 +21,7 @@ from swarm_manager.rpc.status import StatusError
 @asynccontextmanager
 async def with_login(call: Call, spec: ServiceSpec) -> AsyncIterator[list[str]]:
     """Store the request's login, and give the warnings. A new one is removed if the block is refused."""
-    auth = _registry_auth(call)
+    auth = registry_auth(call)
     if not auth.text("password"):
         has_token = auth.text("identitytoken") or auth.text("registrytoken")
         yield ["Raftswarm ignores a registry's token; log in with a password."] if has_token else []
@@ -40,7 +40,8 @@ async def with_login(call: Call, spec: ServiceSpec) -> AsyncIterator[list[str]]:
         raise
 
 
-def _registry_auth(call: Call) -> Fields:
+def registry_auth(call: Call) -> Fields:
+    """Return the login that the client has sent, which may be empty."""
     try:
         text = base64.urlsafe_b64decode(call.request.headers.get("X-Registry-Auth", "") + "==")
     except ValueError as error:

@@ -1,0 +1,88 @@
+"""`docker build`: clients speak the classic builder's protocol, and a node builds with BuildKit."""
+
+from collections.abc import AsyncGenerator, AsyncIterator
+
+from swarm_api.builds_pb2 import BuildImageRequest, BuildOptions, BuildStart
+from swarm_api.images.image_names import DOCKER_HUB, listed_name
+from swarm_api.images.listing import SHORT_ID
+
+from swarm_manager.http.docker.answers import Response, progress_answer
+from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.errors import not_served
+from swarm_manager.http.docker.images import ANY_SERVICE, name_image
+from swarm_manager.http.docker.routing import Routes
+from swarm_manager.http.docker.rpcs import BUILDS
+from swarm_manager.http.docker.translate.fields import Fields, Json, parse_json
+
+routes = Routes()
+
+_UNTAGGED = "untagged"  # a build needs a name
+_PART_BYTES = 256 * 1024
+_WITHOUT_EFFECT = (
+    "memory", "memswap", "cpushares", "cpusetcpus", "cpusetmems", "cpuperiod", "cpuquota", "cgroupparent", "squash",
+    "ulimits", "isolation", "securityopt", "outputs",
+)  # fmt: skip
+_UNSET = ("", "0", "null", "[]", "false", "default")
+
+
+@routes.post(
+    "/build",
+    differs="A node builds with BuildKit, and all nodes get a tagged image. The client's logins are not used: pull "
+    "private base images first.",
+)
+async def build_image(call: Call) -> Response:
+    """Build an image from the context in the body."""
+    if call.text("version", "1") != "1":
+        raise not_served("BuildKit's sessions", "set DOCKER_BUILDKIT=0, or use 'swarm-cli build'")
+    tags = [listed_name(tag) for tag in call.texts("t") if tag]
+    start = _build_start(call, tags[0] if tags else _UNTAGGED)
+    ignored = [name for name in _WITHOUT_EFFECT if call.text(name).lower() not in _UNSET]
+
+    async def requests() -> AsyncIterator[BuildImageRequest]:
+        yield BuildImageRequest(start=start)
+        async for chunk in call.chunks():
+            for offset in range(0, len(chunk), _PART_BYTES):
+                yield BuildImageRequest(context=chunk[offset : offset + _PART_BYTES])
+        yield BuildImageRequest(context=b"")
+
+    async def progress() -> AsyncGenerator[Json]:
+        image_id, is_quiet = "", call.flag("q")
+        async with call.stream(BUILDS.BuildImage, requests()) as answers:
+            async for answer in answers:
+                image_id = answer.digest or image_id
+                if answer.output and not is_quiet:
+                    yield {"stream": answer.output}
+        for tag in tags:
+            await name_image(call, tag, image_id)
+        if ignored:
+            yield {"stream": f"[Warning] Raftswarm ignores {', '.join(ignored)}.\n"}
+        if is_quiet:
+            yield {"stream": f"{image_id}\n"}
+            return
+        yield {"aux": {"ID": image_id}}
+        yield {"stream": f"Successfully built {image_id[SHORT_ID]}\n"}
+        for tag in tags:
+            yield {"stream": f"Successfully tagged {tag}\n"}
+
+    return await progress_answer(call, progress())
+
+
+def _build_start(call: Call, image: str) -> BuildStart:
+    given = Fields({name: parse_json(call.text(name, "null"), name) for name in ("buildargs", "labels", "cachefrom")})
+    arguments = given.child("buildargs")
+    options = BuildOptions(
+        args={name: value for name, value in given.mapping("buildargs").items() if arguments.has(name)},
+        labels=given.mapping("labels"),
+        cache_from=given.texts("cachefrom"),
+        target=call.text("target"),
+        network=call.text("networkmode"),
+        platform=call.text("platform"),
+        extra_hosts=call.texts("extrahosts"),
+        shm_size_bytes=call.integer("shmsize"),
+        no_cache=call.flag("nocache"),
+        pull=call.flag("pull"),
+    )
+    start = BuildStart(service=ANY_SERVICE, image=image, options=options)
+    start.dockerfile, start.remote_context = call.text("dockerfile"), call.text("remote")
+    start.registries.add(host=DOCKER_HUB)
+    return start

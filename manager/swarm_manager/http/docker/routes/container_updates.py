@@ -1,0 +1,74 @@
+"""Changes of a container in place: its name, its limits, its networks."""
+
+from http import HTTPStatus
+
+from swarm_api.standalone_pb2 import UpdateContainerRequest
+
+from swarm_manager.errors import BadRequestError
+from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
+from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.containers import find_container, named_container, settled
+from swarm_manager.http.docker.routes.networks import named_network
+from swarm_manager.http.docker.routing import Routes
+from swarm_manager.http.docker.rpcs import STANDALONE
+from swarm_manager.http.docker.translate.container_config import read_resources, read_restart
+from swarm_manager.http.docker.translate.container_networks import attachment
+from swarm_manager.http.docker.translate.containers import spec_of
+
+routes = Routes()
+
+
+async def _update(call: Call, request: UpdateContainerRequest) -> list[str]:
+    change = await call.ask(STANDALONE.UpdateContainer, request)
+    await settled(call, change.id)
+    return list(change.warnings)
+
+
+@routes.post("/containers/{id}/rename", differs="Not for the tasks of services.")
+async def rename_container(call: Call) -> Response:
+    """Give a container another name."""
+    if not (name := call.text("name").removeprefix("/")):
+        raise BadRequestError("The parameter 'name' must have the container's new name")
+    await _update(call, UpdateContainerRequest(container=(await named_container(call)).id, name=name))
+    return empty_answer()
+
+
+@routes.post("/containers/{id}/update", differs="Changes memory, processors, processes and the restart policy.")
+async def update_container(call: Call) -> Response:
+    """Change a container's limits or its restart policy."""
+    body, container = await call.body(), await named_container(call)
+    restart = body.child("RestartPolicy")
+    request = UpdateContainerRequest(
+        container=container.id,
+        resources=spec_of(container).resources,
+        restart=read_restart(restart) if restart.text("Name") else None,
+        cpu_shares=body.integer("CpuShares") or None,
+        cpuset_cpus=body.text("CpusetCpus") or None,
+        memory_swap_bytes=body.integer("MemorySwap", -1) or None,
+    )
+    read_resources(body, request.resources)
+    return json_answer({"Warnings": [*body.warnings(), *await _update(call, request)]})
+
+
+@routes.post("/networks/{id}/connect", differs="Only the cluster's networks. Links are those of the creation.")
+async def connect_container(call: Call) -> Response:
+    """Have a container join a network."""
+    body = await call.body()
+    container, endpoint = await find_container(call, body.text("Container")), body.child("EndpointConfig")
+    joined = attachment((await named_network(call)).id, endpoint)
+    if spec_of(container).container.dns_config.aliases:  # compose repeats them for each network
+        endpoint.ignore("Links")
+    body.refuse_unread()
+    await _update(call, UpdateContainerRequest(container=container.id, connect=joined))
+    return empty_answer(HTTPStatus.OK)
+
+
+@routes.post("/networks/{id}/disconnect", differs="Only the cluster's networks.")
+async def disconnect_container(call: Call) -> Response:
+    """Have a container leave a network."""
+    body = await call.body()
+    container = await find_container(call, body.text("Container"))
+    body.ignore("Force")
+    body.refuse_unread()
+    await _update(call, UpdateContainerRequest(container=container.id, disconnect=(await named_network(call)).id))
+    return empty_answer(HTTPStatus.OK)

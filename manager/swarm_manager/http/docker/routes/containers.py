@@ -1,0 +1,121 @@
+"""Containers: list, inspect, create, remove."""
+
+import asyncio
+import time
+from contextlib import suppress
+from http import HTTPStatus
+
+from swarm_api.control_pb2 import ListRequest
+from swarm_api.objects_pb2 import Network
+from swarm_api.standalone_pb2 import CreateContainerRequest, ListContainersRequest, RemoveContainerRequest
+from swarm_api.syntax.placement import parse_platform
+
+from swarm_manager.errors import BadRequestError
+from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
+from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.containers import find_container, named_container, settled, unless_missing
+from swarm_manager.http.docker.errors import not_served
+from swarm_manager.http.docker.images import find_image
+from swarm_manager.http.docker.pruning import PRUNE_FILTERS, is_chosen, unless_in_use
+from swarm_manager.http.docker.routing import Routes
+from swarm_manager.http.docker.rpcs import CONTROL, STANDALONE
+from swarm_manager.http.docker.translate.container_create import container_spec, referenced_containers
+from swarm_manager.http.docker.translate.container_filters import FILTERS, container_passes, own_labels, summary_passes
+from swarm_manager.http.docker.translate.containers import container_json, container_summary, created_ns, labels_of
+from swarm_manager.rpc.status import StatusError
+
+routes = Routes()
+
+_SUMMARIES_AT_ONCE = 200  # then other work of the manager has its turn
+
+
+async def _networks(call: Call) -> dict[str, Network]:
+    return {network.id: network for network in (await call.ask(CONTROL.ListNetworks, ListRequest())).networks}
+
+
+@routes.get(
+    "/containers/json",
+    differs="Has the containers and tasks of all nodes, without sizes. The filter `node` and the label "
+    "`com.docker.swarm.node.name` tell where they are.",
+)
+async def list_containers(call: Call) -> Response:
+    """List the containers that pass the filters, the newest first."""
+    filters, limit = call.filters(*FILTERS), max(0, call.integer("limit", lowest=-1))
+    request = ListContainersRequest(
+        all=call.flag("all") or limit > 0 or "status" in filters, labels=own_labels(filters)
+    )
+    containers = list((await call.ask(STANDALONE.ListContainers, request)).containers)
+    for name, sign in (("since", 1), ("before", -1)):
+        for other in filter(None, (*filters.values(name), call.text(name))):
+            other_ns = created_ns(await find_container(call, other))
+            containers = [container for container in containers if sign * (created_ns(container) - other_ns) > 0]
+    networks, now_ns, summaries = await _networks(call), time.time_ns(), []
+    for count, container in enumerate(containers, start=1):
+        if container_passes(container, filters):
+            summaries.append(container_summary(container, networks, now_ns))
+        if count % _SUMMARIES_AT_ONCE == 0:
+            await asyncio.sleep(0)
+    return json_answer([summary for summary in summaries if summary_passes(summary, filters)][: limit or None])
+
+
+@routes.get("/containers/{id}/json", differs="Comes from the cluster's state: it has `Node`, and no paths of engines.")
+async def inspect_container(call: Call) -> Response:
+    """Describe a container."""
+    return json_answer(container_json(await named_container(call), await _networks(call)))
+
+
+@routes.post(
+    "/containers/create",
+    differs="The scheduler chooses the node. Published ports answer on every node; of a range for one port, the first "
+    "is taken.",
+)
+async def create_container(call: Call) -> Response:
+    """Create a container on a node, or nothing."""
+    body = await call.body()
+    image = await find_image(call, body.text("Image"))
+    others = {name: await find_container(call, name) for name in referenced_containers(body)}
+    spec, warnings = container_spec(body, image, others)
+    spec.annotations.name = call.text("name").removeprefix("/")
+    if platform := call.text("platform"):
+        try:
+            spec.task.placement.platforms.append(parse_platform(platform))
+        except ValueError as error:
+            raise BadRequestError(str(error)) from error
+    created = await call.ask(STANDALONE.CreateContainer, CreateContainerRequest(spec=spec))
+    try:
+        await settled(call, created.id)
+    except StatusError:
+        with suppress(StatusError):
+            await call.ask(STANDALONE.RemoveContainer, RemoveContainerRequest(container=created.id))
+        raise
+    return json_answer({"Id": created.id, "Warnings": [*warnings, *created.warnings]}, HTTPStatus.CREATED)
+
+
+@routes.delete("/containers/{id}", differs="Not for the tasks of services.")
+async def remove_container(call: Call) -> Response:
+    """Remove a container."""
+    if call.flag("link"):
+        raise not_served("the removal of links", "create the container again without the link")
+    request = RemoveContainerRequest(container=call.path("id"), force=call.flag("force"), volumes=call.flag("v"))
+    with unless_missing(request.container):
+        removed = await call.ask(STANDALONE.RemoveContainer, request)
+    await settled(call, removed.id)
+    return empty_answer()
+
+
+@routes.post("/containers/prune", differs="Leaves tasks, and containers on nodes that are down. Counts no bytes.")
+async def prune_containers(call: Call) -> Response:
+    """Remove the containers that do not run."""
+    filters, removed = call.filters(*PRUNE_FILTERS), []
+    for container in (await call.ask(STANDALONE.ListContainers, ListContainersRequest(all=True))).containers:
+        is_stopped = container.HasField("service") and container.state in (
+            container.STATE_CREATED,
+            container.STATE_EXITED,
+        )
+        if is_stopped and is_chosen(filters, labels_of(container), container.service.meta.created_at):
+            with unless_in_use():
+                await call.ask(STANDALONE.RemoveContainer, RemoveContainerRequest(container=container.id))
+                removed.append(container.id)
+    for container_id in removed:
+        await settled(call, container_id)
+    return json_answer({"ContainersDeleted": removed, "SpaceReclaimed": 0})

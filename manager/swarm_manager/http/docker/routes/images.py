@@ -1,0 +1,98 @@
+"""Images: list, inspect, pull, tag, remove, and what registries say."""
+
+from collections.abc import AsyncGenerator
+from http import HTTPStatus
+
+from swarm_api.images.image_names import DOCKER_HUB, listed_name, pinned_name, registry_host
+from swarm_api.images_pb2 import ListImagesRequest, RemoveImagesRequest
+from swarm_api.registries_pb2 import CheckLoginRequest, ResolveImageRequest
+from swarm_api.spec.validation_container import image_problems
+from swarm_api.types_pb2 import RegistrySource
+
+from swarm_manager.errors import BadRequestError, RefusedError
+from swarm_manager.http.docker.answers import Response, empty_answer, json_answer, progress_answer
+from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.errors import not_served
+from swarm_manager.http.docker.images import ANY_SERVICE, find_image, name_image, spread
+from swarm_manager.http.docker.routing import Routes
+from swarm_manager.http.docker.rpcs import IMAGES, REGISTRIES
+from swarm_manager.http.docker.service_logins import registry_auth
+from swarm_manager.http.docker.translate.fields import Fields, Json
+from swarm_manager.http.docker.translate.images import FILTERS, filtered, image_summaries, versioned
+
+routes = Routes()
+
+
+@routes.get("/images/json", differs="Lists the images of all nodes that answer, without intermediate ones.")
+async def list_images(call: Call) -> Response:
+    """List the images that pass the filters."""
+    filters = call.filters(*FILTERS)
+    async with call.stream(IMAGES.ListImages, ListImagesRequest()) as answers:
+        summaries = image_summaries([node async for node in answers])
+    return json_answer(filtered(summaries, filters, filters.values("reference") + call.texts("filter")))
+
+
+@routes.get("/images/{name:.+}/json", differs="A node that has the image answers, a manager if possible.")
+async def inspect_image(call: Call) -> Response:
+    """Describe an image."""
+    return json_answer(await find_image(call, call.path("name")))
+
+
+@routes.post("/images/create", differs="A manager pulls one tag for its platform, and all nodes get it. No imports.")
+async def pull_image(call: Call) -> Response:
+    """Bring an image from its registry to all nodes."""
+    if call.text("fromSrc"):
+        raise not_served("the import of a file system", "import it into an engine, then use 'docker save' and 'load'")
+    name = listed_name(versioned(call.text("fromImage"), call.text("tag")))
+
+    async def progress() -> AsyncGenerator[Json]:
+        request = ResolveImageRequest(service=ANY_SERVICE, image=name, pull=True, login=_login(registry_auth(call)))
+        digest = (await call.ask(REGISTRIES.ResolveImage, request)).digest
+        image = await find_image(call, pinned_name(name, digest))
+        platform = f"{image['Os']}/{image['Architecture']}"
+        if not set(call.text("platform", platform).split("/")[:2]) <= set(platform.split("/")):
+            raise RefusedError(f"The managers pull for {platform} only; use 'docker load' for another platform")
+        yield {"status": f"Digest: {digest}"}
+        async for message in spread(call, pinned_name(name, digest) if "@" in name else name, image["Id"]):
+            yield message
+        yield {"status": f"Status: Downloaded image for {name}"}
+
+    return await progress_answer(call, progress())
+
+
+@routes.post("/images/{name:.+}/tag", differs="All nodes get the image.")
+async def tag_image(call: Call) -> Response:
+    """Give an image another name."""
+    name = versioned(call.text("repo"), call.text("tag"))
+    if any(image_problems(name)):
+        raise BadRequestError(f"invalid reference format: {name!r} is not a name such as registry.example.com/web:1")
+    await name_image(call, name, (await find_image(call, call.path("name")))["Id"])
+    return empty_answer(HTTPStatus.CREATED)
+
+
+@routes.delete("/images/{name:.+}", differs="Removes it from all nodes. The image of a service or container stays.")
+async def remove_image(call: Call) -> Response:
+    """Remove a name, and the image if it has no other."""
+    name = call.path("name")
+    image = await find_image(call, name)
+    request = RemoveImagesRequest(names=[name], force=call.flag("force"))
+    async with call.stream(IMAGES.RemoveImages, request) as answers:
+        removals = [removal async for removal in answers if removal.image]
+    for removal in removals:
+        if problem := removal.refusal or next((node.problem for node in removal.nodes if node.problem), ""):
+            raise RefusedError(problem)
+    untagged = [listed_name(name)] if listed_name(name) in image["RepoTags"] else image["RepoTags"]
+    deleted = [{"Deleted": image["Id"]}] if untagged == image["RepoTags"] else []
+    return json_answer([*({"Untagged": tag} for tag in untagged), *deleted])
+
+
+@routes.post("/auth", differs="Checks a name and a password, and returns no token.")
+async def check_login(call: Call) -> Response:
+    """Ask a registry whether it accepts a login."""
+    await call.ask(REGISTRIES.CheckLogin, CheckLoginRequest(login=_login(await call.body())))
+    return json_answer({"Status": "Login Succeeded", "IdentityToken": ""})
+
+
+def _login(auth: Fields) -> RegistrySource:
+    host = registry_host(auth.text("serveraddress") or DOCKER_HUB)
+    return RegistrySource(host=host, username=auth.text("username"), password=auth.text("password"))

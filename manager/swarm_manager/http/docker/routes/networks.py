@@ -1,0 +1,82 @@
+"""Networks: list, inspect, create, remove."""
+
+from http import HTTPStatus
+
+from swarm_api.control_pb2 import CreateNetworkRequest, GetRequest, ListRequest, RemoveRequest
+from swarm_api.objects_pb2 import Network
+from swarm_api.standalone_pb2 import ListContainersRequest
+
+from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
+from swarm_manager.http.docker.call import Call, not_found_as
+from swarm_manager.http.docker.errors import DockerError
+from swarm_manager.http.docker.pruning import PRUNE_FILTERS, is_chosen, unless_in_use
+from swarm_manager.http.docker.routing import Routes
+from swarm_manager.http.docker.rpcs import CONTROL, STANDALONE
+from swarm_manager.http.docker.translate.container_networks import members_json
+from swarm_manager.http.docker.translate.networks import FILTERS, engine_networks, network_json, network_spec, passes
+
+routes = Routes()
+
+
+async def cluster_networks(call: Call) -> list[Network]:
+    """Return the networks that are not being removed."""
+    listed = await call.ask(CONTROL.ListNetworks, ListRequest())
+    return [network for network in listed.networks if not network.pending_delete]
+
+
+async def named_network(call: Call) -> Network:
+    """Return the network of the route's path."""
+    missing = f"network {call.path('id')} not found"
+    with not_found_as(missing):
+        network = (await call.ask(CONTROL.GetNetwork, GetRequest(id=call.path("id")))).network
+    if network.pending_delete or call.text("scope", "swarm") != "swarm":
+        raise DockerError(HTTPStatus.NOT_FOUND, missing)
+    return network
+
+
+@routes.get("/networks", differs="Lists the cluster's networks, and `bridge`, `host` and `none` once.")
+async def list_networks(call: Call) -> Response:
+    """List the networks that pass the filters."""
+    filters = call.filters(*FILTERS)
+    networks = [*map(network_json, await cluster_networks(call)), *engine_networks()]
+    return json_answer([network for network in networks if passes(network, filters)])
+
+
+@routes.get("/networks/{id}", differs="Has the containers of all nodes, and no gateway: each node has its own.")
+async def inspect_network(call: Call) -> Response:
+    """Describe a network."""
+    for builtin in engine_networks():
+        if call.path("id") in (builtin["Name"], builtin["Id"], builtin["Id"][:12]):
+            return json_answer(builtin)
+    network = await named_network(call)
+    members = {}
+    if network.endpoints:
+        members = members_json(network, (await call.ask(STANDALONE.ListContainers, ListContainersRequest())).containers)
+    return json_answer(network_json(network) | {"Containers": members})
+
+
+@routes.post("/networks/create", differs="A bridge becomes an overlay. A name is never given twice.")
+async def create_network(call: Call) -> Response:
+    """Create a network."""
+    spec, warnings = network_spec(await call.body())
+    network = (await call.ask(CONTROL.CreateNetwork, CreateNetworkRequest(spec=spec))).network
+    return json_answer({"Id": network.id, "Warning": " ".join(warnings)}, HTTPStatus.CREATED)
+
+
+@routes.delete("/networks/{id}", differs="A stopped container keeps its networks from being removed.")
+async def remove_network(call: Call) -> Response:
+    """Remove a network that nothing uses."""
+    await call.ask(CONTROL.RemoveNetwork, RemoveRequest(id=(await named_network(call)).id))
+    return empty_answer()
+
+
+@routes.post("/networks/prune")
+async def prune_networks(call: Call) -> Response:
+    """Remove the networks that nothing uses."""
+    filters, removed = call.filters(*PRUNE_FILTERS), []
+    for network in await cluster_networks(call):
+        if not network.spec.ingress and is_chosen(filters, network.spec.annotations.labels, network.meta.created_at):
+            with unless_in_use():
+                await call.ask(CONTROL.RemoveNetwork, RemoveRequest(id=network.id))
+                removed.append(network.spec.annotations.name)
+    return json_answer({"NetworksDeleted": removed})

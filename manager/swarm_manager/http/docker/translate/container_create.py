@@ -1,0 +1,103 @@
+"""The request that creates a container, as the spec of a service with one task."""
+
+import json
+import re
+from collections.abc import Mapping
+
+from swarm_api.images.image_names import make_pin
+from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
+from swarm_api.standalone_pb2 import ClusterContainer
+from swarm_api.syntax.placement import take_placement
+
+from swarm_manager.errors import BadRequestError
+from swarm_manager.http.docker.translate import container_config as config
+from swarm_manager.http.docker.translate.container_mounts import add_mounts
+from swarm_manager.http.docker.translate.container_networks import SHARED_NETWORK, add_networks, published_ports
+from swarm_manager.http.docker.translate.fields import Fields, Json
+from swarm_manager.http.docker.translate.tables import read
+
+#: Fields that clients read back in the form in which they sent them, and that the spec has in another.
+_ECHOED_CONFIG = ("Image", "AttachStdin", "AttachStdout", "AttachStderr", "NetworkDisabled", "StopTimeout")
+_ECHOED_HOST_CONFIG = (
+    "Binds", "Tmpfs", "VolumesFrom", "VolumeDriver", "NetworkMode", "Links", "PortBindings", "PublishAllPorts",
+)  # fmt: skip
+_OF_IMAGE = ("Entrypoint", "Cmd", "Env", "User", "WorkingDir")
+_AFFINITY_BY_ID = re.compile("affinity:container==([0-9a-f]{64})")  # docker-compose 1 sends it to keep volumes
+
+
+def referenced_containers(body: Fields) -> set[str]:
+    """Return the names and ids of the containers that `container_spec` has to know."""
+    host = body.child("HostConfig")
+    names = {entry.partition(":")[0] for entry in host.texts("VolumesFrom")}
+    names.update(found[1] for entry in body.texts("Env") if (found := _AFFINITY_BY_ID.fullmatch(entry)))
+    if host.text("NetworkMode").startswith(SHARED_NETWORK):
+        names.add(host.text("NetworkMode").removeprefix(SHARED_NETWORK))
+    return names
+
+
+def container_spec(body: Fields, image: Json, others: Mapping[str, ClusterContainer]) -> tuple[ServiceSpec, list[str]]:
+    """Return the spec without its name, and warnings. `image` is the engine's description of the container's."""
+    spec, host, defaults = ServiceSpec(), body.child("HostConfig"), Fields(image).child("Config")
+    task, container = spec.task, spec.task.container
+    _read_settings(body, task)
+    if container.image.removeprefix("sha256:").startswith(image["Id"].removeprefix("sha256:")[:12]):
+        container.image = image["Id"]
+    elif "@" not in container.image:
+        container.image_pin = make_pin(container.image, image["Id"])
+    exposed = _keys(body, defaults, "ExposedPorts")
+    try:
+        warnings = add_mounts(body, container, others)
+        add_networks(body, task, others)
+        if host.text("NetworkMode") not in ("host", "none"):
+            spec.endpoint.ports.extend(published_ports(host, exposed))
+        _read_placement(task, others)
+    except ValueError as error:
+        raise BadRequestError(str(error)) from error
+    echoed = {
+        "Config": _picked(body, _ECHOED_CONFIG)
+        | {"ExposedPorts": exposed, "Volumes": _keys(body, defaults, "Volumes")},
+        "HostConfig": _picked(host, _ECHOED_HOST_CONFIG),
+        "Image": _picked(defaults, _OF_IMAGE),
+    }
+    task.standalone.client_data = json.dumps(echoed, separators=(",", ":"))
+    return spec, [*warnings, *body.warnings()]
+
+
+def _read_settings(body: Fields, task: TaskSpec) -> None:
+    host, container = body.child("HostConfig"), task.container
+    read(config.CONFIG, body, container)
+    read(config.HOST_CONFIG, host, container)
+    read(config.DNS, host, container.dns_config)
+    read(config.LOG_CONFIG, host, task)
+    config.read_resources(host, task.resources)
+    task.restart.CopyFrom(config.read_restart(host.child("RestartPolicy")))
+    if body.has("Entrypoint") and not any(container.command):
+        container.ClearField("command")
+        container.clear_command = True
+    if container.memory_swappiness < 0:
+        container.ClearField("memory_swappiness")
+    if body.has("StopTimeout"):
+        container.stop_grace_period.CopyFrom(config.grace_period(body.integer("StopTimeout", -1)))
+    task.standalone.auto_remove, task.standalone.stdin_once = host.flag("AutoRemove"), body.flag("StdinOnce")
+    group = [container.labels.get(f"com.docker.compose.{part}", "") for part in ("project", "service")]
+    if all(group) and container.labels.get("com.docker.compose.oneoff") != "True":
+        task.standalone.port_group = "/".join(group)
+    # Clients act on these themselves.
+    body.ignore("AttachStdin", "AttachStdout", "AttachStderr")
+    host.ignore("ConsoleSize", "ContainerIDFile")
+
+
+def _read_placement(task: TaskSpec, others: Mapping[str, ClusterContainer]) -> None:
+    for position, entry in enumerate(task.container.env):
+        if found := _AFFINITY_BY_ID.fullmatch(entry):
+            task.container.env[position] = f"affinity:container=={others[found[1]].name}"
+    take_placement(task)
+
+
+def _keys(body: Fields, defaults: Fields, name: str) -> Json:
+    """Return one of Docker's sets, which are objects of empty objects, with the image's members."""
+    return {key: {} for fields in (defaults, body) for key in fields.named_children(name)}
+
+
+def _picked(fields: Fields, names: tuple[str, ...]) -> Json:
+    return {name: fields.data[name] for name in names if fields.data.get(name) is not None}
