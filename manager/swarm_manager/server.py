@@ -42,6 +42,7 @@ from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
 from swarm_manager.control.route_certificates import CertificateRpcs
 from swarm_manager.control.routes import RouteRpcs
+from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.dispatcher.notifier import AssignmentNotifier
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.service import DispatcherRpcs
@@ -279,6 +280,7 @@ class Manager:
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
             "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "FloatingAddresses": FloatingAddressRpcs(self._store),
+            "StandaloneContainers": StandaloneRpcs(self._store, [PinImages(self._store, self._tunnels)]),
             "Ca": CaRpcs(self._store),
             "Certificates": CertificateRpcs(self._store),
             "Oidc": OidcRpcs(self._store),

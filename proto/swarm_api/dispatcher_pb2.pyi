@@ -391,12 +391,17 @@ class PortAssignment(_message.Message):
     NETWORK_ID_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
     SESSION_AFFINITY_FIELD_NUMBER: _builtins.int
+    SHARED_WITH_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     network_id: _builtins.str
     """the ingress network"""
     session_affinity: _types_pb2.EndpointSpec.SessionAffinity.ValueType
     @_builtins.property
     def port(self) -> _types_pb2.PortConfig: ...
+    @_builtins.property
+    def shared_with(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """further services whose tasks get its connections"""
+
     def __init__(
         self,
         *,
@@ -404,10 +409,11 @@ class PortAssignment(_message.Message):
         network_id: _builtins.str = ...,
         port: _types_pb2.PortConfig | None = ...,
         session_affinity: _types_pb2.EndpointSpec.SessionAffinity.ValueType = ...,
+        shared_with: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["port", b"port"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["network_id", b"network_id", "port", b"port", "service_id", b"service_id", "session_affinity", b"session_affinity"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["network_id", b"network_id", "port", b"port", "service_id", b"service_id", "session_affinity", b"session_affinity", "shared_with", b"shared_with"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

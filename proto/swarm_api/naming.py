@@ -22,6 +22,7 @@ TASK_ID_LABEL = "swarm.task.id"
 BUILDER_LABEL = "swarm.builder"  # if nodes have it with the value "true", only they build images
 TASK_NAME_LABEL = "swarm.task.name"
 JOB_LABEL = "swarm.task.job"
+STANDALONE_LABEL = "swarm.task.standalone"
 SERVICE_ID_LABEL = "swarm.service.id"
 SERVICE_NAME_LABEL = "swarm.service.name"
 NODE_ID_LABEL = "swarm.node.id"
@@ -43,6 +44,7 @@ VERSION_SEPARATOR = "@"  # old versions of secrets and configs are NAME@VERSION;
 MAX_NAME_LENGTH = 63
 _KEPT_LENGTH = MAX_NAME_LENGTH - 8  # of a name that is shortened
 
+_MAX_CONTAINER_NAME_LENGTH = 200  # Compose joins the names of a project and a service, and an id
 _OBJECT_NAME = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]*[a-zA-Z0-9])?")
 _USER_NAME = re.compile(r"[a-zA-Z0-9](?:[-_.@+a-zA-Z0-9]*[a-zA-Z0-9])?")
 
@@ -55,8 +57,9 @@ def name_error(name: str, what: str) -> str | None:
     """
     if not name:
         return f"A {what} needs a name."
-    if len(name) > MAX_NAME_LENGTH:
-        return f"The {what} name {name[:20]}... is {len(name)} characters long; at most {MAX_NAME_LENGTH} are allowed."
+    limit = _MAX_CONTAINER_NAME_LENGTH if what == "container" else MAX_NAME_LENGTH
+    if len(name) > limit:
+        return f"The {what} name {name[:20]}... is {len(name)} characters long; at most {limit} are allowed."
     pattern = _USER_NAME if what == "user" else _OBJECT_NAME
     if not pattern.fullmatch(name):
         return (

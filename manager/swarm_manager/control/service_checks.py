@@ -10,6 +10,7 @@ from swarm_api.spec.host_paths import folder_of, forbidden_source
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import is_network, shared_service
 from swarm_api.spec.privileges import privileges
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.validation_common import cycle_problem, find_cycle
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec, TaskSpec
 from swarm_api.text.enums import label
@@ -35,15 +36,19 @@ _SHOWN = 60  # characters of a value: a security profile may have thousands
 _UPDATED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
 
 
-def resolve_spec(view: View, spec: ServiceSpec, existing: Service | None = None) -> ServiceSpec:
+def resolve_spec(
+    view: View, spec: ServiceSpec, existing: Service | None = None, *, of_container: bool = False
+) -> ServiceSpec:
     """The spec as it is stored: with the ids of the networks, secrets and configs that it names.
 
     `existing` is the service that gets it; None for a new one. Raises ManagerError with the reason when that is not
-    possible.
+    possible. `of_container`: the request is one of standalone.proto.
     """
     check_spec(spec)
     resolved = copy_of(spec)
     name = spec.annotations.name
+    if not of_container and (spec.task.HasField("standalone") or (existing is not None and is_standalone(existing))):
+        raise RefusedError(f"{name} is a standalone container; create and change it with Docker's commands.")
     if existing is None:
         refuse_taken_name(view, SERVICE, name)
     else:
@@ -52,7 +57,8 @@ def resolve_spec(view: View, spec: ServiceSpec, existing: Service | None = None)
     _resolve_routes(view, resolved, existing)
     take_volume_options(view, resolved)
     _refuse_too_many_copies(resolved)
-    refuse_taken_ports(view, resolved, existing)
+    if not of_container:  # that claims its ports when it is started
+        refuse_taken_ports(view, resolved, existing)
     refuse_privileges(view, resolved, existing)
     zone = resolved.schedule.time_zone
     if zone_of(zone) is None:

@@ -27,6 +27,7 @@ from swarm_api import (
     readings_pb2,
     registries_pb2,
     routes_pb2,
+    standalone_pb2,
     transfers_pb2,
     volumes_pb2,
 )
@@ -41,6 +42,7 @@ SERVED = (
     certificates_pb2.DESCRIPTOR,
     raft_pb2.DESCRIPTOR,
     floating_addresses_pb2.DESCRIPTOR,
+    standalone_pb2.DESCRIPTOR,
     oidc_pb2.DESCRIPTOR,
     audit_pb2.DESCRIPTOR,
     builds_pb2.DESCRIPTOR,

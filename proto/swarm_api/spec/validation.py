@@ -102,7 +102,8 @@ def problems(spec: Message) -> list[str]:
 
 
 def _service(spec: ServiceSpec) -> Iterator[str]:
-    yield from _named(spec.annotations, "service")
+    is_standalone = spec.task.HasField("standalone")
+    yield from _named(spec.annotations, "container" if is_standalone else "service")
     yield from _nuls(spec)
     if spec.WhichOneof("mode") is None:
         yield "mode is missing: set replicated, global, replicated_job or global_job."
@@ -110,7 +111,7 @@ def _service(spec: ServiceSpec) -> Iterator[str]:
         yield f"replicated.replicas is {spec.replicated.replicas}; at most {MAX_REPLICAS} are allowed."
     yield from job_problems(spec)
     labels = {STACK_LABEL: "x", **spec.annotations.labels}  # a deploy adds that one later
-    yield from container_problems(spec.task.container, labels)
+    yield from container_problems(spec.task.container, labels, has_templates=not is_standalone)
     yield from resource_problems(spec.task.resources)
     yield from _restart(spec.task)
     yield from placement_problems(spec.task.placement)

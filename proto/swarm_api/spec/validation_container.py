@@ -31,16 +31,20 @@ _SHORTEST_HEALTH_NS = 10**6
 _REALTIME_SIGNAL = re.compile(r"RTM(?:IN(?:\+\d{1,2})?|AX(?:-\d{1,2})?)")
 
 
-def container_problems(spec: ContainerSpec, labels: Mapping[str, str]) -> Iterator[str]:
+def container_problems(spec: ContainerSpec, labels: Mapping[str, str], *, has_templates: bool = True) -> Iterator[str]:
     """The problems of a container's spec, one sentence each; `labels` are its service's."""
     if any(mount.type == Mount.TYPE_VOLUME and len(mount.source) > MAX_TEXT_LENGTH for mount in spec.mounts):
         yield f"task.container.mounts names a volume by a long text; use at most {MAX_TEXT_LENGTH} characters."
         return
     try:
-        spec = sample(spec, labels)
+        sampled = sample(spec if has_templates else ContainerSpec(hostname=spec.hostname, mounts=spec.mounts), labels)
     except TemplateError as error:
         yield f"{error}."
         return
+    if has_templates:
+        spec = sampled
+    elif sampled.mounts != spec.mounts:
+        yield "task.container.mounts has a template; only a service may have one."
     yield from image_problems(spec.image)
     if spec.image_pin and not DIGEST.fullmatch(spec.image_pin.rpartition("@")[2]):
         yield f"task.container.image_pin {spec.image_pin!r} is not of the form IMAGE@sha256:HEX."

@@ -23,6 +23,7 @@ from swarm_manager.control.overview import OverviewRpcs
 from swarm_manager.control.overview_feed import OverviewFeed
 from swarm_manager.control.route_certificates import CertificateRpcs
 from swarm_manager.control.routes import RouteRpcs
+from swarm_manager.control.standalone import StandaloneRpcs
 from swarm_manager.core.dispatch import Assignments
 from swarm_manager.core.invariants import index_drift, violations
 from swarm_manager.core.planner import ALL, plan
@@ -133,6 +134,7 @@ def handlers_of(
         "Images": ImageRpcs(store, nodes or tunnels, record),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),
         "FloatingAddresses": FloatingAddressRpcs(store),
+        "StandaloneContainers": StandaloneRpcs(store),
         "Certificates": CertificateRpcs(store),
         "Oidc": OidcRpcs(store),
         "RaftMembership": MembershipRpcs(store, _Members()),

@@ -41,6 +41,7 @@ from swarm_api.raft_pb2 import RaftJoinRequest
 from swarm_api.readings_pb2 import WatchUsageHistoryRequest
 from swarm_api.routes_pb2 import ListRoutesRequest
 from swarm_api.security import identity
+from swarm_api.standalone_pb2 import CreateContainerRequest
 
 CSR = identity.new_key_and_csr()[1]
 
@@ -160,6 +161,7 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
             )
         ],
         "PreviewNodeChanges": [PreviewNodeChangesRequest(removals=["w1"])],
+        "CreateContainer": [CreateContainerRequest(spec={"task": {"container": {"image": "busybox:1"}}})],
         "AddFloatingAddress": [AddFloatingAddressRequest(spec={"address": "192.0.2.10", "interface": "eth0"})],
         "WaitDrained": [WaitDrainedRequest(id="w1", max_wait={})],
         "RemoveNode": [RemoveNodeRequest(id="w1", force=True)],

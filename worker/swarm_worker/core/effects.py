@@ -28,6 +28,23 @@ class Start:
 
     task_id: str
     container_id: str
+    standalone: Task | None = None  # its files are made again if a reboot has taken them
+
+
+@dataclass(frozen=True, slots=True)
+class Inspect:
+    """Look at the container. Answer: a Step* event for INSPECT."""
+
+    task_id: str
+    container_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class Reconfigure:
+    """Give the container the networks and limits that its task has now. Answer: a Step* event for RECONFIGURE."""
+
+    task: Task
+    container_id: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,5 +111,5 @@ class Resync:
     """List the containers again soon: the records may be wrong. Answer: EngineUp or EngineDown."""
 
 
-EngineEffect = Identify | Prepare | Start | RunHooks | Signal | Remove
+EngineEffect = Identify | Prepare | Start | Inspect | Reconfigure | RunHooks | Signal | Remove
 Effect = EngineEffect | Report | StartTimer | AwaitNodes | Forget | Resync

@@ -9,7 +9,7 @@ from swarm_api.types_pb2 import FoundData
 
 
 class Phase(Enum):
-    """Where a container is in its life. The worker never starts a container twice."""
+    """Where a container is in its life. Only a standalone one is started twice."""
 
     CREATED = auto()
     RUNNING = auto()
@@ -57,6 +57,9 @@ class Container:
     interrupted: bool = False  # it ended with its engine or machine, or may have
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # once it was started
     since: str = field(default="", compare=False)  # when it started, or ended if it has: RFC 3339, UTC, whole seconds
+    started_at: str = field(default="", compare=False)  # as the engine writes it; empty: never
+    finished_at: str = field(default="", compare=False)
+    image_id: str = field(default="", compare=False)
 
 
 class Step(Enum):
@@ -67,6 +70,8 @@ class Step(Enum):
     SIGNAL = auto()
     REMOVE = auto()
     IDENTIFY = auto()  # volumes, folders
+    INSPECT = auto()
+    RECONFIGURE = auto()
 
 
 @dataclass(frozen=True, slots=True)

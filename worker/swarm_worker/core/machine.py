@@ -9,16 +9,17 @@ from dataclasses import replace
 from typing import Any
 
 from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.written_data import written_data
 from swarm_api.states import TERMINAL
 from swarm_api.types_pb2 import TaskState
 
-from swarm_worker.core import events
+from swarm_worker.core import events, standalone
 from swarm_worker.core.effects import Effect, Forget, Remove, Resync
 from swarm_worker.core.events import Container, Event, Health, Phase, Step
 from swarm_worker.core.one_writer import strays_in_the_way
 from swarm_worker.core.plan import NodeContext, plan, send_kill, send_stop_signal
-from swarm_worker.core.record import Addresses, PostStart, Stop, TaskRecord
+from swarm_worker.core.record import Addresses, Backoff, PostStart, Stop, TaskRecord
 
 
 class Machine:
@@ -68,6 +69,11 @@ class Machine:
 
     def handle(self, event: Event) -> list[Effect]:
         """Take an event; the effects are to be started in their order."""
+        if isinstance(event, events.ContainerExited | events.HealthChanged | events.PauseChanged):
+            record = self.records.get(event.task_id)
+            if record is not None and record.follows_runs:
+                record.is_stale = True
+                return self._plan([event.task_id])
         return self._handlers[type(event)](event)
 
     # ------------------------------------------------------------------------------------- assignments
@@ -90,11 +96,15 @@ class Machine:
             record = self._new_record(task, event.generation)
         elif task.desired_state < record.task.desired_state and record.assigned:
             return  # the desired state only moves forward
-        elif task.desired_state != record.task.desired_state:
+        elif (
+            task.desired_state != record.task.desired_state or task.spec_version.index > record.task.spec_version.index
+        ):
             record.network_generation = event.generation
         grace_s = record.grace_s if record.stop in (Stop.IN_HOOKS, Stop.SIGNALED) else None
         if task.data != record.task.data:
             record.unexpected_data = ()
+        if task.run != record.task.run and record.follows_runs:
+            record.stop = Stop.NOT_REQUESTED  # such as a kill during the grace period of a stop
         record.task, record.assigned = task, True
         record.writes = record.writes or written_data(task.spec)
         if grace_s is not None and task.HasField("stop_grace_period") and record.grace_s != grace_s:
@@ -110,6 +120,7 @@ class Machine:
         state = max(status.state, TaskState.TASK_STATE_ASSIGNED)
         record = TaskRecord(task, state, status.message, status.err, status.unhealthy, network_generation=generation)
         record.interrupted = status.interrupted
+        record.run.CopyFrom(status.container.run)
         self.records[task.id] = record
         container = self._unclaimed.pop(task.id, None)
         if container:
@@ -174,7 +185,10 @@ class Machine:
         if event.step is Step.REMOVE:
             record.container, record.half_made = None, False
         elif event.container:
-            record.container = _newer(record.container, event.container)
+            if is_standalone(record.task):
+                standalone.take_answer(record, event.step, event.container)
+            else:
+                record.container = _newer(record.container, event.container)
             record.note_volumes(event.container.anonymous_volumes)
         return self._plan([event.task_id])
 
@@ -203,12 +217,15 @@ class Machine:
         return self._plan([event.task_id])
 
     def _on_refused(self, event: events.StepRefused) -> list[Effect]:
-        if event.step in (Step.SIGNAL, Step.REMOVE):  # the container is not as the record says: list them again
+        if event.step in (Step.SIGNAL, Step.REMOVE, Step.INSPECT):  # the record is wrong: list the containers again
             return self._on_deferred(event)
         record = self.records.get(event.task_id)
         if record is None or record.current_step is not event.step:
             return []
         record.current_step = None
+        if record.follows_runs and record.container is not None:
+            standalone.take_refusal(record, event.step, event.error)
+            return self._plan([event.task_id])
         state = TaskState.TASK_STATE_REJECTED if event.step is Step.PREPARE else TaskState.TASK_STATE_FAILED
         record.advance(state, "refused by the engine", event.error)
         return self._plan([event.task_id])
@@ -294,9 +311,13 @@ class Machine:
 
     def _on_timer(self, event: events.TimerFired) -> list[Effect]:
         record = self.records.get(event.task_id)
-        if record is None or record.timer != event.number or record.stop is Stop.NOT_REQUESTED:
+        if record is None or record.timer != event.number:
             return []
-        if not self._context.engine_up:
+        if record.backoff is Backoff.WAITING:
+            record.backoff = Backoff.OVER
+        elif record.stop is Stop.NOT_REQUESTED:
+            return []
+        elif not self._context.engine_up:
             record.stop = Stop.NOT_REQUESTED  # the signal is sent when the engine is back
         elif record.container and record.running:
             send = send_stop_signal if record.stop in (Stop.DRAINING, Stop.IN_HOOKS) else send_kill

@@ -22,7 +22,7 @@ Theory of operation
     Hooks are not steps: one that hangs must not keep its container from being stopped.
 
     One task, one container: a container that was never started may be replaced; one that was started may not, even
-    when it is gone.
+    when it is gone.  Only a standalone container is started again (standalone.py).
 """
 
 from collections.abc import Mapping
@@ -32,7 +32,8 @@ from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.states import UNHEALTHY_IN_0_1
 from swarm_api.types_pb2 import TaskState
 
-from swarm_worker.core.effects import AwaitNodes, Prepare, Remove, RunHooks, Signal, Start
+from swarm_worker.core import standalone
+from swarm_worker.core.effects import AwaitNodes, Inspect, Prepare, Reconfigure, Remove, RunHooks, Signal, Start
 from swarm_worker.core.events import Container, Health, Phase, Step
 from swarm_worker.core.expected_data import check_data, wait_for_manager
 from swarm_worker.core.one_writer import wait_for_predecessor
@@ -75,7 +76,9 @@ def _bring_up(record: TaskRecord, context: NodeContext) -> None:
     if record.task.networks and is_new and record.addresses is Addresses.NOT_AWAITED:
         record.addresses = Addresses.AWAITED
         record.pending_effects.append(AwaitNodes(record.task.id))
-    if record.container is not None and record.container.phase is Phase.EXITED:
+    if record.container is not None and record.follows_runs and not record.half_made:
+        _follow_runs(record, record.container, context)
+    elif record.container is not None and record.container.phase is Phase.EXITED:
         record_exit(record, record.container)
     elif not context.engine_up:
         if record.container is None and not record.started:
@@ -96,7 +99,7 @@ def _prepare(record: TaskRecord, context: NodeContext) -> None:
         missing = _missing_requirement(record, context) or wait_for_manager(record)
         record.advance(TaskState.TASK_STATE_PREPARING, missing or "preparing")
         if not missing and check_data(record):
-            record.current_step = Step.PREPARE
+            record.current_step, record.step_version = Step.PREPARE, record.task.spec_version.index
             record.pending_effects.append(Prepare(record.task))
 
 
@@ -134,16 +137,49 @@ def _start(record: TaskRecord, container: Container, context: NodeContext) -> No
         return
     waiting = _missing_network(record, context) or _busy_data(record, context) or wait_for_manager(record)
     record.advance(TaskState.TASK_STATE_READY, waiting or "prepared")
-    if waiting or record.addresses is Addresses.AWAITED or (record.task.spec.one_off and not record.has_user):
+    if waiting or (record.task.spec.one_off and not record.has_user):
         return
-    if not context.confirmed:
-        return  # the assignment on disk may be from before a reboot
-    if record.task.networks and (context.networking_is_late or context.network_generation < record.network_generation):
-        return  # the firewall does not know its addresses yet, and would drop its first packets
-    if record.task.desired_state == TaskState.TASK_STATE_RUNNING and not record.awaits_listing and check_data(record):
+    if _may_start(record, context):
         record.advance(TaskState.TASK_STATE_STARTING, "starting")
         record.current_step, record.started = Step.START, True
         record.pending_effects.append(Start(record.task.id, container.id))
+
+
+def _may_start(record: TaskRecord, context: NodeContext) -> bool:
+    if record.addresses is Addresses.AWAITED or record.awaits_listing:
+        return False
+    if not context.confirmed:
+        return False  # the assignment on disk may be from before a reboot
+    if record.task.networks and (context.networking_is_late or context.network_generation < record.network_generation):
+        return False  # the firewall does not know its addresses yet, and would drop its first packets
+    return record.task.desired_state == TaskState.TASK_STATE_RUNNING and check_data(record)
+
+
+def _follow_runs(record: TaskRecord, container: Container, context: NodeContext) -> None:
+    task, waiting = record.task, ""
+    if not context.engine_up or record.awaits_listing:
+        return
+    if record.is_stale:
+        record.current_step, record.is_stale = Step.INSPECT, False
+        record.pending_effects.append(Inspect(task.id, container.id))
+        return
+    if not context.confirmed:
+        return  # the run that is wanted on disk may be an earlier one than the container's
+    standalone.observe(record, container)
+    if standalone.must_stop(record):
+        send_stop_signal(record, container)
+    elif record.run.spec_version != task.spec_version.index:
+        if not (waiting := _missing_network(record, context)):
+            record.current_step, record.step_version = Step.RECONFIGURE, task.spec_version.index
+            record.pending_effects.append(Reconfigure(task, container.id))
+    elif standalone.is_due(record):
+        waiting = _missing_requirement(record, context) or _busy_data(record, context) or wait_for_manager(record)
+        if not waiting and _may_start(record, context):
+            record.current_step, record.started, record.process_ended = Step.START, True, False
+            record.pending_effects.append(Start(task.id, container.id, task))
+    if record.running:
+        record.roll_call_ns = task.roll_call_ns
+    standalone.report_news(record, waiting)
 
 
 def _record_health(record: TaskRecord, container: Container) -> None:
@@ -227,7 +263,7 @@ def _stop(record: TaskRecord, container: Container, context: NodeContext) -> Non
     unreachable = context.network_generation >= record.network_generation or record.ended
     if record.stop is not Stop.NOT_REQUESTED or record.awaits_listing or not (context.engine_up and unreachable):
         return
-    if record.task.networks and not record.ended:
+    if record.task.networks and not record.ended and not record.task.run.stopped:
         record.stop = Stop.DRAINING
         record.start_timer(DRAIN_S, after_other_nodes=True)
     else:

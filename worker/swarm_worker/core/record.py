@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
-from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.objects_pb2 import RunStatus, Task, TaskStatus
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.states import TERMINAL, WANTED
 from swarm_api.types_pb2 import FoundData, PortConfig, TaskState
 
@@ -41,6 +42,14 @@ class PostStart(Enum):
     ENDED = auto()
 
 
+class Backoff(Enum):
+    """How far the delay got before a standalone container is restarted."""
+
+    NONE = auto()
+    WAITING = auto()
+    OVER = auto()
+
+
 @dataclass(slots=True)
 class TaskRecord:
     """The facts about one task, and the effects its last event led to."""
@@ -71,6 +80,18 @@ class TaskRecord:
     roll_call_ns: int = 0  # the latest of the manager's roll calls that found its container running
     timer: int = 0  # number of the latest one
     pending_effects: list[Effect] = field(default_factory=list)
+    # Of a standalone container:
+    run: RunStatus = field(default_factory=RunStatus)
+    is_stale: bool = False  # something has happened to `container` since it was inspected
+    step_version: int = 0  # of the spec that the latest PREPARE or RECONFIGURE was for
+    backoff: Backoff = Backoff.NONE
+    backoff_s: float = 0.0
+    reported: TaskStatus | None = None
+
+    @property
+    def follows_runs(self) -> bool:
+        """Whether it is a standalone container that is to stay (standalone.py)."""
+        return is_standalone(self.task) and self.wanted and not self.ended
 
     @property
     def wanted(self) -> bool:
@@ -90,12 +111,16 @@ class TaskRecord:
     @property
     def awaits_its_data(self) -> bool:
         """Whether it is due to start and writes data, so that its start depends on the node's other containers."""
+        if self.follows_runs:
+            return bool(self.writes) and not self.running and self.run.number < self.task.run.number
         is_prepared = self.container is not None and self.container.phase is Phase.CREATED
         return bool(self.writes) and is_prepared and self.task.desired_state == TaskState.TASK_STATE_RUNNING
 
     @property
     def grace_s(self) -> float:
         """How long its process may take to end after the stop signal."""
+        if self.task.run.HasField("stop_grace_period"):
+            return self.task.run.stop_grace_period.ToTimedelta().total_seconds()
         if self.task.HasField("stop_grace_period"):
             return self.task.stop_grace_period.ToTimedelta().total_seconds()
         spec = self.task.spec.container
@@ -105,8 +130,9 @@ class TaskRecord:
 
     @property
     def stop_signal(self) -> str:
-        """The spec's stop signal, else the image's."""
-        return self.task.spec.container.stop_signal or (self.container.stop_signal if self.container else "")
+        """The stop signal of the request or the spec, else the image's."""
+        asked = self.task.run.stop_signal or self.task.spec.container.stop_signal
+        return asked or (self.container.stop_signal if self.container else "")
 
     def advance(self, state: int, message: str, err: str = "", *, unhealthy: bool = False) -> None:
         """Move to `state` and report it; never backwards, never out of a final state. A new message alone counts."""
@@ -129,6 +155,7 @@ class TaskRecord:
         """Report the status to the manager, unless the task is no longer assigned: then the manager has dropped it."""
         if self.assigned:
             self.pending_effects.append(Report(self.task.id, self.status()))
+            self.reported = self.status() if self.follows_runs else None
 
     def status(self) -> TaskStatus:
         """The observed status, without a timestamp."""
@@ -152,6 +179,9 @@ class TaskRecord:
             status.host_ports.extend(host)
             if self.process_ended:
                 status.container.exited = True
+        if self.run.image_id:
+            status.container.run.CopyFrom(self.run)
+            status.container.exited |= self.run.phase in (RunStatus.PHASE_RESTARTING, RunStatus.PHASE_EXITED)
         return status
 
     def start_timer(self, delay_s: float, *, after_other_nodes: bool = False) -> None:

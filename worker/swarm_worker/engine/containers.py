@@ -12,7 +12,7 @@ from swarm_api.specs_pb2 import Hook
 from swarm_api.types_pb2 import Mount, RegistrySource
 
 from swarm_worker.core.events import Container, Phase
-from swarm_worker.engine import parse, registry, spec
+from swarm_worker.engine import in_place, parse, registry, spec
 from swarm_worker.engine.anonymous_volumes import split_by_data
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.dns_port import around_resolvers
@@ -114,6 +114,27 @@ class DockerRuntime:
             container = self._watch.volumes.add(container, inspected)
         return with_last_output(self._api, container)
 
+    def inspect(self, container_id: str) -> Container:
+        """See `Runtime.inspect`."""
+        with self._api.call(LONG_TIMEOUT_S) as client:
+            return parse.container(client.inspect_container(container_id))
+
+    def reconfigure(self, order: CreateOrder, container_id: str) -> Container:
+        """See `Runtime.reconfigure`."""
+        names = self._docker_names(order)
+        with self._api.call(LONG_TIMEOUT_S) as client:
+            inspected = client.inspect_container(container_id)
+            container = parse.container(inspected)
+            is_new = container.phase is Phase.CREATED and any(in_place.network_changes(inspected, order, names))
+            is_untouched = is_new and not client.diff(container_id)
+        if is_untouched:  # only a new container gets the nodes' resolvers, and its MAC addresses on every engine
+            self.remove(container_id)
+            return self.create(order)
+        with _retried_without_network():
+            in_place.update_networks(self._api, inspected, order, names)
+        in_place.update_limits(self._api, inspected, spec.create_body(order, names, self._api.version)["HostConfig"])
+        return container
+
     def start_hook(self, container_id: str, hook: Hook) -> str:
         """See `Runtime.start_hook`."""
         with self._api.call(LONG_TIMEOUT_S) as client:
@@ -200,7 +221,10 @@ class DockerRuntime:
         for name, joined in parse.endpoints(inspected).items():
             expected = mac_of(joined["IPAddress"])
             if self._networks.is_ours(name) and joined["MacAddress"] != expected:
-                self.remove(inspected["Id"])
+                if naming.STANDALONE_LABEL in inspected["Config"]["Labels"]:  # its files are its user's
+                    self.signal(inspected["Id"], "SIGKILL")
+                else:
+                    self.remove(inspected["Id"])
                 raise RefusedError(
                     f"Docker gave the container the MAC address {joined['MacAddress']} in the network {name}, and not "
                     f"{expected} as asked: other nodes could not reach it; use a version of Docker that was tested "

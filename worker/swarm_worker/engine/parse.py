@@ -42,7 +42,14 @@ def container(inspected: Json) -> Container:
         task_name=(config.get("Labels") or {}).get(naming.TASK_NAME_LABEL, ""),
         writes=frozenset(filter(None, (mount.get("Name") or mount.get("Source") for mount in writable))),
         since=(state.get("StartedAt" if _PHASES.get(state["Status"]) is Phase.RUNNING else "FinishedAt") or "")[:19],
+        started_at=_time(state.get("StartedAt") or ""),
+        finished_at=_time(state.get("FinishedAt") or ""),
+        image_id=inspected.get("Image") or "",
     )
+
+
+def _time(text: str) -> str:
+    return "" if text.startswith("0001-") else text
 
 
 def endpoints(inspected: Json) -> dict[str, Json]:

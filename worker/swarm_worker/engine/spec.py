@@ -14,6 +14,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec.docker_view import docker_view_env
 from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.privileges import split_option
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.types_pb2 import HealthConfig, Mount, PortConfig
 
@@ -50,7 +51,7 @@ def create_body(order: CreateOrder, networks: Mapping[str, str], version: ApiVer
         "Env": [*spec.env, *docker_view_env(spec)],
         "Tty": spec.tty,
         "OpenStdin": spec.open_stdin,
-        "StdinOnce": task.spec.one_off,  # the end of its user's input is the end of its own
+        "StdinOnce": task.spec.one_off or task.spec.standalone.stdin_once,  # its input ends with its user's
         "StopSignal": spec.stop_signal,
         "ExposedPorts": {key: {} for key in _port_bindings(task)},
         "HostConfig": _host_config(order, _network_mode(task, networks, partner), version),
@@ -111,6 +112,8 @@ def labels(order: CreateOrder) -> dict[str, str]:
     }
     if task.of_job or task.spec.one_off:
         ours[naming.JOB_LABEL] = "true"
+    if is_standalone(task):
+        ours[naming.STANDALONE_LABEL] = "true"
     stack = task.service_annotations.labels.get(naming.STACK_LABEL)
     return {**task.spec.container.labels, **({naming.STACK_LABEL: stack} if stack else {}), **ours}
 

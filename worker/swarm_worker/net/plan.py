@@ -466,7 +466,8 @@ def _proxy_targets(networks: Mapping[str, NetworkView], routes: Iterable[Assignm
 
 def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: str) -> PublishedPort:
     network = networks.get(item.network_id)
-    endpoints = network.serving_endpoints(item.service_id) if network else ()
+    services = (item.service_id, *item.shared_with)
+    endpoints = tuple(found for key in services for found in network.serving_endpoints(key)) if network else ()
     own = tuple(endpoint for endpoint in endpoints if endpoint.node_id == node_id)
     only, prefer = PortConfig.LOCAL_ONLY, PortConfig.LOCAL_PREFER
     is_local = item.port.local == only or (item.port.local == prefer and bool(own))

@@ -247,7 +247,7 @@ class Agent:
         if isinstance(event, events.StepRefused | events.StepDeferred):
             log.warning("step failed", task_id=event.task_id, step=event.step.name.lower(), error=event.error)
         self.post(event)
-        if isinstance(effect, effects.Start):
+        if isinstance(effect, effects.Start | effects.Reconfigure):
             self._reconciler.trigger()  # the container may from now on send only under its own addresses
         async with self._step_finished:
             self._step_finished.notify_all()
@@ -319,8 +319,10 @@ class Agent:
         self.post(event)
         if isinstance(event, events.EngineUp | events.EngineDown):
             self._engine_checked.set()
-        if isinstance(event, events.ContainerExited):  # it never starts again, and stays only for its log
-            self._spawn(self._executor.forget_files(event.task_id))
+        if isinstance(event, events.ContainerExited):
+            record = self.record(event.task_id)
+            if record is None or not record.follows_runs:  # it never starts again, and stays only for its log
+                self._spawn(self._executor.forget_files(event.task_id))
         if isinstance(event, events.EngineUp) and not was_up:
             self._reconciler.invalidate()
             self._spawn(self.describe())

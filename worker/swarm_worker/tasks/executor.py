@@ -15,6 +15,7 @@ import structlog
 from swarm_api.images.image_names import digest_in, local_name, needed_images, parse_image, pinned_name
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.runtime.background_tasks import SharedTasks
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
 from swarm_api.specs_pb2 import ContainerSpec, Hook
 from swarm_api.types_pb2 import ExpectedData, FoundData, RegistrySource
@@ -139,9 +140,13 @@ class TaskExecutor:
                 return await _outcome(task_id, Step.IDENTIFY, found)
             case effects.Prepare(task):
                 return await _outcome(task.id, Step.PREPARE, self._prepare(task))
-            case effects.Start(task_id, container_id):
-                start = self._run_in(self._starts, self._runtime.start, container_id)
-                return await _outcome(task_id, Step.START, start)
+            case effects.Start(task_id):
+                return await _outcome(task_id, Step.START, self._start(effect))
+            case effects.Inspect(task_id, container_id):
+                inspected = self._run_in(self._starts, self._runtime.inspect, container_id)
+                return await _outcome(task_id, Step.INSPECT, inspected)
+            case effects.Reconfigure(task, container_id):
+                return await _outcome(task.id, Step.RECONFIGURE, self._reconfigure(task, container_id))
             case effects.RunHooks(task_id, container_id, hooks, before_stop):
                 return HooksEnded(task_id, before_stop, await self._run_hooks(container_id, hooks))
             case effects.Signal(task_id, container_id, signal):
@@ -298,9 +303,27 @@ class TaskExecutor:
                 raise RefusedError(f"it exited with code {code}")
             await asyncio.sleep(HOOK_POLL_INTERVAL_S)
 
+    async def _start(self, start: effects.Start) -> Container:
+        if start.standalone is not None:
+            await self._renew_files(start.standalone)
+        return await self._run_in(self._starts, self._runtime.start, start.container_id)
+
+    async def _reconfigure(self, task: Task, container_id: str) -> Container:
+        return await self._run_in(self._starts, self._runtime.reconfigure, await self._renew_files(task), container_id)
+
+    async def _renew_files(self, assigned: Task) -> CreateOrder:
+        """Check and provide again what a container mounts: any time may have passed since it was created."""
+        values = values_of(assigned, self._node_id, await self._node())
+        task = _expand_templates(assigned, values)
+        await self._run_in(self._starts, refuse_detours, assigned, task)
+        return await self._run_in(self._starts, self._order, task, values)
+
     def _create(self, task: Task, values: Values) -> Container:
+        return self._runtime.create(self._order(task, values))
+
+    def _order(self, task: Task, values: Values) -> CreateOrder:
         files = self._files.write(task, lambda key: _file_data(self._content(key), values))
-        order = CreateOrder(
+        return CreateOrder(
             self._files.binds.pin(task),
             self._cluster_id,
             self._node_id,
@@ -313,7 +336,6 @@ class TaskExecutor:
                 *self._files.docker_view_of(task),
             ),
         )
-        return self._runtime.create(order)
 
     def _resolv_conf(self, task: Task) -> str:
         resolvers = self._addressing.container_dns(task)
@@ -353,6 +375,8 @@ def _expand_templates(task: Task, values: Values) -> Task:
     """A copy of the task with its templates expanded. Raises RefusedError for an invalid template."""
     expanded = Task()
     expanded.CopyFrom(task)
+    if is_standalone(task):  # Docker leaves braces as they are
+        return expanded
     try:
         expanded.spec.container.CopyFrom(expand_container(task.spec.container, values))
     except TemplateError as error:

@@ -128,6 +128,12 @@ class Runtime(Protocol):
     def start(self, container_id: str) -> Container:
         """Start it; returns the container as it is right afterwards."""
 
+    def inspect(self, container_id: str) -> Container:
+        """Return the container as it is now."""
+
+    def reconfigure(self, order: CreateOrder, container_id: str) -> Container:
+        """Give it the task's networks and limits. One that was never started or written to may be replaced."""
+
     def start_hook(self, container_id: str, hook: Hook) -> str:
         """Start the hook's command in a running container; returns an id for `hook_exit_code`."""
 

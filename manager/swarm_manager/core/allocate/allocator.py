@@ -14,12 +14,14 @@ from swarm_api.objects_pb2 import (
     OBJECT_KIND_TASK,
     Endpoint,
     Network,
+    NetworkAttachment,
     Service,
     Task,
     TaskStatus,
     VirtualIp,
 )
 from swarm_api.spec.networks import OVERLAY, is_macvlan
+from swarm_api.spec.standalone import is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_PENDING, EndpointSpec, PortConfig
 
 from swarm_manager.core.allocate.addresses import free_address, free_count, pool_of
@@ -88,7 +90,7 @@ def allocate_service(txn: PlanningTransaction, service: Service) -> Service:
         if (network := txn.networks.get(attachment.target)) is not None:
             allocate_network(txn, network)
     endpoint = Endpoint(spec=service.spec.endpoint if service.spec.HasField("endpoint") else None)
-    endpoint.ports.extend(_allocated_ports(txn, service))
+    endpoint.ports.extend(allocated_ports(txn, service))
     endpoint.virtual_ips.extend(_virtual_ips(txn, service))
     if endpoint == service.endpoint:
         return service
@@ -127,17 +129,24 @@ def _ensure_ingress_network(txn: PlanningTransaction) -> None:
     allocate_network(txn, network)
 
 
-def _allocated_ports(view: View, service: Service) -> list[PortConfig]:
+def allocated_ports(view: View, service: Service) -> list[PortConfig]:
     """The service's ports with a published port each; earlier choices are kept.
 
     A port that programs on nodes listen on is chosen only when no other is left: workers alone report this.
 
     Ports are left out if none is free. For host-mode ports without a number the engine chooses one.
+
+    A standalone container has its ports only while it is started, and not those that it shares (shared_ports.py).
     """
+    if is_at_rest(service):
+        return []
     taken = {port_key(port) for port in service.spec.endpoint.ports}
     allocated = []
     for port in service.spec.endpoint.ports:
-        if port.published_port or port.publish_mode == PortConfig.PUBLISH_MODE_HOST:
+        is_on_host = port.publish_mode == PortConfig.PUBLISH_MODE_HOST
+        if is_standalone(service) and not is_on_host and view.published.get(port_key(port), service.id) != service.id:
+            continue
+        if port.published_port or is_on_host:
             allocated.append(port)
             continue
         for candidate in _port_candidates(view, service, port):
@@ -192,14 +201,9 @@ def allocate_task(txn: PlanningTransaction, task: Task, full: set[str]) -> Task 
         return task
     new = txn.copy_task(task)
     for attachment in new.networks:
-        if not attachment.address:
-            address, reason = _address_or_reason(txn, task, attachment.network_id, full)
-            if reason:
-                txn.set_waiting(task, TaskStatus.WAITING_FOR_ADDRESS, reason)
-                return None
-            attachment.address = address
-            if (network := txn.networks[attachment.network_id]).ipv6_subnet:
-                attachment.ipv6_address = dual_stack(network).ipv6(address)
+        if not attachment.address and (reason := allocate_attachment(txn, task, attachment, full)):
+            txn.set_waiting(task, TaskStatus.WAITING_FOR_ADDRESS, reason)
+            return None
     new.status.state = TASK_STATE_PENDING
     new.status.message = ""
     new.status.waiting_for = TaskStatus.WAITING_FOR_NODE
@@ -207,6 +211,14 @@ def allocate_task(txn: PlanningTransaction, task: Task, full: set[str]) -> Task 
     new.status.timestamp.CopyFrom(txn.now)
     txn.put(OBJECT_KIND_TASK, new)
     return new
+
+
+def allocate_attachment(txn: PlanningTransaction, task: Task, attachment: NetworkAttachment, full: set[str]) -> str:
+    """Write addresses for the task into the attachment. Return what it has to wait for, if anything."""
+    attachment.address, reason = _address_or_reason(txn, task, attachment.network_id, full)
+    if not reason and (network := txn.networks[attachment.network_id]).ipv6_subnet:
+        attachment.ipv6_address = dual_stack(network).ipv6(attachment.address)
+    return reason
 
 
 def needs_address_of(view: View, task: Task, other: Task) -> bool:

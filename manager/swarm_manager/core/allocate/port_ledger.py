@@ -11,6 +11,7 @@ from ipaddress import IPv4Network, IPv6Address, ip_address
 from swarm_api.addresses import AddressError, is_ip, split_address
 from swarm_api.defaults import API_PORT, RAFT_PORT_OFFSET, TRANSFER_PORT, VXLAN_PORT, WIREGUARD_PORT
 from swarm_api.objects_pb2 import Node, Service
+from swarm_api.spec.standalone import is_at_rest
 from swarm_api.spec.web import web_port
 from swarm_api.types_pb2 import PortConfig
 
@@ -86,7 +87,7 @@ def host_port_owners(view: View, except_id: str) -> dict[str, Service]:
     """By `port_key`, another service that publishes the port on the nodes of its tasks: the first by name."""
     owners: dict[str, Service] = {}
     for service in view.services.values():
-        if service.id == except_id or service.pending_delete:
+        if service.id == except_id or service.pending_delete or is_at_rest(service):
             continue
         for port in service.spec.endpoint.ports:
             if port.publish_mode == PortConfig.PUBLISH_MODE_HOST and port.published_port:

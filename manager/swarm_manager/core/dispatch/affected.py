@@ -13,7 +13,7 @@ from swarm_manager.core.dispatch.routes import nodes_with_other_routing
 from swarm_manager.core.floating.holders import floating_addresses
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.diff import Event
-from swarm_manager.core.state.objects import data_references, is_assigned, is_live, published_ports
+from swarm_manager.core.state.objects import data_references, is_assigned, is_live, node_ports, published_ports
 from swarm_manager.core.state.snapshot import View
 
 
@@ -127,6 +127,7 @@ def _networks_of_service(new: View, before: Service | None, after: Service | Non
             list(service.spec.task.networks),
             list(service.endpoint.virtual_ips),
             published_ports(service),
+            node_ports(service),
         )
 
     if before is not None and after is not None and as_known(before) == as_known(after):
@@ -134,7 +135,7 @@ def _networks_of_service(new: View, before: Service | None, after: Service | Non
     services = [service for service in (before, after) if service is not None]
     networks = {a.target for service in services for a in service.spec.task.networks}
     ingress = new.ingress_network()
-    if ingress is not None and any(published_ports(service) for service in services):
+    if ingress is not None and any(published_ports(service) or node_ports(service) for service in services):
         networks.add(ingress.id)
     return networks
 

@@ -24,7 +24,7 @@ from swarm_api.dispatcher_pb2 import (
     ServiceAssignment,
 )
 from swarm_api.kinds import SERVICE
-from swarm_api.naming import CONFIG_KEY, OWN_PART, REGISTRY_KEY, SECRET_KEY, TASK_KEY, name_in_file
+from swarm_api.naming import CONFIG_KEY, OWN_PART, REGISTRY_KEY, SECRET_KEY, TASK_KEY, name_in_file, shortened
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Network, Node, PlainContainer, Service, Task, TaskStatus
 from swarm_api.spec.networks import ipv4_config, is_macvlan
@@ -41,6 +41,7 @@ from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.allocate.fixed_addresses import fixed_ipv6
 from swarm_manager.core.allocate.gateways import networks_on_every_node
 from swarm_manager.core.allocate.port_ledger import vxlan_port
+from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.dispatch.assignment_set import NO_PART, NOTHING, Differences, NodeAssignments, Part, piece_of
 from swarm_manager.core.dispatch.floating import floating_assignments
 from swarm_manager.core.dispatch.routes import routing_parts
@@ -316,6 +317,7 @@ def _ports(view: View, network: Network) -> Iterator[Assignment]:
             if port.published_port:
                 item = PortAssignment(service_id=service_id, network_id=network.id, port=port)
                 item.session_affinity = service.spec.endpoint.session_affinity
+                item.shared_with.extend(other.id for other in sharers(view, service, port))
                 yield Assignment(key=f"port/{port_key(port)}", port=item)
 
 
@@ -326,7 +328,7 @@ def _services(view: View, network: Network) -> Iterator[Assignment]:
             item = ServiceAssignment(
                 service_id=service_id,
                 network_id=network.id,
-                name=service.spec.annotations.name,
+                name=shortened(service.spec.annotations.name),  # a container's may be too long for DNS
                 aliases=aliases_of(service, network.id),
                 stack=stack_of(service),
                 ports=[port for port in service.spec.endpoint.ports if port.name],

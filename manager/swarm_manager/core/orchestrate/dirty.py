@@ -21,6 +21,7 @@ from swarm_api.objects_pb2 import (
 from swarm_api.releases import cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 from swarm_manager.core.orchestrate.anonymous_volumes import newly_written
@@ -102,7 +103,7 @@ def _only_starts(event: Event, view: View) -> bool:
         return False
     if not TASK_STATE_ASSIGNED <= old.status.state <= new.status.state <= TASK_STATE_RUNNING or awaits_judgement(new):
         return False
-    if newly_written(new):
+    if newly_written(new) or is_standalone(new):
         return False
     return new.status.state < TASK_STATE_STARTING or not _is_waited_for(new, view)
 

@@ -16,6 +16,7 @@ Theory of operation
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.standalone import is_standalone
 
 from swarm_manager.core.allocate.allocator import allocate_service
 from swarm_manager.core.orchestrate.anonymous_volumes import keep_anonymous_volumes
@@ -26,6 +27,7 @@ from swarm_manager.core.orchestrate.jobs import is_abandoned_or_over, run_job
 from swarm_manager.core.orchestrate.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler
 from swarm_manager.core.orchestrate.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale
+from swarm_manager.core.orchestrate.standalone import keep_container
 from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.orchestrate.update import IN_PROGRESS, Update
 from swarm_manager.core.state.objects import copy_of
@@ -36,6 +38,9 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     """Take the next step from the tasks that a service has towards those it wants; do nothing if they match."""
     keep_anonymous_volumes(txn, service_id)
     service = txn.services.get(service_id)
+    if service is not None and is_standalone(service):
+        keep_container(txn, service)
+        return
     if service is None or service.pending_delete:
         reap_service(txn, service_id, service)
         return

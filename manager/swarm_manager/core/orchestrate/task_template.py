@@ -5,6 +5,7 @@ from collections.abc import Callable
 from swarm_api.objects_pb2 import NetworkAttachment, Service, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import is_network
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import PrivilegePolicy, TaskSpec
 from swarm_api.states import is_wanted
@@ -34,6 +35,10 @@ def task_template(txn: PlanningTransaction, service: Service) -> Task:
         task.bind_roots.extend(bind_roots)
     task.on_only_node = len(txn.nodes) == 1 and any(m.bind_create_on_only_node for m in task.spec.container.mounts)
     task.of_job = is_job(service.spec)
+    if is_standalone(service):
+        task.run.CopyFrom(service.run)
+        del task.endpoint.ports[:]  # the service has none until it is started, but the engine needs its own now
+        task.endpoint.ports.extend(host_ports_of(service.spec))
     task.networks.extend(_attachments(txn, service))
     if not task.networks:  # nothing to allocate
         task.status.state = TASK_STATE_PENDING

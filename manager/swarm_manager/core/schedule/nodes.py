@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from swarm_api.objects_pb2 import Task
+from swarm_api.spec.standalone import is_at_rest
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, PortConfig
 
 from swarm_manager.core.state.node_resources import NodeFacts, NodeLoad, add_generic
@@ -56,7 +57,7 @@ def demand_of(task: Task) -> Demand:
 
 def host_ports(task: Task) -> Iterator[PortConfig]:
     """The ports of its node that a task asks for, without those that the engine chooses."""
-    ports = task.endpoint.spec.ports
+    ports = () if is_at_rest(task) else task.endpoint.spec.ports
     return (p for p in ports if p.publish_mode == PortConfig.PUBLISH_MODE_HOST and p.published_port)
 
 

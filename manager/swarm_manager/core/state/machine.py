@@ -14,7 +14,7 @@ Theory of operation
     - A service's `spec_version`, `previous_spec` and `history` change when, and only when, its spec does.
     - A task's `status.states` has each state once.
     - Expected versions hold.  Names are unique among the objects of a kind, published ports among services.  A task's
-      states only move forward; its spec, service and slot never change.
+      states only move forward; its service and slot never change, nor does its spec unless it is standalone.
 
     Entries of schema version 1 left more open; `schema1` has the rules they are completed by.
 """
@@ -34,6 +34,7 @@ from swarm_api.objects_pb2 import (
     Task,
     TaskStatus,
 )
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.states import may_advance, state_name, without_inherited
 from swarm_api.store_pb2 import Change, ChangeSet, RememberedRequest
 from swarm_api.types_pb2 import Meta
@@ -224,7 +225,7 @@ def _broken_task_rule(old: Task | None, new: Task) -> Conflict | None:
     if old is None:
         return None
     has_same_spec = old.spec == new.spec or without_inherited(old.spec) == without_inherited(new.spec)
-    if old.service_id != new.service_id or old.slot != new.slot or not has_same_spec:
+    if old.service_id != new.service_id or old.slot != new.slot or not (has_same_spec or is_standalone(old)):
         return Conflict(OBJECT_KIND_TASK, new.id, f"The spec, service and slot of task {new.id} cannot change.")
     if new.desired_state < old.desired_state:
         return _backwards(new, "desired", old.desired_state, new.desired_state)

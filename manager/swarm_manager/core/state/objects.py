@@ -8,6 +8,7 @@ from google.protobuf.message import Message
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.routing.labels import has_router_labels
+from swarm_api.spec.standalone import is_at_rest, is_standalone
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_COMPLETE, TASK_STATE_RUNNING, PortConfig
@@ -40,6 +41,8 @@ def is_assigned(task: Task) -> bool:
 def is_serving(task: Task) -> bool:
     """Whether a task on a node that is up receives traffic: it runs, is healthy, is not paused, and is wanted."""
     container = task.status.container
+    if task.run.stopped:
+        return False
     return task.status.state == task.desired_state == TASK_STATE_RUNNING and not (container.paused or container.exited)
 
 
@@ -67,9 +70,9 @@ def port_text(port: PortConfig, *, target: bool = False) -> str:
 
 def published_ports(service: Service) -> dict[str, PortConfig]:
     """The ports a service holds on every node: those it names, and those the allocator gave it, by `port_key`."""
-    if service.pending_delete:
+    if service.pending_delete or is_at_rest(service):
         return {}
-    named = [p for p in service.spec.endpoint.ports if p.published_port]
+    named = [p for p in service.spec.endpoint.ports if p.published_port and not is_standalone(service)]
     return {
         port_key(p): p for p in (*named, *service.endpoint.ports) if p.publish_mode == PortConfig.PUBLISH_MODE_INGRESS
     }
@@ -80,7 +83,7 @@ def node_ports(service: Service) -> set[str]:
 
     A service in the network `host` names none, but those of the routers whose labels make routes are known.
     """
-    if service.pending_delete:
+    if service.pending_delete or is_at_rest(service):
         return set()
     if "host" in networks_of_service(service) and _ROUTER_IMAGE.search(service.spec.task.container.image):
         return {"tcp/80", "tcp/443"}

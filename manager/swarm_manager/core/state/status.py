@@ -11,6 +11,7 @@ from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import Stored, kind_of, wrap
 from swarm_api.objects_pb2 import Node, NodeDescription, Task, TaskStatus
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.states import LEFT_IN_0_1, is_wanted, may_advance
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import (
@@ -66,7 +67,7 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     record_state(status, now)
     if status.state == TASK_STATE_FAILED and task.desired_state > TASK_STATE_RUNNING:
         status.interrupted = True  # such as on a node that was cut off from all that the task needs
-    if is_same_state and old.container.exited:
+    if is_same_state and old.container.exited and not is_standalone(task):
         status.container.exited = True
     status.ClearField("running_since")
     if old.HasField("running_since"):

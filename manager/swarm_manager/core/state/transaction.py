@@ -14,6 +14,7 @@ from swarm_api.objects_pb2 import (
     Task,
     Volume,
 )
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.store_pb2 import RememberedRequest
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,
@@ -262,8 +263,8 @@ class Transaction(View):
     def _index_load(self, old: Task | None, new: Task | None) -> None:
         before = old.node_id if old is not None and is_assigned(old) else ""
         after = new.node_id if new is not None and is_assigned(new) else ""
-        if before == after:
-            return  # what a task reserves never changes, as its spec does not
+        if before == after and (new is None or not is_standalone(new)):
+            return  # what any other task reserves never changes, as its spec does not
         if before and old is not None:
             load = add_task(self.loads.get(before, NO_LOAD), old, -1)
             self.loads = self.loads.set(before, load) if load != NO_LOAD else self.loads.delete(before)

@@ -1,0 +1,130 @@
+"""Finds and lists containers, and waits for them.
+
+Any manager serves a wait from its own state, as it does a watch, so that `docker run` outlasts an election.
+"""
+
+from collections.abc import AsyncIterator, Iterator, Sequence
+
+from swarm_api.kinds import SERVICE
+from swarm_api.naming import container_name
+from swarm_api.objects_pb2 import Service, Task
+from swarm_api.spec.standalone import is_standalone
+from swarm_api.standalone_pb2 import (
+    ClusterContainer,
+    GetContainerRequest,
+    ListContainersRequest,
+    ListContainersResponse,
+    WaitContainerRequest,
+)
+
+from swarm_manager.control.permitted import sees
+from swarm_manager.core.orchestrate.container_states import ACTIVE, Owner, container_id, describe, is_settled, obstacle
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
+from swarm_manager.rpc.servicers import ServicerBase
+from swarm_manager.store.interface import Batch
+from swarm_manager.store.leader_contact import POLL_INTERVAL_S, LeaderContact
+
+_SHOWN = 200  # characters of a name that was not found
+
+
+class ContainerReadRpcs(ServicerBase):
+    """GetContainer, ListContainers, WaitContainer."""
+
+    async def GetContainer(self, request: GetContainerRequest) -> ClusterContainer:
+        """Return one container."""
+        view = await self._view()
+        return describe(view, find_container(view, request.container))
+
+    async def ListContainers(self, request: ListContainersRequest) -> ListContainersResponse:
+        """Return the containers with these labels, the newest first."""
+        view = await self._view()
+        chosen = [owner for owner in _owners(view) if _has_labels(owner, request)]
+        chosen.sort(key=lambda owner: (ns(owner.meta.created_at), owner.id), reverse=True)
+        described = (describe(view, owner) for owner in chosen)
+        return ListContainersResponse(containers=(found for found in described if request.all or found.state in ACTIVE))
+
+    async def WaitContainer(self, request: WaitContainerRequest) -> AsyncIterator[ClusterContainer]:
+        """Send the container now, and again when the condition is met or the container is gone."""
+        view = await self._store.catch_up()
+        owner = find_container(view, request.container)
+        first, latest = describe(view, owner), describe(view, owner)
+        yield first
+        contact, commits = LeaderContact(self._store), self._store.follow(view.index, idle_s=POLL_INTERVAL_S)
+        while not _is_met(view, request.until, first, latest):
+            fresh = await anext(commits)
+            contact.check(has_news=bool(fresh))
+            view = self._store.snapshot
+            if (current := view.services.get(owner.id) or view.tasks.get(owner.id)) is not None:
+                latest = describe(view, current)
+            elif _take_last_state(latest, owner, fresh):
+                _is_met(view, request.until, first, latest)  # raises if it was removed because it could not start
+                break
+        yield latest
+
+
+def find_container(view: View, text: str) -> Owner:
+    """Return the service or task that has this container, if the caller may see it."""
+    name = text.removeprefix("/")
+    service = view.named(SERVICE, name)
+    if service is not None and is_standalone(service) and sees(view)(service):
+        return service
+    found = [
+        owner
+        for owner in _owners(view)
+        if container_id(owner.id).startswith(name) or (isinstance(owner, Task) and _is_name_of(owner, name))
+    ]
+    if not found or not name:
+        raise NotFoundError(f"No such container: {text[:_SHOWN]}")
+    if len(found) > 1:
+        raise BadRequestError(f"The ids of {len(found)} containers begin with {name}; give more of the id.")
+    return found[0]
+
+
+def _is_name_of(task: Task, name: str) -> bool:
+    return name in (container_name(task), task.status.container.container_id)
+
+
+def _owners(view: View) -> Iterator[Owner]:
+    may_see = sees(view)
+    yield from (service for service in view.services.values() if is_standalone(service) and may_see(service))
+    for task in view.tasks.values():
+        if not is_standalone(task) and task.status.container.container_id and may_see(task):
+            yield task
+
+
+def _has_labels(owner: Owner, request: ListContainersRequest) -> bool:
+    labels = (owner.spec.task if isinstance(owner, Service) else owner.spec).container.labels
+    return all(key in labels and value in ("", labels[key]) for key, value in request.labels.items())
+
+
+def _take_last_state(container: ClusterContainer, owner: Owner, batches: Sequence[Batch]) -> bool:
+    """Copy what these commits deleted of the container, such as its exit code. Return whether that is all of it."""
+    deleted = {event.id: event.old for batch in batches for event in batch.events if event.new is None}
+    if isinstance(task := deleted.get(container.task.id), Task):
+        container.task.CopyFrom(task)
+    if isinstance(service := deleted.get(owner.id), Service):
+        container.service.CopyFrom(service)
+    return owner.id in deleted
+
+
+def _is_met(view: View, until: int, first: ClusterContainer, now: ClusterContainer) -> bool:
+    """Say whether the wait is over; raise RefusedError if it is in vain."""
+    run, first_run = now.task.status.container.run, first.task.status.container.run
+    if until == WaitContainerRequest.UNTIL_SETTLED:
+        if reason := obstacle(view, now.service, now.task):
+            raise RefusedError(f"Container {now.name}: {reason}")
+        return not now.HasField("service") or is_settled(now.service, now.task)
+    if now.state == ClusterContainer.STATE_DEAD:
+        reason = now.task.status.err or f"its node {now.node_name} is down"
+        raise RefusedError(f"How container {now.name} ends is unknown: {reason}.")
+    if until == WaitContainerRequest.UNTIL_REMOVED:
+        return False
+    if now.state == ClusterContainer.STATE_REMOVING and run.phase == run.PHASE_RUNNING:
+        return False  # its exit code is yet to come
+    if until == WaitContainerRequest.UNTIL_NOT_RUNNING and now.state not in ACTIVE:
+        return True
+    if not now.HasField("service"):
+        return now.state == ClusterContainer.STATE_EXITED
+    return run.finished_at not in ("", first_run.finished_at) or bool(run.error and run.number > first_run.number)

@@ -1,0 +1,88 @@
+"""Containers as Docker's clients see them: their state, and whether their nodes have done what was asked."""
+
+from hashlib import sha256
+
+from swarm_api.kinds import name_of
+from swarm_api.naming import container_name
+from swarm_api.objects_pb2 import RunStatus, Service, Task
+from swarm_api.spec.standalone import is_at_rest, is_standalone
+from swarm_api.standalone_pb2 import ClusterContainer
+from swarm_api.types_pb2 import TASK_STATE_STARTING
+
+from swarm_manager.core.orchestrate.standalone import task_of
+from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.snapshot import View
+
+#: A standalone container is known by its service, any other by its task.
+Owner = Service | Task
+
+ACTIVE = frozenset({ClusterContainer.STATE_RUNNING, ClusterContainer.STATE_PAUSED, ClusterContainer.STATE_RESTARTING})
+_OF_PHASE = {
+    RunStatus.PHASE_CREATED: ClusterContainer.STATE_CREATED,
+    RunStatus.PHASE_RESTARTING: ClusterContainer.STATE_RESTARTING,
+    RunStatus.PHASE_EXITED: ClusterContainer.STATE_EXITED,
+}
+
+
+def container_id(owner_id: str) -> str:
+    """Return the 64 hexadecimal digits by which Docker's clients know the container."""
+    return sha256(owner_id.encode()).hexdigest()
+
+
+def describe(view: View, owner: Owner) -> ClusterContainer:
+    """Return the container as the API shows it."""
+    if isinstance(owner, Task):
+        found = ClusterContainer(name=container_name(owner), task=owner, ports=owner.status.host_ports)
+    else:
+        found = ClusterContainer(name=name_of(owner), service=owner, task=task_of(view, owner))
+        found.service.ClearField("history")
+        found.service.ClearField("previous_spec")
+    found.id, found.state = container_id(owner.id), _state(view, found.task)
+    if found.task.node_id:
+        found.node_name = view.name_of_node(found.task.node_id)
+    if found.service.pending_delete:
+        found.state = ClusterContainer.STATE_REMOVING
+    elif found.state in ACTIVE and found.service.spec.endpoint.ports:
+        held = found.service.endpoint.ports
+        shared = (port for port in found.service.spec.endpoint.ports if port.published_port and port not in held)
+        found.ports.extend([*held, *shared])
+    return found
+
+
+def _state(view: View, task: Task) -> ClusterContainer.State.ValueType:
+    container = task.status.container
+    if not is_live(task):
+        return ClusterContainer.STATE_DEAD if is_standalone(task) else ClusterContainer.STATE_EXITED
+    if task.status.state < TASK_STATE_STARTING:
+        return ClusterContainer.STATE_CREATED
+    if is_standalone(task) and container.run.phase in _OF_PHASE:
+        return _OF_PHASE[container.run.phase]
+    if view.node_is_gone(task.node_id):
+        return ClusterContainer.STATE_DEAD
+    return ClusterContainer.STATE_PAUSED if container.paused else ClusterContainer.STATE_RUNNING
+
+
+def is_settled(service: Service, task: Task) -> bool:
+    """Say whether the node has done, or tried, all that the service asks for."""
+    run = task.status.container.run
+    if service.pending_delete or not is_live(task):
+        return service.run.stopped and not service.pending_delete
+    if run.spec_version != service.spec_version.index or run.number != service.run.number:
+        return False
+    return not is_at_rest(service) or run.phase in (RunStatus.PHASE_CREATED, RunStatus.PHASE_EXITED)
+
+
+def obstacle(view: View, service: Service, task: Task) -> str:
+    """Return why the latest request about the container has failed, or cannot be met now; empty if nothing says so."""
+    run = task.status.container.run
+    if service.pending_delete and service.run.stop_signal:  # its user has removed it, which nothing prevents
+        return ""
+    if run.error and run.number == service.run.number:
+        return run.error
+    if service.pending_delete or task.run.number != service.run.number:
+        return ""
+    if run.update_error and run.spec_version == service.spec_version.index:
+        return run.update_error
+    if is_live(task) and is_assigned(task) and view.node_is_gone(task.node_id) and not is_settled(service, task):
+        return f"its node {view.name_of_node(task.node_id)} is down, and will do it when it returns"
+    return service.planning_error or task.status.err

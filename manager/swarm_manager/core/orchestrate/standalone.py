@@ -1,0 +1,135 @@
+"""Keeps the one task of a standalone container in step with its service.
+
+Theory of operation
+    The container's files live as long as its task.  So the task is changed in place: it gets the service's wanted run,
+    name, networks and limits, and its node does the rest, restarts included.  When the node reports that a run is
+    over, the service is marked as stopped, which frees its ports.
+
+    The task is replaced only if its restart policy wants it to run and its node cannot have it, if its volumes move,
+    or if a user starts a container that its node has lost.
+"""
+
+from swarm_api.kinds import SERVICE, TASK, VOLUME, name_of
+from swarm_api.objects_pb2 import Service, Task, Volume
+from swarm_api.spec.standalone import has_ended, is_at_rest
+from swarm_api.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN, RestartPolicy
+
+from swarm_manager.core.allocate.allocator import allocate_attachment, allocate_service
+from swarm_manager.core.allocate.gateways import allocate_gateways
+from swarm_manager.core.allocate.shared_ports import sharers
+from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.healing import finish_replacement, heal
+from swarm_manager.core.orchestrate.reap import reap_service, reap_slot
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
+from swarm_manager.core.orchestrate.task_template import task_template
+from swarm_manager.core.schedule.inherited_mounts import kept_for
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.snapshot import View
+
+_SLOT = (1, "")
+
+
+def task_of(view: View, service: Service) -> Task | None:
+    """Return the task that stands for the container now."""
+    slot = Slot(_SLOT, dict(view.tasks_of_service(service.id)))
+    return slot.newest() or next(reversed(slot.history()), None)
+
+
+def is_over(service: Service, task: Task) -> bool:
+    """Say whether the run that the service asks for has ended for good, or could not begin."""
+    if not service.run.number or task.run.number != service.run.number:
+        return False
+    return has_ended(task.status.container.run, service.run.number) if is_live(task) else not _is_kept_running(service)
+
+
+def _is_kept_running(service: Service) -> bool:
+    return not is_at_rest(service) and service.spec.task.restart.condition != RestartPolicy.CONDITION_NONE
+
+
+def keep_container(txn: PlanningTransaction, service: Service) -> None:
+    """Take the next step for the service of a standalone container."""
+    service = _note_end(txn, service)
+    if not service.pending_delete:
+        service = allocate_service(txn, service)
+    if service.pending_delete or is_at_rest(service):
+        for port in service.spec.endpoint.ports:
+            for heir in sharers(txn, service, port)[:1]:
+                allocate_service(txn, heir)
+    for task in list(txn.tasks_of_service(service.id).values()):
+        if is_live(task) and task.desired_state < TASK_STATE_SHUTDOWN:
+            _pass_on(txn, service, task)
+    if service.pending_delete:
+        reap_service(txn, service.id, service)
+        if service.deletes_volumes and service.id not in txn.services:
+            _delete_anonymous_volumes(txn, service)
+    else:
+        _keep_task(ServiceReconciler(txn, service))
+
+
+def _note_end(txn: PlanningTransaction, service: Service) -> Service:
+    task = task_of(txn, service)
+    if service.pending_delete or task is None or not is_over(service, task):
+        return service
+    ended = copy_of(service)
+    ended.run.stopped = True
+    ended.pending_delete = ended.deletes_volumes = service.spec.task.standalone.auto_remove
+    txn.put(SERVICE.number, ended)
+    return ended
+
+
+def _pass_on(txn: PlanningTransaction, service: Service, task: Task) -> None:
+    changed = copy_of(task)
+    changed.run.CopyFrom(service.run)
+    if task.spec_version != service.spec_version and not service.pending_delete:
+        _take_spec(txn, service, changed)
+    if changed != task:
+        txn.put(TASK.number, changed)
+        for attachment in changed.networks:
+            if is_assigned(task) and attachment not in task.networks:
+                allocate_gateways(txn, attachment.network_id, {task.node_id})
+
+
+def _take_spec(txn: PlanningTransaction, service: Service, task: Task) -> None:
+    """Give the task its service's spec, or else the reason why it has no address in a new network."""
+    wanted = task_template(txn, service)
+    known = {attachment.network_id: attachment for attachment in task.networks}
+    for attachment in wanted.networks:
+        if (old := known.get(attachment.network_id)) is not None:
+            attachment.address, attachment.ipv6_address = old.address, old.ipv6_address
+        elif is_assigned(task) and (reason := allocate_attachment(txn, wanted, attachment, set())):
+            task.status.err = reason
+            return
+    wanted.spec.container.mounts.extend(mount for mount in task.spec.container.mounts if mount.inherited)
+    task.spec.CopyFrom(wanted.spec)
+    task.spec_version.CopyFrom(wanted.spec_version)
+    task.service_annotations.CopyFrom(wanted.service_annotations)
+    task.status.err = ""
+    del task.networks[:]
+    task.networks.extend(wanted.networks)
+
+
+def _keep_task(reconciler: ServiceReconciler) -> None:
+    txn, service = reconciler.txn, reconciler.service
+    slot, rules = reconciler.slot(_SLOT), NodeRules(service)
+    task = slot.newest()
+    if task is None:
+        reconciler.create(slot)
+    elif not is_live(task) and task.run.number < service.run.number:
+        reconciler.create(slot, replaces=reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN))
+    elif _is_kept_running(service) or len(slot.wanted()) > 1 or rules.verdict(txn, task) is Stay.MUST_STOP:
+        heal(reconciler, slot, rules, lambda _: False)
+    elif is_live(task) and is_assigned(task) and task.node_id not in txn.nodes:
+        reconciler.set_observed(slot, task, TASK_STATE_ORPHANED, "its node was removed")
+    finish_replacement(reconciler, slot)
+    reap_slot(reconciler, slot)
+
+
+def _delete_anonymous_volumes(txn: PlanningTransaction, service: Service) -> None:
+    """Delete those that no other service mounts by name, as the replacement that Compose makes does."""
+    for volume in kept_for(txn, service):
+        mounts = (mount for other in txn.services.values() for mount in other.spec.task.container.mounts)
+        if all(mount.source != name_of(volume) for mount in mounts):
+            marked = copy_of(volume)
+            marked.removal.CopyFrom(Volume.Removal(id=volume.id, node_ids=[copy.node_id for copy in volume.data]))
+            txn.put(VOLUME.number, marked)

@@ -1,0 +1,56 @@
+"""Changes the networks and limits of a container that exists."""
+
+from collections.abc import Mapping
+
+from swarm_worker.engine import parse, spec
+from swarm_worker.engine.api import LONG_TIMEOUT_S, DockerApi
+from swarm_worker.tasks.runtime import CreateOrder, RefusedError
+
+_LIMITS = ("NanoCpus", "Memory", "MemoryReservation", "MemorySwap", "PidsLimit", "CpuShares", "CpusetCpus")
+
+
+def update_limits(api: DockerApi, inspected: spec.Json, wanted: spec.Json) -> None:
+    """Give the container the limits of the host configuration `wanted`."""
+    limits = {key: wanted[key] for key in _LIMITS if key in wanted}
+    if limits.items() <= inspected["HostConfig"].items():
+        return
+    with api.call(LONG_TIMEOUT_S) as client:  # the library's own method lacks two of the limits
+        url = f"{client.base_url}/v{client.api_version}/containers/{inspected['Id']}/update"
+        answer = client.post(url, json=limits, timeout=LONG_TIMEOUT_S)
+    if not answer.ok:
+        raise RefusedError(answer.json()["message"])
+
+
+def network_changes(inspected: spec.Json, order: CreateOrder, names: Mapping[str, str]) -> tuple[list[str], list[int]]:
+    """Return the names of the networks to leave, and the indexes of the task's attachments to join."""
+    joined = (inspected["NetworkSettings"].get("Networks") or {}).items()
+    present = [(name, address) for name, one in joined if (address := (one.get("IPAMConfig") or {}).get("IPv4Address"))]
+    wanted = [(names[attachment.network_id], attachment.address) for attachment in order.task.networks]
+    leaving = [name for name, address in present if (name, address) not in wanted]
+    return leaving, [index for index, place in enumerate(wanted) if place not in present]
+
+
+def update_networks(api: DockerApi, inspected: spec.Json, order: CreateOrder, names: Mapping[str, str]) -> None:
+    """Connect the container to its task's networks, and to no other of the cluster's."""
+    container_id = inspected["Id"]
+    leaving, joining = network_changes(inspected, order, names)
+    with api.call(LONG_TIMEOUT_S) as client:
+        for name in leaving:
+            client.disconnect_container_from_network(container_id, name, force=True)
+        for index in joining:
+            attachment, mac = order.task.networks[index], order.mac_addresses[index]
+            name = names[attachment.network_id]
+            client.connect_container_to_network(
+                container_id,
+                name,
+                ipv4_address=attachment.address,
+                ipv6_address=attachment.ipv6_address or None,
+                mac_address=mac,
+            )
+            endpoint = parse.endpoints(client.inspect_container(container_id)).get(name)
+            if endpoint and endpoint["MacAddress"] != mac:
+                client.disconnect_container_from_network(container_id, name)
+                raise RefusedError(
+                    "this node's Docker chooses the MAC address of a later connection, so other nodes could not reach "
+                    "it; name the network when you create the container"
+                )
