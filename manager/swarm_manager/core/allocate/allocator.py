@@ -243,7 +243,7 @@ def _address_or_reason(txn: PlanningTransaction, task: Task, network_id: str, fu
         )
         return "", f"Network {name} has no subnet: {reason}."
     if fixed := fixed_address_of(network, task):
-        if take_over(txn, network, task, fixed.address):
+        if take_over(txn, network, fixed.address):
             return fixed.address, ""
         return "", f"Its address {fixed.address} in network {name} is still in use by another task."
     if network_id not in full and (address := _address_for_task(txn, network, task)) is not None:

@@ -24,6 +24,11 @@ def chosen_addresses(spec: TaskSpec, network_id: str) -> tuple[str, str]:
     return ipv4, next((str(IPv6Address(address)) for address in chosen if ":" in address), "")
 
 
+def names_an_address(spec: TaskSpec) -> bool:
+    """Return whether such a task has to end before its successor can start."""
+    return any(joined.addresses for joined in spec.networks)
+
+
 def services_with_addresses(view: View, network_id: str) -> list[Service]:
     """Return the services that name an address in the network, without removed ones."""
     members = (view.services[service_id] for service_id in sorted(view.services_in_network(network_id)))
@@ -66,15 +71,15 @@ def fixed_address_of(network: Network, task: Task) -> FixedAddress | None:
     return next((f for f in network.fixed_addresses if f.service_id == task.service_id and f.address), None)
 
 
-def take_over(txn: PlanningTransaction, network: Network, task: Task, address: str) -> bool:
-    """Stop the task's predecessor if that has the address. Return whether the address is free."""
+def take_over(txn: PlanningTransaction, network: Network, address: str) -> bool:
+    """Take the address from a task whose node is down. Return whether it is free."""
     holder = _task_with(txn, network, address)
     if holder is None:
         return address not in txn.used_addresses(network.id)
     is_lost = bool(holder.node_id) and txn.node_is_gone(holder.node_id)
-    if (is_lost or holder.id == task.replaces) and holder.desired_state < TASK_STATE_SHUTDOWN:
-        txn.set_desired(holder, TASK_STATE_SHUTDOWN)
     if is_lost:  # its end will not be reported, and other nodes no longer send to it
+        if holder.desired_state < TASK_STATE_SHUTDOWN:
+            txn.set_desired(holder, TASK_STATE_SHUTDOWN)
         detached = copy_of(txn.tasks[holder.id])
         detached.ClearField("networks")
         detached.networks.extend(joined for joined in holder.networks if joined.network_id != network.id)

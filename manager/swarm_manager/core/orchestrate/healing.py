@@ -12,6 +12,7 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
+from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.outages import may_run_on, settle_stand_in
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, Test
@@ -185,7 +186,7 @@ def _order_of_moving(reconciler: ServiceReconciler) -> UpdateConfig.Order.ValueT
     to wait for that node, so nothing is gained by running until then.
     """
     spec = reconciler.service.spec
-    if reconciler.has_local_data:
+    if reconciler.has_local_data or names_an_address(spec.task):
         return UpdateConfig.ORDER_STOP_FIRST
     if spec.update.order == UpdateConfig.ORDER_START_FIRST or spec.replicated.replicas > 1:
         return UpdateConfig.ORDER_START_FIRST

@@ -27,6 +27,7 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 
+from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.scale import replicas_of
 from swarm_manager.core.schedule.balance import MAX_STARTING, Balance, Move, is_spread
@@ -81,7 +82,8 @@ def why_not(view: View, service: Service) -> str:
         return f"its tasks are where those of service {partner} are."
     if not is_spread(view, service):
         return "its strategy is not spread."
-    if spec.replicated.replicas <= 1 and spec.update.order != UpdateConfig.ORDER_START_FIRST:
+    starts_first = spec.update.order == UpdateConfig.ORDER_START_FIRST and not names_an_address(spec.task)
+    if spec.replicated.replicas <= 1 and not starts_first:
         return "its only task cannot run twice; with --update-order start-first it could be moved."
     return ""
 

@@ -33,6 +33,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.allocate.allocator import needs_address_of
+from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.orchestrate.canary import size_of
 from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.healing import replace
@@ -201,6 +202,8 @@ class Update:
         """Choose the order for one slot, and say in the update's status if it is not the configured one."""
         reconciler = self._reconciler
         side = reconciler.service if is_update else reconciler.stable or reconciler.service
+        if names_an_address(side.spec.task):
+            return UpdateConfig.ORDER_STOP_FIRST
         data = prevents_start_first(self._config, slot.wanted()[0].spec, reconciler.next_spec(slot, side))
         if data is None:
             return self._config.order
