@@ -1,0 +1,112 @@
+"""Clients of Docker's API, fetched into the cache at their first use and never installed."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from testbed.apt import Apt
+from testbed.engine_versions import fetch_compose
+from testbed.errors import RequirementMissing
+from testbed.host import Host
+from testbed.images.catalogue import cache_folder, locked
+from testbed.process import run
+
+CLUSTER_SOCKET = "/run/raftswarm/docker.sock"
+ENGINE_SOCKET = "/var/run/docker.sock"
+DEBIAN_DOCKER = Path("/usr/bin/docker")
+
+_DOCKER_PY = "7.0.0"  # the source packages of later versions have no tests
+_DOCKER_PY_NEEDS = (
+    "pytest==7.4.4", "pytest-timeout==2.2.0", "paramiko==3.5.1", "requests==2.31.0", "urllib3==1.26.18",
+    "websocket-client==1.3.3",
+)  # fmt: skip
+_TIMEOUT_S = 600
+
+
+@dataclass(frozen=True)
+class Docker:
+    """The docker CLI or compose on a host, with the options that precede every command."""
+
+    host: Host
+    program: Path = DEBIAN_DOCKER
+    options: tuple[str | Path, ...] = ()
+    socket: str = CLUSTER_SOCKET
+
+    def __call__(self, *words: str | Path, stdin: str = "") -> str:
+        """Run a command that must succeed, and return its output."""
+        return self.host.run(self.argv(*words), stdin=stdin).stdout.strip()
+
+    def attempt(self, *words: str | Path) -> subprocess.CompletedProcess[str]:
+        return self.host.run(self.argv(*words), stdin="", check=False)
+
+    def argv(self, *words: str | Path) -> list[str | Path]:
+        return ["env", f"DOCKER_HOST=unix://{self.socket}", self.program, *self.options, *words]
+
+
+def newest_docker() -> Path:
+    return _from_conda_forge("docker-cli", "29.5.2", "docker")
+
+
+def traefik() -> Path:
+    return _from_conda_forge("traefik", "3.7.1", "traefik")
+
+
+def compose(major: int) -> Path:
+    """Return the program of compose 1, 2 or 5."""
+    if major == 1:
+        return _cached("docker-compose-1", _unpack_compose_1) / "docker-compose"
+    if major == 2:
+        return fetch_compose()
+    return _from_conda_forge("docker-compose", "5.5.1", "docker-compose")
+
+
+def docker_py() -> Path:
+    """Return docker-py's source tree. Its folder `packages` has what its tests import."""
+    return _cached(f"docker-py-{_DOCKER_PY}", _unpack_docker_py)
+
+
+def _unpack_compose_1(folder: Path) -> None:
+    with tempfile.TemporaryDirectory(dir=folder) as name:
+        archives = Path(name)
+        Apt(archives, "bookworm").download_with_dependencies(["docker-compose"])
+        for package in [*archives.glob("python3-*.deb"), *archives.glob("docker-compose_*.deb")]:
+            run(["dpkg-deb", "-x", package, folder])
+    program = folder / "docker-compose"
+    packages = folder / "usr/lib/python3/dist-packages"
+    program.write_text(f'#!/bin/sh\nPYTHONPATH="{packages}" exec /usr/bin/python3 -m compose "$@"\n')
+    program.chmod(0o755)
+
+
+def _unpack_docker_py(folder: Path) -> None:
+    pip = (sys.executable, "-m", "pip", "--quiet")
+    source = ("--no-deps", "--no-binary", "docker", f"docker=={_DOCKER_PY}")
+    run([*pip, "download", "--dest", folder, *source], timeout_s=_TIMEOUT_S)
+    run(["tar", "-xf", folder / f"docker-{_DOCKER_PY}.tar.gz", "-C", folder, "--strip-components=1"])
+    run([*pip, "install", "--target", folder / "packages", *_DOCKER_PY_NEEDS], timeout_s=_TIMEOUT_S)
+
+
+def _from_conda_forge(package: str, version: str, program: str) -> Path:
+    def install(folder: Path) -> None:
+        if not shutil.which("micromamba"):
+            raise RequirementMissing(f"{package} {version} comes from conda-forge: install micromamba")
+        create = ("micromamba", "create", "-qy", "-c", "conda-forge")
+        run([*create, "-p", folder / "root", f"{package}={version}"], timeout_s=_TIMEOUT_S)
+
+    return _cached(f"{package}-{version}", install) / "root/bin" / program
+
+
+def _cached(name: str, fill: Callable[[Path], None]) -> Path:
+    folder = cache_folder().with_name("clients") / name
+    with locked(folder.parent):
+        if not (folder / "complete").exists():
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir()
+            fill(folder)
+            (folder / "complete").touch()
+    return folder
