@@ -16,10 +16,11 @@ USER = "ann"
 class Registry:
     """A registry that ends with its host.  Those with the same folder have the same images."""
 
-    def __init__(self, host: Host, port: int, folder: Path) -> None:
+    def __init__(self, host: Host, port: int, folder: Path, name: str = "registry") -> None:
         self.address = f"{host.address}:{port}"
         self.log = folder / f"{port}.log"
         self._host = host
+        self._names = f"IP:{host.address},DNS:{name}"
         self._folder = folder
         self._passwords, self._certificate = folder / f"{port}.htpasswd", folder / f"{port}.crt"
 
@@ -36,9 +37,7 @@ class Registry:
         if tls:
             key = self._certificate.with_suffix(".key")
             request = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=registry -addext"
-            run(
-                [*request.split(), f"subjectAltName=IP:{self._host.address}", "-keyout", key, "-out", self._certificate]
-            )
+            run([*request.split(), f"subjectAltName={self._names}", "-keyout", key, "-out", self._certificate])
             settings["http"]["tls"] = {"certificate": str(self._certificate), "key": str(key)}
         if redirect_to:
             settings["middleware"] = {"storage": [{"name": "redirect", "options": {"baseurl": redirect_to}}]}
