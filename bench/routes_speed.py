@@ -22,11 +22,11 @@ from bench.arena import TOOLS_IMAGE
 from bench.figures import Figure, Limit, Report
 from bench.routes_stage import Stage, WrkResult
 from bench.side import BenchError
-from testbed.images.catalogue import cache_folder
-from testbed.process import children, cpu_seconds, kill_tree, run
+from testbed import clients
+from testbed.errors import RequirementMissing
+from testbed.process import children, cpu_seconds, kill_tree
 
 SITE = "speed.example.com"
-TRAEFIK_VERSION = "3.7.1"
 HAPROXY_PORT, TRAEFIK_PORT = 7443, 7444
 _AS_PROXY = ("setpriv", f"--reuid={PROXY_UID}", f"--regid={PROXY_UID}", "--clear-groups")  # only it reaches tasks
 _BY_HAND = """\
@@ -124,11 +124,8 @@ def _traefik_command(program: str, pem: Path, target: str) -> list[str]:
 
 
 def _find_traefik() -> str | None:
-    folder = cache_folder().with_name("traefik")
-    if found := shutil.which("traefik") or shutil.which(f"{folder}/bin/traefik"):
-        return found
-    if not shutil.which("micromamba"):
-        print("  Traefik is left out: install traefik or micromamba", file=sys.stderr)
+    try:
+        return shutil.which("traefik") or str(clients.traefik())
+    except RequirementMissing as error:
+        print(f"  Traefik is left out: {error}", file=sys.stderr)
         return None
-    run(["micromamba", "create", "-qy", "-p", folder, "-c", "conda-forge", f"traefik={TRAEFIK_VERSION}"], timeout_s=600)
-    return f"{folder}/bin/traefik"

@@ -19,7 +19,8 @@ from xdist.scheduler import LoadFileScheduling
 
 FOLDER_MARKS = ("integration", "e2e")
 E2E_TIMEOUT_S = 300  # with the time to boot hosts and form a cluster, on a machine that has other work
-SHARING_FOLDERS = ("tests/e2e/web/", "tests/e2e/routes/")  # the files of each share a cluster
+#: The files of each share a cluster.
+SHARING_FOLDERS = ("tests/e2e/web/", "tests/e2e/routes/", "tests/e2e/docker_api/")
 #: The longest end-to-end files. They start first, so that no process is still at one when the others have finished.
 LONGEST_FILES = (
     "test_network_faults", "test_over_ssh", "test_faults", "test_updates_and_jobs", "test_certificates",

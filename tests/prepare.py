@@ -4,13 +4,15 @@ import sys
 from collections.abc import Callable
 from functools import partial
 
-from testbed import artifacts, engine_versions, roots
+from testbed import artifacts, clients, engine_versions, roots
 from testbed.errors import TestbedError
 from tests.engines import OTHERS
 
 STEPS: dict[str, Callable[[], object]] = {
     **{f"Docker {version}": partial(engine_versions.fetch, version, any_package=True) for version in OTHERS},
     "a root of Debian": partial(roots.layers, "bookworm", roots.ENGINE_AND_DEPENDENCIES),
+    "docker compose": partial(clients.compose, 2),
+    "docker-py's tests": clients.docker_py,
     "the Debian package": artifacts.deb,
 }
 
