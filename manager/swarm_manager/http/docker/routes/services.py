@@ -51,7 +51,10 @@ async def inspect_service(call: Call) -> Response:
     service = await find_service(call, call.path("id"))
     if call.flag("insertDefaults"):
         service.spec.CopyFrom(with_defaults(service.spec))
-    return json_answer(service_json(service, await visible_networks(call)))
+    shown = service_json(service, await visible_networks(call))
+    if call.version < (1, 44) and service.spec.task.networks:  # these versions also have their former place
+        shown["Spec"]["Networks"] = shown["Spec"]["TaskTemplate"]["Networks"]
+    return json_answer(shown)
 
 
 @routes.post(

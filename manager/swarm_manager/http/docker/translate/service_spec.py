@@ -146,7 +146,7 @@ def read_service_spec(body: Fields, before: ServiceSpec | None = None) -> Servic
     """Return the spec of a request. What Docker cannot express stays as it was `before`."""
     spec = deepcopy(before or ServiceSpec())
     read(SERVICE_SPEC, body, spec)
-    if spec.task.networks:
+    if spec.task.networks or (before and body.child("TaskTemplate").has("Networks")):
         body.ignore("Networks")
     else:  # their place before API 1.25
         spec.task.networks.extend(before.task.networks if before else ())
