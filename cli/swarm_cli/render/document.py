@@ -1,5 +1,6 @@
 """Messages of the API as one JSON or YAML document, or as a template says."""
 
+import re
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
@@ -49,5 +50,12 @@ def format_document(data: Any, form: str) -> str:
         return as_json(data, indent=2) + "\n"
     import yaml
 
-    text = yaml.safe_dump(data, sort_keys=False, allow_unicode=True, width=120)
-    return text if is_printable(text) else yaml.safe_dump(data, sort_keys=False, width=120)  # escapes all but ASCII
+    class Dumper(yaml.SafeDumper):
+        """Also quotes text that only YAML 1.2, and so a compose file, takes for a number."""
+
+    number = re.compile(r"[-+]?(0o[0-7_]+|(\d[\d_]*(\.[\d_]*)?|\.\d+)([eE][-+]?\d+)?)$")
+    Dumper.add_implicit_resolver("tag:yaml.org,2002:float", number, list("+-.0123456789"))
+    text = yaml.dump(data, Dumper=Dumper, sort_keys=False, allow_unicode=True, width=120)
+    if is_printable(text):
+        return text
+    return yaml.dump(data, Dumper=Dumper, sort_keys=False, width=120)  # escapes all but ASCII
