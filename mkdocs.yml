@@ -16,6 +16,7 @@ nav:
       - start/tutorial.md
       - start/machines.md
       - start/coming-from.md
+      - start/import.md
       - start/troubleshooting.md
       - start/limits.md
   - Use:
