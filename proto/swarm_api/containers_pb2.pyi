@@ -14,6 +14,7 @@ from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarm_api import objects_pb2 as _objects_pb2
 import builtins as _builtins
 import sys
@@ -339,6 +340,8 @@ class ExecStart(_message.Message):
     STDIN_FIELD_NUMBER: _builtins.int
     TERMINAL_FIELD_NUMBER: _builtins.int
     DETACH_FIELD_NUMBER: _builtins.int
+    DETACH_KEYS_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     user: _builtins.str
     """empty: the container's"""
@@ -349,6 +352,10 @@ class ExecStart(_message.Message):
     """whether the command gets the caller's input"""
     detach: _builtins.bool
     """the call ends when the command has started; its output is discarded"""
+    detach_keys: _builtins.bytes
+    """ASCII; empty: Ctrl-P Ctrl-Q"""
+    dry_run: _builtins.bool
+    """only ask whether the caller may; there is no answer"""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -371,10 +378,12 @@ class ExecStart(_message.Message):
         stdin: _builtins.bool = ...,
         terminal: Global___TerminalSize | None = ...,
         detach: _builtins.bool = ...,
+        detach_keys: _builtins.bytes = ...,
+        dry_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "detach", b"detach", "env", b"env", "privileged", b"privileged", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "detach", b"detach", "detach_keys", b"detach_keys", "dry_run", b"dry_run", "env", b"env", "privileged", b"privileged", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -415,12 +424,21 @@ class AttachStart(_message.Message):
     TERMINAL_FIELD_NUMBER: _builtins.int
     BEGIN_FIELD_NUMBER: _builtins.int
     DETACH_FIELD_NUMBER: _builtins.int
+    DETACH_KEYS_FIELD_NUMBER: _builtins.int
+    REPLAY_FIELD_NUMBER: _builtins.int
+    STREAMS_ONLY_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     stdin: _builtins.bool
     begin: _builtins.bool
     """starts a one-off task, which has waited for this, and ends it when the caller leaves"""
     detach: _builtins.bool
     """with `begin`: the call ends when the task has started, and the task continues"""
+    detach_keys: _builtins.bytes
+    """ASCII; empty: Ctrl-P Ctrl-Q"""
+    replay: _builtins.bool
+    """begin with the container's log"""
+    streams_only: _builtins.bool
+    """As an engine attaches: a container that does not run is waited for, the end of the input may end the output, and no `end` follows."""
     @_builtins.property
     def terminal(self) -> Global___TerminalSize:
         """the caller's; unset: it has none"""
@@ -433,10 +451,13 @@ class AttachStart(_message.Message):
         terminal: Global___TerminalSize | None = ...,
         begin: _builtins.bool = ...,
         detach: _builtins.bool = ...,
+        detach_keys: _builtins.bytes = ...,
+        replay: _builtins.bool = ...,
+        streams_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "detach", b"detach", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "detach", b"detach", "detach_keys", b"detach_keys", "replay", b"replay", "stdin", b"stdin", "streams_only", b"streams_only", "task_id", b"task_id", "terminal", b"terminal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1123,12 +1144,20 @@ class PathStat(_message.Message):
     IS_FOLDER_FIELD_NUMBER: _builtins.int
     LINK_TARGET_FIELD_NUMBER: _builtins.int
     IS_FILE_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    MODE_FIELD_NUMBER: _builtins.int
+    MODIFIED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     is_folder: _builtins.bool
     link_target: _builtins.str
     """of a symbolic link"""
     is_file: _builtins.bool
     """a regular one"""
+    size_bytes: _builtins.int
+    mode: _builtins.int
+    """Go's os.FileMode"""
+    modified: _builtins.str
+    """in RFC 3339"""
     def __init__(
         self,
         *,
@@ -1136,10 +1165,13 @@ class PathStat(_message.Message):
         is_folder: _builtins.bool = ...,
         link_target: _builtins.str = ...,
         is_file: _builtins.bool = ...,
+        size_bytes: _builtins.int = ...,
+        mode: _builtins.int = ...,
+        modified: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_file", b"is_file", "is_folder", b"is_folder", "link_target", b"link_target", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_file", b"is_file", "is_folder", b"is_folder", "link_target", b"link_target", "mode", b"mode", "modified", b"modified", "name", b"name", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1223,17 +1255,25 @@ class PutArchiveStart(_message.Message):
 
     TASK_ID_FIELD_NUMBER: _builtins.int
     FOLDER_FIELD_NUMBER: _builtins.int
+    REPLACE_OTHER_KIND_FIELD_NUMBER: _builtins.int
+    AS_CONTAINER_USER_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     folder: _builtins.str
+    replace_other_kind: _builtins.bool
+    """a file may replace a folder, and a folder a file"""
+    as_container_user: _builtins.bool
+    """the files belong to the container's user"""
     def __init__(
         self,
         *,
         task_id: _builtins.str = ...,
         folder: _builtins.str = ...,
+        replace_other_kind: _builtins.bool = ...,
+        as_container_user: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_container_user", b"as_container_user", "folder", b"folder", "replace_other_kind", b"replace_other_kind", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1253,6 +1293,184 @@ class PutArchiveResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PutArchiveResponse: _TypeAlias = PutArchiveResponse  # noqa: Y015
+
+@_typing.final
+class ExportFilesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ExportFilesRequest: _TypeAlias = ExportFilesRequest  # noqa: Y015
+
+@_typing.final
+class ListFileChangesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListFileChangesRequest: _TypeAlias = ListFileChangesRequest  # noqa: Y015
+
+@_typing.final
+class FileChanges(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Kind:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _KindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[FileChanges._Kind.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        KIND_MODIFIED: FileChanges._Kind.ValueType  # 0
+        KIND_ADDED: FileChanges._Kind.ValueType  # 1
+        KIND_DELETED: FileChanges._Kind.ValueType  # 2
+
+    class Kind(_Kind, metaclass=_KindEnumTypeWrapper): ...
+    KIND_MODIFIED: FileChanges.Kind.ValueType  # 0
+    KIND_ADDED: FileChanges.Kind.ValueType  # 1
+    KIND_DELETED: FileChanges.Kind.ValueType  # 2
+
+    @_typing.final
+    class Change(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        PATH_FIELD_NUMBER: _builtins.int
+        KIND_FIELD_NUMBER: _builtins.int
+        path: _builtins.str
+        kind: Global___FileChanges.Kind.ValueType
+        def __init__(
+            self,
+            *,
+            path: _builtins.str = ...,
+            kind: Global___FileChanges.Kind.ValueType = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "path", b"path"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    CHANGES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___FileChanges.Change]: ...
+    def __init__(
+        self,
+        *,
+        changes: _abc.Iterable[Global___FileChanges.Change] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FileChanges: _TypeAlias = FileChanges  # noqa: Y015
+
+@_typing.final
+class ResizeTerminalRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    @_builtins.property
+    def size(self) -> Global___TerminalSize: ...
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        size: Global___TerminalSize | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["size", b"size"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["size", b"size", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResizeTerminalRequest: _TypeAlias = ResizeTerminalRequest  # noqa: Y015
+
+@_typing.final
+class ResizeTerminalResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResizeTerminalResponse: _TypeAlias = ResizeTerminalResponse  # noqa: Y015
+
+@_typing.final
+class ReadEngineStatsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    FOLLOW_FIELD_NUMBER: _builtins.int
+    ONE_SHOT_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    follow: _builtins.bool
+    """an answer every second, until the container is removed"""
+    one_shot: _builtins.bool
+    """answer at once, without the processor's previous counters"""
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        follow: _builtins.bool = ...,
+        one_shot: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "one_shot", b"one_shot", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadEngineStatsRequest: _TypeAlias = ReadEngineStatsRequest  # noqa: Y015
+
+@_typing.final
+class EngineStats(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    JSON_FIELD_NUMBER: _builtins.int
+    json: _builtins.bytes
+    """as in Docker's API"""
+    def __init__(
+        self,
+        *,
+        json: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["json", b"json"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EngineStats: _TypeAlias = EngineStats  # noqa: Y015
 
 @_typing.final
 class ForwardRequest(_message.Message):

@@ -75,6 +75,26 @@ class ContainersStub:
                 request_serializer=swarm__api_dot_containers__pb2.PutArchiveRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_containers__pb2.PutArchiveResponse.FromString,
                 _registered_method=True)
+        self.ExportFiles = channel.unary_stream(
+                '/swarm.v1.Containers/ExportFiles',
+                request_serializer=swarm__api_dot_containers__pb2.ExportFilesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.ArchiveChunk.FromString,
+                _registered_method=True)
+        self.ListFileChanges = channel.unary_stream(
+                '/swarm.v1.Containers/ListFileChanges',
+                request_serializer=swarm__api_dot_containers__pb2.ListFileChangesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.FileChanges.FromString,
+                _registered_method=True)
+        self.ResizeTerminal = channel.unary_unary(
+                '/swarm.v1.Containers/ResizeTerminal',
+                request_serializer=swarm__api_dot_containers__pb2.ResizeTerminalRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.ResizeTerminalResponse.FromString,
+                _registered_method=True)
+        self.ReadEngineStats = channel.unary_stream(
+                '/swarm.v1.Containers/ReadEngineStats',
+                request_serializer=swarm__api_dot_containers__pb2.ReadEngineStatsRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.EngineStats.FromString,
+                _registered_method=True)
         self.Forward = channel.stream_stream(
                 '/swarm.v1.Containers/Forward',
                 request_serializer=swarm__api_dot_containers__pb2.ForwardRequest.SerializeToString,
@@ -182,6 +202,34 @@ class ContainersServicer:
 
     def PutArchive(self, request_iterator, context):
         """Extracts a tar archive in a folder of a task's container.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ExportFiles(self, request, context):
+        """The files of a task's container, without its mounts, as a tar archive. No message has `stat`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListFileChanges(self, request, context):
+        """The paths in which a task's container differs from its image.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ResizeTerminal(self, request, context):
+        """Sets the size of the terminal of a task's first process.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadEngineStats(self, request, context):
+        """All counters that the engine has of a task's container. WatchUsage costs a node far less.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -303,6 +351,26 @@ def add_ContainersServicer_to_server(servicer, server):
                     servicer.PutArchive,
                     request_deserializer=swarm__api_dot_containers__pb2.PutArchiveRequest.FromString,
                     response_serializer=swarm__api_dot_containers__pb2.PutArchiveResponse.SerializeToString,
+            ),
+            'ExportFiles': grpc.unary_stream_rpc_method_handler(
+                    servicer.ExportFiles,
+                    request_deserializer=swarm__api_dot_containers__pb2.ExportFilesRequest.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.ArchiveChunk.SerializeToString,
+            ),
+            'ListFileChanges': grpc.unary_stream_rpc_method_handler(
+                    servicer.ListFileChanges,
+                    request_deserializer=swarm__api_dot_containers__pb2.ListFileChangesRequest.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.FileChanges.SerializeToString,
+            ),
+            'ResizeTerminal': grpc.unary_unary_rpc_method_handler(
+                    servicer.ResizeTerminal,
+                    request_deserializer=swarm__api_dot_containers__pb2.ResizeTerminalRequest.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.ResizeTerminalResponse.SerializeToString,
+            ),
+            'ReadEngineStats': grpc.unary_stream_rpc_method_handler(
+                    servicer.ReadEngineStats,
+                    request_deserializer=swarm__api_dot_containers__pb2.ReadEngineStatsRequest.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.EngineStats.SerializeToString,
             ),
             'Forward': grpc.stream_stream_rpc_method_handler(
                     servicer.Forward,
@@ -571,6 +639,114 @@ class Containers:
             '/swarm.v1.Containers/PutArchive',
             swarm__api_dot_containers__pb2.PutArchiveRequest.SerializeToString,
             swarm__api_dot_containers__pb2.PutArchiveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ExportFiles(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Containers/ExportFiles',
+            swarm__api_dot_containers__pb2.ExportFilesRequest.SerializeToString,
+            swarm__api_dot_containers__pb2.ArchiveChunk.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListFileChanges(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Containers/ListFileChanges',
+            swarm__api_dot_containers__pb2.ListFileChangesRequest.SerializeToString,
+            swarm__api_dot_containers__pb2.FileChanges.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ResizeTerminal(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Containers/ResizeTerminal',
+            swarm__api_dot_containers__pb2.ResizeTerminalRequest.SerializeToString,
+            swarm__api_dot_containers__pb2.ResizeTerminalResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadEngineStats(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Containers/ReadEngineStats',
+            swarm__api_dot_containers__pb2.ReadEngineStatsRequest.SerializeToString,
+            swarm__api_dot_containers__pb2.EngineStats.FromString,
             options,
             channel_credentials,
             insecure,

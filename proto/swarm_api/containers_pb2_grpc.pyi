@@ -55,6 +55,14 @@ class ContainersStub:
     """A path in a task's container as a tar archive, whose entries begin with the path's last name."""
     PutArchive: _grpc.StreamUnaryMultiCallable[_containers_pb2.PutArchiveRequest, _containers_pb2.PutArchiveResponse]
     """Extracts a tar archive in a folder of a task's container."""
+    ExportFiles: _grpc.UnaryStreamMultiCallable[_containers_pb2.ExportFilesRequest, _containers_pb2.ArchiveChunk]
+    """The files of a task's container, without its mounts, as a tar archive. No message has `stat`."""
+    ListFileChanges: _grpc.UnaryStreamMultiCallable[_containers_pb2.ListFileChangesRequest, _containers_pb2.FileChanges]
+    """The paths in which a task's container differs from its image."""
+    ResizeTerminal: _grpc.UnaryUnaryMultiCallable[_containers_pb2.ResizeTerminalRequest, _containers_pb2.ResizeTerminalResponse]
+    """Sets the size of the terminal of a task's first process."""
+    ReadEngineStats: _grpc.UnaryStreamMultiCallable[_containers_pb2.ReadEngineStatsRequest, _containers_pb2.EngineStats]
+    """All counters that the engine has of a task's container. WatchUsage costs a node far less."""
     Forward: _grpc.StreamStreamMultiCallable[_containers_pb2.ForwardRequest, _containers_pb2.ForwardResponse]
     """Connects to a port of a task, from inside its network. The end of the requests ends what the port receives; the end of
     the answers, the connection.
@@ -104,6 +112,14 @@ class ContainersAsyncStub(ContainersStub):
     """A path in a task's container as a tar archive, whose entries begin with the path's last name."""
     PutArchive: _aio.StreamUnaryMultiCallable[_containers_pb2.PutArchiveRequest, _containers_pb2.PutArchiveResponse]  # type: ignore[assignment]
     """Extracts a tar archive in a folder of a task's container."""
+    ExportFiles: _aio.UnaryStreamMultiCallable[_containers_pb2.ExportFilesRequest, _containers_pb2.ArchiveChunk]  # type: ignore[assignment]
+    """The files of a task's container, without its mounts, as a tar archive. No message has `stat`."""
+    ListFileChanges: _aio.UnaryStreamMultiCallable[_containers_pb2.ListFileChangesRequest, _containers_pb2.FileChanges]  # type: ignore[assignment]
+    """The paths in which a task's container differs from its image."""
+    ResizeTerminal: _aio.UnaryUnaryMultiCallable[_containers_pb2.ResizeTerminalRequest, _containers_pb2.ResizeTerminalResponse]  # type: ignore[assignment]
+    """Sets the size of the terminal of a task's first process."""
+    ReadEngineStats: _aio.UnaryStreamMultiCallable[_containers_pb2.ReadEngineStatsRequest, _containers_pb2.EngineStats]  # type: ignore[assignment]
+    """All counters that the engine has of a task's container. WatchUsage costs a node far less."""
     Forward: _aio.StreamStreamMultiCallable[_containers_pb2.ForwardRequest, _containers_pb2.ForwardResponse]  # type: ignore[assignment]
     """Connects to a port of a task, from inside its network. The end of the requests ends what the port receives; the end of
     the answers, the connection.
@@ -198,6 +214,38 @@ class ContainersServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_containers_pb2.PutArchiveResponse, _abc.Awaitable[_containers_pb2.PutArchiveResponse]]:
         """Extracts a tar archive in a folder of a task's container."""
+
+    @_abc_1.abstractmethod
+    def ExportFiles(
+        self,
+        request: _containers_pb2.ExportFilesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_containers_pb2.ArchiveChunk], _abc.AsyncIterator[_containers_pb2.ArchiveChunk]]:
+        """The files of a task's container, without its mounts, as a tar archive. No message has `stat`."""
+
+    @_abc_1.abstractmethod
+    def ListFileChanges(
+        self,
+        request: _containers_pb2.ListFileChangesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_containers_pb2.FileChanges], _abc.AsyncIterator[_containers_pb2.FileChanges]]:
+        """The paths in which a task's container differs from its image."""
+
+    @_abc_1.abstractmethod
+    def ResizeTerminal(
+        self,
+        request: _containers_pb2.ResizeTerminalRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_containers_pb2.ResizeTerminalResponse, _abc.Awaitable[_containers_pb2.ResizeTerminalResponse]]:
+        """Sets the size of the terminal of a task's first process."""
+
+    @_abc_1.abstractmethod
+    def ReadEngineStats(
+        self,
+        request: _containers_pb2.ReadEngineStatsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_containers_pb2.EngineStats], _abc.AsyncIterator[_containers_pb2.EngineStats]]:
+        """All counters that the engine has of a task's container. WatchUsage costs a node far less."""
 
     @_abc_1.abstractmethod
     def Forward(

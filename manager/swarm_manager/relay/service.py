@@ -12,17 +12,21 @@ from swarm_api.containers_pb2 import (
     AttachStart,
     DeleteVolumeDataRequest,
     ExecRequest,
+    ExportFilesRequest,
     FindTaskRequest,
     FindTaskResponse,
     ForwardRequest,
     GetArchiveRequest,
+    ListFileChangesRequest,
     ListProcessesRequest,
     NodeUsage,
     PauseTaskRequest,
     ProcessOutput,
     PutArchiveRequest,
+    ReadEngineStatsRequest,
     ReadLogsRequest,
     ReadLogsResponse,
+    ResizeTerminalRequest,
     RunRequest,
     SignaledTask,
     SignalServicesRequest,
@@ -64,7 +68,14 @@ M = TypeVar("M", bound=Message)
 #: Makes another call for the caller of the RPC that runs: its method and request; the serialized answer.
 Ask = Callable[[str, Message], Awaitable[bytes]]
 CREATE_SERVICE, REMOVE_SERVICE = "/swarm.v1.Control/CreateService", "/swarm.v1.Control/RemoveService"
-_AUDIT_VERBS = {"Attach": "attach to", "GetArchive": "copy from", "PutArchive": "copy to", "Forward": "forward to"}
+_AUDIT_VERBS = {
+    "Attach": "attach to",
+    "GetArchive": "copy from",
+    "ExportFiles": "copy from",
+    "ListFileChanges": "look into",
+    "PutArchive": "copy to",
+    "Forward": "forward to",
+}
 _READS_RECORDED = 100  # of one caller in a row, before those that repeat one are left out
 _LONGEST_END = 64  # bytes; longer messages have output
 
@@ -100,6 +111,10 @@ class ContainerRpcs:
     async def Exec(self, requests: AsyncIterator[ExecRequest]) -> AsyncIterator[bytes]:
         """What a command in a task's container writes, and how it ends."""
         start = (first := await _first(requests)).start
+        if start.dry_run:
+            task = await self._task(start.task_id, "exec", "task")
+            require_entry(self._store.snapshot, task, privileged=start.privileged)
+            return
         program = program_name(start.command)
         async for output in self._relay(start.task_id, first, requests, start.privileged, program):
             yield output
@@ -150,6 +165,31 @@ class ContainerRpcs:
         first = await _first(requests)
         (answer,) = [answer async for answer in self._relay(first.start.task_id, first, requests)]
         return answer
+
+    async def ExportFiles(self, request: ExportFilesRequest) -> AsyncIterator[bytes]:
+        """Yield the files of a task's container as a tar archive."""
+        async for chunk in self._relay(request.task_id, request):
+            yield chunk
+
+    async def ListFileChanges(self, request: ListFileChangesRequest) -> AsyncIterator[bytes]:
+        """Yield the paths in which a task's container differs from its image."""
+        async for changes in self._relay(request.task_id, request, repeats=True):
+            yield changes
+
+    async def ResizeTerminal(self, request: ResizeTerminalRequest) -> bytes:
+        """Set the size of the terminal of a task's first process."""
+        (answer,) = [answer async for answer in self._relay(request.task_id, request, repeats=True)]
+        return answer
+
+    async def ReadEngineStats(self, request: ReadEngineStatsRequest) -> AsyncIterator[bytes]:
+        """Yield the engine's counters of a task's container."""
+        task = await self._task(request.task_id, "get", "task")
+        stream = open_stream()
+        stream.checks.append(lambda: require(self._store.snapshot, ["get"], "task", permission_name(task)))
+        relayed = self._nodes.call(task.node_id, method(), serialized(request, None), stream.over)
+        async with aclosing(relayed) as answers:
+            async for answer in answers:
+                yield answer
 
     async def Forward(self, requests: AsyncIterator[ForwardRequest]) -> AsyncIterator[bytes]:
         """What a port of a task sends.  The audit log has one record for many connections within a while."""

@@ -57,6 +57,7 @@ class LogOptions:
     details: bool = False  #: texts begin with the attributes that the log driver adds, and a space
     nodes: frozenset[str] = frozenset()  #: names or ids; empty: all
     slots: frozenset[int] = frozenset()  #: empty: all
+    verbatim: bool = False  #: texts keep their line's end, and the parts of a long line are not joined
 
     def include(self, source: LogSource) -> bool:
         """Whether the task's log is wanted."""
@@ -87,6 +88,7 @@ class _Log:
     repeated: int = 0  # how many frames of that time come again
     drops: bool = False  # only the position is wanted
     has_details: bool = False  # each frame has the log driver's attributes, also within a line
+    is_verbatim: bool = False
     rest: bytes = b""  # an incomplete frame
     parts: dict[int, bytearray] = field(default_factory=dict)  # incomplete lines, by stream
 
@@ -136,6 +138,9 @@ class _Log:
             self._take_text(stream, at, text)
 
     def _take_text(self, stream: int, at: bytes, text: bytes) -> None:
+        if self.is_verbatim:
+            self._add_line(stream, at, text)
+            return
         if stream in self.parts or text[-1:] != b"\n":
             part = self.parts.setdefault(stream, bytearray())
             part += text
@@ -143,6 +148,9 @@ class _Log:
                 return
             text = bytes(self.parts.pop(stream))
         text = text[: -2 if text[-2:] == b"\r\n" else -1] if text[-1:] == b"\n" else text
+        self._add_line(stream, at, text)
+
+    def _add_line(self, stream: int, at: bytes, text: bytes) -> None:
         self.last_order = max(at, self.last_order)
         self.lines.append(LogLine(self.last_order, at, self.source, stream == _STDERR, text))
         self.size_bytes += len(text)
@@ -261,6 +269,7 @@ class LogMerge:
         for source in new.values():
             if source.id not in self._logs:
                 log = _Log(source, drops=self._options.tail == 0, has_details=self._options.details)
+                log.is_verbatim = self._options.verbatim
                 self._logs[source.id] = log
                 self._begin(log, now)
 

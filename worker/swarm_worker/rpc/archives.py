@@ -13,10 +13,14 @@ from typing import IO
 
 from swarm_api.containers_pb2 import (
     ArchiveChunk,
+    ExportFilesRequest,
+    FileChanges,
     GetArchiveRequest,
+    ListFileChangesRequest,
     PathStat,
     PutArchiveRequest,
     PutArchiveResponse,
+    PutArchiveStart,
     StatPathRequest,
 )
 from swarm_api.streams.payloads import carrying
@@ -29,12 +33,13 @@ from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 
 _WRITE_BYTES = 128 * 1024  # what the engine's socket does not take at once, asyncio copies three more times
+_CHANGES_AT_ONCE = 250  # a path has up to 4 KiB
 _STALL_S = 30.0
 _STALLED = f"The copy stood still for {_STALL_S:.0f} s while it locked the container; use a file, not a slow pipe."
 
 
 class ArchiveRpcs(ContainerRpcs):
-    """StatPath, GetArchive and PutArchive."""
+    """StatPath, GetArchive, PutArchive, ExportFiles and ListFileChanges."""
 
     async def StatPath(self, request: StatPathRequest) -> PathStat:
         """What a path in a task's container is; also after the task has ended."""
@@ -74,7 +79,7 @@ class ArchiveRpcs(ContainerRpcs):
         container_id = await self._ready_for_copy(start.task_id)
         try:
             async with asyncio.timeout(None) as stall:
-                await self._extract(container_id, start.folder, _data(requests, stall))
+                await self._extract(container_id, start, _data(requests, stall))
                 return PutArchiveResponse()
         except TimeoutError as error:
             raise RefusedError(_STALLED) from error
@@ -85,10 +90,22 @@ class ArchiveRpcs(ContainerRpcs):
                 raise RefusedError("The disk of the task's node is full; a part of the files was copied.") from error
             raise
 
-    async def _extract(self, container_id: str, folder: str, archive: AsyncIterator[memoryview]) -> None:
+    async def ExportFiles(self, request: ExportFilesRequest) -> AsyncGenerator[bytes, None]:
+        """Yield the files of a task's container as a tar archive."""
+        async with archives.export(self._engine, self._container(request.task_id).id) as chunks:
+            async for parts in chunks:
+                yield carrying(ArchiveChunk.DATA_FIELD_NUMBER, *parts)
+
+    async def ListFileChanges(self, request: ListFileChangesRequest) -> AsyncGenerator[FileChanges, None]:
+        """Yield the paths in which a task's container differs from its image."""
+        changes = await containers.changes(self._engine, self._container(request.task_id).id)
+        for start in range(0, len(changes), _CHANGES_AT_ONCE):
+            yield FileChanges(changes=changes[start : start + _CHANGES_AT_ONCE])
+
+    async def _extract(self, container_id: str, start: PutArchiveStart, archive: AsyncIterator[memoryview]) -> None:
         """Extract an archive. One that could reach a tmpfs is stored and checked before anything is written."""
         mounts = await self._mounts(container_id)
-        target = await mounts.resolve(folder)
+        target = await mounts.resolve(start.folder)
         mounts.check(target)
         with ExitStack() as stack:
             if mounts.below(target):
@@ -96,7 +113,7 @@ class ArchiveRpcs(ContainerRpcs):
                 await _store(archive, stored)
                 await asyncio.to_thread(mounts.check_archive, target, stored)
                 archive = _content(stored)
-            await archives.extract(self._engine, container_id, folder, archive)
+            await archives.extract(self._engine, container_id, start, archive)
 
     async def _mounts(self, container_id: str) -> MemoryMounts:
         mounts = MemoryMounts(partial(archives.stat, self._engine, container_id))

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from swarm_api.containers_pb2 import (
     AttachRequest,
+    AttachStart,
     ExecRequest,
     ExecStart,
     ListProcessesRequest,
@@ -17,6 +18,8 @@ from swarm_api.containers_pb2 import (
     ProcessEnd,
     ProcessInput,
     ProcessOutput,
+    ResizeTerminalRequest,
+    ResizeTerminalResponse,
     SignalTaskRequest,
     SignalTaskResponse,
 )
@@ -42,7 +45,7 @@ _POLL_INTERVAL_S = 1.0
 
 
 class CommandRpcs(ContainerRpcs):
-    """Exec, Attach, SignalTask, PauseTask and ListProcesses."""
+    """Exec, Attach, ResizeTerminal, SignalTask, PauseTask and ListProcesses."""
 
     async def Exec(self, requests: AsyncIterator[ExecRequest]) -> AsyncGenerator[ProcessOutput, None]:
         """Run a command; it is hung up when the caller leaves before its end."""
@@ -79,6 +82,11 @@ class CommandRpcs(ContainerRpcs):
     async def Attach(self, requests: AsyncIterator[AttachRequest]) -> AsyncGenerator[ProcessOutput, None]:
         """Connect to the task's first process.  When the caller leaves, only that of a one-off task ends."""
         start = (await anext(requests)).start
+        if start.streams_only:
+            async with contextlib.aclosing(self._attach_streams(start, _inputs(requests))) as written:
+                async for output in written:
+                    yield output
+            return
         if start.begin and start.detach:
             yield ProcessOutput(end=await self._begin_detached(start.task_id))
             return
@@ -94,7 +102,7 @@ class CommandRpcs(ContainerRpcs):
         try:
             async with containers.watch_exit(self._engine, container.id, is_started=not start.begin) as exited:
                 async with (
-                    containers.attach(self._engine, container.id, stdin=start.stdin) as (reader, writer),
+                    containers.attach(self._engine, container.id, start) as (reader, writer),
                     Input(_inputs(requests), writer, resize, start, passes_end=passes_end) as given,
                 ):
                     yield ProcessOutput(started=True)
@@ -108,6 +116,11 @@ class CommandRpcs(ContainerRpcs):
             if not may_go_on:
                 self._background.start(self._stop(container.id))
         yield ProcessOutput(end=end)
+
+    async def ResizeTerminal(self, request: ResizeTerminalRequest) -> ResizeTerminalResponse:
+        """Set the size of the first process's terminal."""
+        await containers.resize(self._engine, self._container(request.task_id).id, request.size)
+        return ResizeTerminalResponse()
 
     async def SignalTask(self, request: SignalTaskRequest) -> SignalTaskResponse:
         """Send a signal to the task's first process."""
@@ -124,6 +137,20 @@ class CommandRpcs(ContainerRpcs):
         """What `ps` prints for the container."""
         container = self._container(request.task_id)
         return await containers.processes(self._engine, container.id, request.ps_options or "-efww")
+
+    async def _attach_streams(
+        self, start: AttachStart, inputs: AsyncIterator[ProcessInput]
+    ) -> AsyncGenerator[ProcessOutput, None]:
+        """Yield the output of the process that runs, or else of the next one."""
+        container_id = self._container(start.task_id).id
+        found = await containers.inspect(self._engine, container_id)
+        async with (
+            containers.attach(self._engine, container_id, start) as (reader, writer),
+            Input(inputs, writer, partial(containers.resize, self._engine, container_id), start),
+        ):
+            yield ProcessOutput(started=True)
+            async for output in outputs(reader, terminal=found.has_terminal):
+                yield output
 
     async def _create(self, start: ExecStart) -> str:
         """Prepare the command, and return its id."""

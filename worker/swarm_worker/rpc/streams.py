@@ -49,6 +49,7 @@ class Input:
         self._latest_size = start.terminal
         self._resizing = asyncio.Lock()  # the engine may complete concurrent requests in any order
         self._sized = asyncio.Event()
+        self._detach_keys: bytes = start.detach_keys or _DETACH
         self._last = b""
         self._tasks: list[asyncio.Task[None]] = []
         self.detached = False
@@ -69,7 +70,9 @@ class Input:
             async for one in self._inputs:
                 if one.HasField("resize"):
                     self._latest_size = one.resize
-                    await self._try_resize()
+                    if not await self._try_resize() and self._sized.is_set():
+                        self._sized.clear()
+                        self._tasks.append(asyncio.create_task(self._first_resize()))
                 if self._detaches(one.stdin):
                     self.detached = True
                     self._writer.close()
@@ -87,8 +90,8 @@ class Input:
     def _detaches(self, typed: bytes) -> bool:
         """Whether the keys that end the connection, and not the process, were typed on a terminal."""
         keys = self._last + typed
-        self._last = keys[-1:]
-        return self._has_stdin and self._has_terminal and _DETACH in keys
+        self._last = keys[-len(self._detach_keys) :]
+        return self._has_stdin and self._has_terminal and self._detach_keys in keys
 
     async def _first_resize(self) -> None:
         """Older engines take no size with the request, and refuse one until the process runs."""
@@ -99,6 +102,8 @@ class Input:
         self._sized.set()
 
     async def _try_resize(self) -> bool:
+        if not (self._latest_size.rows or self._latest_size.columns):
+            return True  # the caller has not told it, and may do so with ResizeTerminal
         try:
             async with self._resizing:
                 await self._resize(self._latest_size)

@@ -3,10 +3,11 @@
 import asyncio
 from collections.abc import AsyncGenerator
 
-from swarm_api.containers_pb2 import ContainerUsage, NodeUsage, WatchUsageRequest
+from swarm_api.containers_pb2 import ContainerUsage, EngineStats, NodeUsage, ReadEngineStatsRequest, WatchUsageRequest
 from swarm_api.naming import stable_task_name
 from swarm_api.objects_pb2 import Task
 
+from swarm_worker.engine.calls import containers
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.usage import Usage, UsageReader, cpus_between, usage_of
 
@@ -14,7 +15,13 @@ FIRST_S = 1.0  # over which the use of processors is measured for the first answ
 
 
 class UsageRpcs(ContainerRpcs):
-    """WatchUsage."""
+    """ReadEngineStats and WatchUsage."""
+
+    async def ReadEngineStats(self, request: ReadEngineStatsRequest) -> AsyncGenerator[EngineStats, None]:
+        """Yield the engine's counters of a task's container."""
+        async with containers.stats(self._engine, self._container(request.task_id).id, request) as lines:
+            async for line in lines:
+                yield EngineStats(json=line)
 
     async def WatchUsage(self, request: WatchUsageRequest) -> AsyncGenerator[NodeUsage, None]:
         """The usage of all running containers: once, or again after each period."""

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from typing import NamedTuple
 
 import aiohttp
-from swarm_api.containers_pb2 import PathStat
+from swarm_api.containers_pb2 import PathStat, PutArchiveStart
 from swarm_api.streams.payloads import CHUNK_BYTES
 
 from swarm_worker.engine.http import EngineHttp
@@ -40,9 +40,22 @@ async def read(engine: EngineHttp, container_id: str, path: str) -> AsyncIterato
         yield Archive(_stat(response.headers[_STAT]), _in_chunks(response.content), response.close)
 
 
-async def extract(engine: EngineHttp, container_id: str, folder: str, archive: AsyncIterator[memoryview]) -> None:
+@asynccontextmanager
+async def export(engine: EngineHttp, container_id: str) -> AsyncIterator[AsyncIterator[list[bytes]]]:
+    """Open all files of the container as an archive. Unlike `read`, this does not lock the container."""
+    async with engine.request("GET", f"/containers/{container_id}/export", read_bufsize=CHUNK_BYTES // 4) as response:
+        yield _in_chunks(response.content)
+
+
+async def extract(
+    engine: EngineHttp, container_id: str, start: PutArchiveStart, archive: AsyncIterator[memoryview]
+) -> None:
     """Extract an archive in a folder of the container."""
-    query = {"path": folder, "noOverwriteDirNonDir": "true"}
+    query = {
+        "path": start.folder,
+        "noOverwriteDirNonDir": str(int(not start.replace_other_kind)),
+        "copyUIDGID": str(int(start.as_container_user)),
+    }
     async with engine.request("PUT", _url(container_id), params=query, data=archive):
         pass
 
@@ -72,4 +85,7 @@ def _stat(header: str) -> PathStat:
         is_folder=bool(mode & _FOLDER),
         is_file=not mode & _NO_REGULAR_FILE,
         link_target=found["linkTarget"],
+        size_bytes=found["size"],
+        mode=mode,
+        modified=found["mtime"],
     )

@@ -7,10 +7,18 @@ from pathlib import Path
 from typing import NamedTuple
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.containers_pb2 import ListProcessesResponse, LogRead, TerminalSize
+from swarm_api.containers_pb2 import (
+    AttachStart,
+    FileChanges,
+    ListProcessesResponse,
+    LogRead,
+    ReadEngineStatsRequest,
+    TerminalSize,
+)
 
 from swarm_worker.engine.anonymous_volumes import split_by_data
 from swarm_worker.engine.calls import volumes
+from swarm_worker.engine.calls.execs import key_names
 from swarm_worker.engine.http import EngineHttp, Streams
 
 #: Waits for the end of a container, and returns its exit code.
@@ -51,10 +59,11 @@ async def inspect(engine: EngineHttp, container_id: str) -> Details:
     )
 
 
-def attach(engine: EngineHttp, container_id: str, *, stdin: bool) -> AbstractAsyncContextManager[Streams]:
+def attach(engine: EngineHttp, container_id: str, start: AttachStart) -> AbstractAsyncContextManager[Streams]:
     """Connect to the streams of the first process."""
     path = f"/containers/{container_id}/attach"
-    return engine.upgraded(path, stream="1", stdout="1", stderr="1", stdin=str(int(stdin)))
+    stdin, logs, keys = str(int(start.stdin)), str(int(start.replay)), key_names(start.detach_keys)
+    return engine.upgraded(path, stream="1", stdout="1", stderr="1", stdin=stdin, logs=logs, detachKeys=keys)
 
 
 @asynccontextmanager
@@ -105,6 +114,22 @@ async def processes(engine: EngineHttp, container_id: str, ps_options: str) -> L
     found = await engine.get(f"/containers/{container_id}/top", ps_args=ps_options)
     lines = [ListProcessesResponse.Process(values=values) for values in found["Processes"] or ()]
     return ListProcessesResponse(titles=found["Titles"], processes=lines)
+
+
+async def changes(engine: EngineHttp, container_id: str) -> list[FileChanges.Change]:
+    """Return the paths in which the container differs from its image, however long the comparison takes."""
+    async with engine.request("GET", f"/containers/{container_id}/changes") as response:
+        return [FileChanges.Change(path=found["Path"], kind=found["Kind"]) for found in await response.json() or ()]
+
+
+@asynccontextmanager
+async def stats(
+    engine: EngineHttp, container_id: str, read: ReadEngineStatsRequest
+) -> AsyncIterator[AsyncIterator[bytes]]:
+    """Open the container's counters: a line of JSON for each reading."""
+    query = {"stream": str(int(read.follow)), "one-shot": str(int(read.one_shot))}
+    async with engine.request("GET", f"/containers/{container_id}/stats", params=query) as response:
+        yield aiter(response.content)
 
 
 @asynccontextmanager

@@ -17,6 +17,11 @@ class Details(NamedTuple):
     exit_code: int
 
 
+def key_names(keys: bytes) -> str:
+    """Return keys as the engine names them, such as `ctrl-p,q`."""
+    return ",".join(f"ctrl-{chr(key + ord('@')).lower()}" if key < ord(" ") else chr(key) for key in keys)
+
+
 async def create(engine: EngineHttp, container_id: str, start: ExecStart) -> str:
     """Prepare a command, and return its id."""
     body = {
@@ -28,6 +33,7 @@ async def create(engine: EngineHttp, container_id: str, start: ExecStart) -> str
         "AttachStdin": start.stdin,
         "AttachStdout": not start.detach,
         "AttachStderr": not start.detach,
+        "DetachKeys": key_names(start.detach_keys),
         "Tty": start.HasField("terminal"),
     }
     return str((await engine.post(f"/containers/{container_id}/exec", body))["Id"])

@@ -1,0 +1,48 @@
+"""Reads logs through the door, in the order of their times."""
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import suppress
+
+from swarm_api.client.log_merge import LogLine, LogMerge, LogOptions
+from swarm_api.containers_pb2 import LogSelection, ReadLogsRequest
+
+from swarm_manager.errors import RefusedError, UnavailableError
+from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.rpcs import CONTAINERS
+
+_TICK_S = 0.5
+_LAST_LINES_NS = 10**9  # how long after `until` lines of before may be under way
+_REMOVED = "was removed, and its log with it."  # for a follower, that is the log's regular end
+
+
+async def read_logs(call: Call, selection: LogSelection, options: LogOptions) -> AsyncGenerator[list[LogLine]]:
+    """Yield batches of lines, also empty ones once the logs are followed. At the end, raise if some are missing."""
+    merge = LogMerge(options)
+    queue: asyncio.Queue[ReadLogsRequest] = asyncio.Queue()
+
+    async def requests() -> AsyncIterator[ReadLogsRequest]:
+        yield ReadLogsRequest(selection=selection)
+        while True:
+            yield await queue.get()
+
+    async with call.stream(CONTAINERS.ReadLogs, requests()) as answers:
+        merge.take(await anext(answers), time.monotonic())
+        while not merge.is_over:
+            for request in merge.requests():
+                queue.put_nowait(request)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_TICK_S):
+                    if (answer := await anext(answers, None)) is None:
+                        raise UnavailableError("The manager ended the call; try again.")
+                merge.take(answer, time.monotonic())
+            merge.tick(time.monotonic())
+            lines = merge.release(time.monotonic())
+            if lines or (merge.is_live and not merge.is_over):
+                yield lines
+            if merge.is_live and options.until and time.time_ns() > options.until.ToNanoseconds() + _LAST_LINES_NS:
+                return
+    problems = [problem for problem in merge.problems() if not (options.follow and problem.endswith(_REMOVED))]
+    if merge.missing and problems:
+        raise RefusedError(" ".join(problems))
