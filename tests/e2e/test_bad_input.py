@@ -80,7 +80,7 @@ def test_zero_replicas_are_fine_and_a_million_are_not(swarm: Swarm) -> None:
     create(swarm, "many", "--replicas", "1")
     swarm.cli("service", "scale", "many=0")
     assert not [t for t in swarm.ask("service", "ps", "many")["tasks"] if t["desired_state"] == "running"]
-    assert "1000000" in refused(swarm, "service", "scale", "many=1000000").replace(",", "").replace(" ", "")
+    assert "1000000" in refused(swarm, "service", "scale", "many=1000000", code=2).replace(",", "").replace(" ", "")
     assert swarm.ask("service", "inspect", "many")  # still there, unharmed
 
 
