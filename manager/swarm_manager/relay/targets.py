@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from swarm_api.kinds import NODE, SERVICE, TASK
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
-from swarm_api.states import is_wanted, message_of
+from swarm_api.states import is_failure, is_over, is_wanted, message_of, problem_of
 from swarm_api.text.similar_names import did_you_mean
 from swarm_api.types_pb2 import TaskState
 
@@ -57,6 +57,9 @@ def _running(view: View, name: str, tasks: Sequence[Task]) -> tuple[Task, bool]:
     if not running:
         latest = max(tasks, key=lambda task: task.meta.version.index)
         why = latest.status.err or message_of(latest.status) or "it was just created"
+        ended = max(filter(is_over, tasks), key=lambda task: task.meta.version.index, default=None)
+        if ended is not None and not is_over(latest) and is_failure(ended.status):
+            why += f"; last failure: {problem_of(ended.status)}"
         raise RefusedError(f"no task of {name} runs; {task_name(latest, view.name_of_node(latest.node_id))}: {why}")
     running.sort(key=lambda task: (view.node_is_gone(task.node_id), not is_wanted(task), task.slot, task.node_id))
     return running[0], len(running) > 1

@@ -278,6 +278,15 @@ async def test_a_service_stands_for_a_task_that_runs_on_a_node_that_is_up() -> N
         await found(store, "webb")
 
 
+async def test_a_crash_loop_is_refused_with_its_error() -> None:
+    failed, waiting = task("web", 1, FAILED), task("web", 1, TaskState.TASK_STATE_READY, node_id="w2")
+    failed.status.err, waiting.status.message = "exited with code 127", "prepared"
+    store = furnished(cluster(), node("w1"), node("w2"), _service("web"), failed)
+    store.put(waiting)
+    with pytest.raises(RefusedError, match="prepared; last failure: exited with code 127"):
+        await found(store, "web")
+
+
 async def test_a_task_that_is_not_healthy_yet_can_be_entered_if_none_is() -> None:
     starting = task("web", 1, TaskState.TASK_STATE_STARTING)
     store = furnished(cluster(), node("w1"), _service("web"), starting, task("web", 2))

@@ -28,7 +28,7 @@ def address_refusals(view: View, network: Network, services: list[Service]) -> I
     for service in choosing:
         for address, subnet in zip(chosen_addresses(service.spec.task, network.id), subnets, strict=True):
             if address and (reason := _why_unusable(network, address, subnet)):
-                yield f"{name_of(service)} cannot have the address {address} in {name_of(network)}: {reason}."
+                yield f"Service {name_of(service)} cannot have the address {address} in {name_of(network)}: {reason}."
                 return
     taken = set()
     for service in services_with_addresses(view, network.id):
