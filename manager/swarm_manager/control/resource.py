@@ -6,7 +6,8 @@ from typing import Any, TypeVar, cast
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import GetRequest, ListRequest, RemoveRequest, RemoveResponse
 from swarm_api.kinds import Kind, O, Stored, kind_of, redacted
-from swarm_api.objects_pb2 import Network, Service
+from swarm_api.objects_pb2 import Config, Network, Service
+from swarm_api.spec.archives import is_part
 
 from swarm_manager.control.permitted import find, require, select
 from swarm_manager.control.writes import write
@@ -26,7 +27,7 @@ class ResourceServicer(ServicerBase):
         """The reply with the objects that pass the request's filter, and the version of the state."""
         view = await self._view(stale=request.stale)
         objects = cast("Iterator[O]", view.all_of(kind.number))
-        chosen = [redacted(found) for found in select(view, objects, request.filter)]
+        chosen = [listed(found) for found in select(view, objects, request.filter)]
         return reply_type(**{kind.plural: chosen}, version=view.index)
 
     async def _get(self, kind: Kind[O], request: GetRequest) -> O:
@@ -57,6 +58,18 @@ class ResourceServicer(ServicerBase):
             return RemoveResponse(id=found.id)
 
         return await write(self._store, request, RemoveResponse, decide)
+
+
+def listed(obj: O) -> O:
+    """Return the object as lists and watches show it.
+
+    Parts of mounted files come without their data: a reply with all of them stalls a manager until it loses the lead.
+    """
+    if not (isinstance(obj, Config) and is_part(obj.spec)):
+        return redacted(obj)
+    part = copy_of(obj)
+    part.spec.ClearField("data")
+    return copy_of(part)  # the first copy keeps the memory of the data
 
 
 def reply_with(reply_type: type[M], obj: O, **more: Any) -> M:

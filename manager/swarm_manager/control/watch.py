@@ -17,10 +17,11 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any
 
 from swarm_api.control_pb2 import WatchEvent, WatchMessage, WatchRequest
-from swarm_api.kinds import CERTIFICATE, KINDS, redacted, wrap
+from swarm_api.kinds import CERTIFICATE, KINDS, wrap
 from swarm_api.objects_pb2 import Object
 
 from swarm_manager.control.permitted import sees
+from swarm_manager.control.resource import listed
 from swarm_manager.core.state.diff import Action, Event
 from swarm_manager.core.state.times import timestamp
 from swarm_manager.errors import TooOldError
@@ -97,4 +98,4 @@ def _shown(event: Event) -> WatchEvent:
 
 
 def _wrapped(kind: int, obj: Any) -> Object:
-    return wrap(KINDS[kind], redacted(obj))
+    return wrap(KINDS[kind], listed(obj))
