@@ -329,7 +329,7 @@ def test_a_manager_is_unlocked_with_what_is_piped_in(locked: str, swarm: Run, mo
         (" \n", 2, "No key was given: type it when asked, or pipe it in."),
         (f"{locked}\n", 0, ""),
     ):
-        monkeypatch.setattr("sys.stdin", io.StringIO(piped))
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(piped.encode("utf-16"))))
         done = swarm("unlock")
         assert (done.code, said in done.err, bool(done.err)) == (code, True, bool(code))
 

@@ -142,7 +142,7 @@ async def test_the_busiest_task_comes_first_and_leads_to_its_log(cluster: Served
         names = ["db.2", "db.1", "web.2", "web.1"]
         shown = await shows(pilot, "by cpu", *names)
         assert re.findall(r"(?:db|web)\.\d", shown) == names
-        await pilot.press("l")
+        await pilot.press("up", "up", "l")  # the cursor stays on a task of the node that answered first
         await shows(pilot, f"swarm-cli task logs -f --tail 100 {tasks[3].id}")
 
 
