@@ -4,14 +4,16 @@ import platform
 import time
 
 from aiohttp import web
-from swarm_api.control_pb2 import GetInfoRequest, ListRequest
+from swarm_api.control_pb2 import GetClusterRequest, GetInfoRequest, ListRequest
 from swarm_api.releases import VERSION
 
 from swarm_manager.http.docker.answers import Response, json_answer
 from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL
+from swarm_manager.http.docker.swarm_lookups import unless_denied
 from swarm_manager.http.docker.translate.info import info_json
+from swarm_manager.http.docker.translate.swarm_objects import cluster_json
 from swarm_manager.http.docker.translate.times import format_ns
 from swarm_manager.http.docker.translate.versions import ENGINE_VERSION, NEWEST, OLDEST, format_version
 
@@ -58,4 +60,7 @@ async def info(call: Call) -> Response:
         "KernelVersion": platform.release(),
         "SystemTime": format_ns(time.time_ns()),
     }
-    return json_answer(info_json(found, nodes, None) | machine)
+    cluster = None
+    with unless_denied():
+        cluster = cluster_json((await call.ask(CONTROL.GetCluster, GetClusterRequest(stale=True))).cluster)
+    return json_answer(info_json(found, nodes, cluster) | machine)
