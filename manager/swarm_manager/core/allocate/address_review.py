@@ -33,7 +33,7 @@ def address_refusals(view: View, network: Network, services: list[Service]) -> I
     taken = set()
     for service in services_with_addresses(view, network.id):
         ipv4, ipv6 = chosen_addresses(service.spec.task, network.id)
-        for address in filter(None, (ipv4, ipv6 or (all(subnets) and DualStack(*subnets).ipv6(ipv4)))):
+        for address in filter(None, (ipv4, ipv6 or (DualStack(*subnets).ipv6(ipv4) if all(subnets) else ""))):
             if address in taken:
                 yield f"Two services would have the address {address} in {name_of(network)}; choose another for one."
             taken.add(address)
