@@ -1,5 +1,6 @@
 """Find a service's data, and make sure that it starts nowhere else."""
 
+from collections import defaultdict
 from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import replace
@@ -109,3 +110,37 @@ def _hold(workload: Workload, survey: Survey) -> None:
         constraints.append(constraint)
     if not nodes:
         workload.notes.append(f"no task shows where its data are; give that node the label {workload.data_label}=true.")
+
+
+def separate_namesakes(workloads: list[Workload]) -> list[str]:
+    """Rename volumes that services use under one name on different nodes. Return what the user has to sort out.
+
+    To Docker these are separate volumes, but the cluster would send all those services to the first one.
+    """
+    users = defaultdict(list)
+    for workload in workloads:
+        for name in {mount["source"] for mount in local_data(workload) if mount["type"] == "volume"}:
+            if workload.data_nodes and "{{" not in name:
+                users[name].append(workload)
+    problems = []
+    for name, (first, *others) in sorted(users.items()):
+        for other in others:
+            if other.data_nodes == first.data_nodes:
+                continue
+            if len(first.data_nodes) == len(other.data_nodes) == 1 and not other.volumes[name].get("Options"):
+                _use_copy(other, name)
+            else:
+                problems.append(
+                    f"{first.full_name} and {other.full_name} have volumes called {name} on different nodes, "
+                    "which the cluster would take for one; give one of them another name."
+                )
+    return problems
+
+
+def _use_copy(workload: Workload, name: str) -> None:
+    copy = workload.copied_volumes[name] = f"{name}-{workload.data_nodes[0]}"
+    workload.volumes[copy] = workload.volumes.pop(name)
+    workload.notes.append(f"the move copies its volume {name} to {copy}, because that name is in use on another node.")
+    for mount in workload.keys["volumes"]:
+        if mount.get("source") == name:
+            mount["source"] = copy

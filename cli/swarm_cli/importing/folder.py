@@ -42,7 +42,7 @@ def write_folder(folder: Path, survey: Survey, stacks: Stacks, *, with_secrets: 
     secrets, reasons = _read_secrets(survey, stacks) if with_secrets else ({}, {})
     lacking = [name for name in secret_names(stacks) if name not in secrets]
     otherwise = "no task runs with it on a node that was read" if with_secrets else "or import with --secrets"
-    missing = list(_unread_nodes(survey))
+    missing = [*_unread_nodes(survey), *stacks.problems]
     missing += [
         f"Put the secret {name} into {data_file('secrets', name)} ({reasons.get(name, otherwise)})." for name in lacking
     ]

@@ -111,6 +111,13 @@ def _stop(stacks: Stacks, node: str, *, in_swarm: bool) -> Iterator[str]:
     if plain := [found["Name"][1:] for found in _containers(stacks, node) if SWARM_TASK_LABEL not in labels_of(found)]:
         yield _line("docker update --restart no", *plain)  # or a reboot would start a second writer
         yield _line("docker stop", *plain)
+    copies = {
+        pair for workload in stacks.workloads if node in workload.data_nodes for pair in workload.copied_volumes.items()
+    }
+    for old, new in sorted(copies):
+        source, target = (_line("docker volume inspect -f '{{.Mountpoint}}'", name) for name in (old, new))
+        yield _line("docker volume create", new)
+        yield f'rmdir "$({target})" && cp -aT "$({source})" "$({target})"'  # rmdir refuses a volume that has files
     here = (workload for workload in stacks.workloads if any(replica.node == node for replica in workload.replicas))
     local = {
         network["Name"]

@@ -10,7 +10,7 @@ from swarm_api.spec.validation_network import driver_options
 from swarm_api.specs_pb2 import NetworkSpec
 
 from swarm_cli.errors import InputError
-from swarm_cli.importing.data import with_its_data
+from swarm_cli.importing.data import separate_namesakes, with_its_data
 from swarm_cli.importing.from_container import from_containers, labels_of, service_of
 from swarm_cli.importing.from_service import from_service
 from swarm_cli.importing.survey import Json, Survey
@@ -37,6 +37,7 @@ class Stacks:
     documents: dict[str, Json] = field(default_factory=dict)
     external: dict[tuple[str, str], Json] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
 
 
 def translate(survey: Survey) -> Stacks:
@@ -45,6 +46,7 @@ def translate(survey: Survey) -> Stacks:
     whole = [from_service(service, survey) for service in survey.services] + _plain_workloads(survey, stacks.notes)
     parts = (part for workload in whole for part in with_its_data(workload, survey))
     stacks.workloads = sorted(parts, key=lambda workload: workload.full_name)
+    stacks.problems = separate_namesakes(stacks.workloads)
     users = defaultdict(set)
     for workload in stacks.workloads:
         for key in _objects(workload, survey):

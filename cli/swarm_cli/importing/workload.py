@@ -33,6 +33,7 @@ class Workload:
     networks: dict[str, Json] = field(default_factory=dict)  #: as Docker describes them, by name
     volumes: dict[str, Json] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    copied_volumes: dict[str, str] = field(default_factory=dict)  #: new names by old ones
     data_label: str = ""  #: marks the `data_nodes`, unless there is exactly one
     data_nodes: list[str] = field(default_factory=list)
 

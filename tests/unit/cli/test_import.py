@@ -101,6 +101,7 @@ def test_projects_of_one_name_stay_apart(tmp_path: Path) -> None:
     survey = Survey({name: Engine("", {"Name": name}, {"c": container}, networks=networks) for name in ("n1", "n2")})
     (spec,) = deployed(survey, tmp_path, "shop-n2")
     assert spec.task.networks[0].target == "shop_default-n2"
+    assert spec.task.container.mounts[0].source == "shop_data-n2"
     assert spec.task.placement.constraints == ["node.hostname==n2"]
 
 
