@@ -10,6 +10,8 @@ from typing import Any, Generic, TypeVar, cast
 
 from google.protobuf.message import Message
 
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.objects_pb2 import (
     Cluster,
     Config,
@@ -30,7 +32,21 @@ from swarm_api.route_certificates_pb2 import Certificate
 
 #: Any one object that is kept in the state.
 Stored = (
-    Node | Service | Task | Network | Secret | Config | Stack | Cluster | User | Group | Role | Volume | Certificate
+    Node
+    | Service
+    | Task
+    | Network
+    | Secret
+    | Config
+    | Stack
+    | Cluster
+    | User
+    | Group
+    | Role
+    | Volume
+    | Certificate
+    | BackupTarget
+    | BackupSeries
 )
 O_co = TypeVar("O_co", bound=Stored, covariant=True)
 O = TypeVar("O", bound=Stored)  # noqa: E741 - an object
@@ -86,11 +102,36 @@ CERTIFICATE = Kind(
     Certificate,
     confidential=("cluster", "acme", "secret", "order"),
 )
+BACKUP_TARGET = Kind(
+    ObjectKind.OBJECT_KIND_BACKUP_TARGET,
+    "backup_target",
+    "backup_targets",
+    BackupTarget,
+    unique_names=True,
+    confidential=("credentials",),
+)
+BACKUP_SERIES = Kind(ObjectKind.OBJECT_KIND_BACKUP_SERIES, "backup_series", "backup_series", BackupSeries)
 
 #: By number, in the order in which snapshots hold them.
 KINDS: dict[int, Kind[Any]] = {
     kind.number: kind
-    for kind in (CLUSTER, NODE, NETWORK, SECRET, CONFIG, STACK, USER, GROUP, ROLE, VOLUME, CERTIFICATE, SERVICE, TASK)
+    for kind in (
+        CLUSTER,
+        NODE,
+        NETWORK,
+        SECRET,
+        CONFIG,
+        STACK,
+        USER,
+        GROUP,
+        ROLE,
+        VOLUME,
+        CERTIFICATE,
+        BACKUP_TARGET,
+        BACKUP_SERIES,
+        SERVICE,
+        TASK,
+    )
 }
 
 KIND_OF_NOUN: dict[str, Kind[Any]] = {kind.noun: kind for kind in KINDS.values()}
@@ -101,6 +142,11 @@ _KIND_OF_MESSAGE: dict[type[Message], Kind[Any]] = {kind.message: kind for kind 
 def kind_of(obj: O) -> Kind[O]:
     """The descriptor of an object's kind."""
     return _KIND_OF_MESSAGE[type(obj)]
+
+
+def permission_noun(kind: Kind[Any]) -> str:
+    """Return the kind as permissions know it. Backups go with their volumes."""
+    return {BACKUP_SERIES.noun: VOLUME.noun, BACKUP_TARGET.noun: "backup"}.get(kind.noun, kind.noun)
 
 
 def name_of(obj: Stored) -> str:

@@ -10,6 +10,8 @@ from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarm_api import backup_state_pb2 as _backup_state_pb2
+from swarm_api import backup_target_state_pb2 as _backup_target_state_pb2
 from swarm_api import floating_pb2 as _floating_pb2
 from swarm_api import route_certificates_pb2 as _route_certificates_pb2
 from swarm_api import specs_pb2 as _specs_pb2
@@ -62,6 +64,8 @@ class _ObjectKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ObjectKind
     OBJECT_KIND_ROLE: _ObjectKind.ValueType  # 11
     OBJECT_KIND_VOLUME: _ObjectKind.ValueType  # 12
     OBJECT_KIND_CERTIFICATE: _ObjectKind.ValueType  # 340
+    OBJECT_KIND_BACKUP_TARGET: _ObjectKind.ValueType  # 520
+    OBJECT_KIND_BACKUP_SERIES: _ObjectKind.ValueType  # 521
 
 class ObjectKind(_ObjectKind, metaclass=_ObjectKindEnumTypeWrapper): ...
 
@@ -79,6 +83,8 @@ OBJECT_KIND_GROUP: ObjectKind.ValueType  # 10
 OBJECT_KIND_ROLE: ObjectKind.ValueType  # 11
 OBJECT_KIND_VOLUME: ObjectKind.ValueType  # 12
 OBJECT_KIND_CERTIFICATE: ObjectKind.ValueType  # 340
+OBJECT_KIND_BACKUP_TARGET: ObjectKind.ValueType  # 520
+OBJECT_KIND_BACKUP_SERIES: ObjectKind.ValueType  # 521
 Global___ObjectKind: _TypeAlias = ObjectKind  # noqa: Y015
 
 @_typing.final
@@ -2387,6 +2393,26 @@ class Volume(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class StoppedForEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
@@ -2400,6 +2426,7 @@ class Volume(_message.Message):
     GIVEN_UP_NODE_IDS_FIELD_NUMBER: _builtins.int
     HAS_SLOT_GAPS_FIELD_NUMBER: _builtins.int
     DISPLACED_FIELD_NUMBER: _builtins.int
+    STOPPED_FOR_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     removal_error: _builtins.str
     """why the latest deletion was given up"""
@@ -2435,6 +2462,10 @@ class Volume(_message.Message):
     def displaced(self) -> _containers.RepeatedCompositeFieldContainer[Global___Volume.NodeData]:
         """The `users` of copies that were given up. They start empty, and never in the copy of another slot."""
 
+    @_builtins.property
+    def stopped_for(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Node id -> "backup" or "restore", for which no task may have the data there."""
+
     def __init__(
         self,
         *,
@@ -2451,10 +2482,11 @@ class Volume(_message.Message):
         given_up_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         has_slot_gaps: _builtins.bool = ...,
         displaced: _abc.Iterable[Global___Volume.NodeData] | None = ...,
+        stopped_for: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "meta", b"meta", "move", b"move", "removal", b"removal", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "removal", b"removal", "removal_error", b"removal_error", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2936,6 +2968,8 @@ class Object(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
+    BACKUP_TARGET_FIELD_NUMBER: _builtins.int
+    BACKUP_SERIES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def node(self) -> Global___Node: ...
     @_builtins.property
@@ -2964,6 +2998,14 @@ class Object(_message.Message):
     def certificate(self) -> _route_certificates_pb2.Certificate:
         """only in the managers' own data"""
 
+    @_builtins.property
+    def backup_target(self) -> _backup_target_state_pb2.BackupTarget:
+        """likewise"""
+
+    @_builtins.property
+    def backup_series(self) -> _backup_state_pb2.BackupSeries:
+        """likewise"""
+
     def __init__(
         self,
         *,
@@ -2980,12 +3022,14 @@ class Object(_message.Message):
         role: Global___Role | None = ...,
         volume: Global___Volume | None = ...,
         certificate: _route_certificates_pb2.Certificate | None = ...,
+        backup_target: _backup_target_state_pb2.BackupTarget | None = ...,
+        backup_series: _backup_state_pb2.BackupSeries | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["node", "service", "task", "network", "secret", "config", "stack", "cluster", "user", "group", "role", "volume", "certificate"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["node", "service", "task", "network", "secret", "config", "stack", "cluster", "user", "group", "role", "volume", "certificate", "backup_target", "backup_series"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 

@@ -1028,6 +1028,7 @@ class ServiceSpec(_message.Message):
     REBALANCE_FIELD_NUMBER: _builtins.int
     ROUTES_FIELD_NUMBER: _builtins.int
     EXPOSED_PORT_FIELD_NUMBER: _builtins.int
+    BACKUPS_FIELD_NUMBER: _builtins.int
     rebalance: _builtins.bool
     """allow a rebalance to move its tasks"""
     exposed_port: _builtins.int
@@ -1056,6 +1057,10 @@ class ServiceSpec(_message.Message):
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[_routing_pb2.Route]:
         """the host names under which it answers"""
 
+    @_builtins.property
+    def backups(self) -> _containers.RepeatedCompositeFieldContainer[Global___MountBackup]:
+        """a change replaces no task"""
+
     def __init__(
         self,
         *,
@@ -1072,16 +1077,188 @@ class ServiceSpec(_message.Message):
         rebalance: _builtins.bool = ...,
         routes: _abc.Iterable[_routing_pb2.Route] | None = ...,
         exposed_port: _builtins.int = ...,
+        backups: _abc.Iterable[Global___MountBackup] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "mode", b"mode", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "depends_on", b"depends_on", "endpoint", b"endpoint", "exposed_port", b"exposed_port", "global", b"global", "global_job", b"global_job", "mode", b"mode", "rebalance", b"rebalance", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "routes", b"routes", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "backups", b"backups", "depends_on", b"depends_on", "endpoint", b"endpoint", "exposed_port", b"exposed_port", "global", b"global", "global_job", b"global_job", "mode", b"mode", "rebalance", b"rebalance", "replicated", b"replicated", "replicated_job", b"replicated_job", "rollback", b"rollback", "routes", b"routes", "schedule", b"schedule", "task", b"task", "update", b"update"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_mode: _TypeAlias = _typing.Literal["replicated", "global", "replicated_job", "global_job"]  # noqa: Y015
     _WhichOneofArgType_mode: _TypeAlias = _typing.Literal["mode", b"mode"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_mode) -> _WhichOneofReturnType_mode | None: ...
 
 Global___ServiceSpec: _TypeAlias = ServiceSpec  # noqa: Y015
+
+@_typing.final
+class MountBackup(_message.Message):
+    """How the data of one of a service's mounts are backed up."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    POLICY_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """the mount's target"""
+    @_builtins.property
+    def policy(self) -> Global___BackupPolicy:
+        """what it leaves unset is as in ClusterSpec.backup"""
+
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        policy: Global___BackupPolicy | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["path", b"path", "policy", b"policy"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MountBackup: _TypeAlias = MountBackup  # noqa: Y015
+
+@_typing.final
+class BackupPolicy(_message.Message):
+    """When, where and how data are backed up."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _Consistency:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _ConsistencyEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[BackupPolicy._Consistency.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        CONSISTENCY_LIVE: BackupPolicy._Consistency.ValueType  # 0
+        CONSISTENCY_PAUSE: BackupPolicy._Consistency.ValueType  # 1
+        CONSISTENCY_STOP: BackupPolicy._Consistency.ValueType  # 2
+
+    class Consistency(_Consistency, metaclass=_ConsistencyEnumTypeWrapper):
+        """What happens to the tasks that have the data while their files are read."""
+
+    CONSISTENCY_LIVE: BackupPolicy.Consistency.ValueType  # 0
+    CONSISTENCY_PAUSE: BackupPolicy.Consistency.ValueType  # 1
+    CONSISTENCY_STOP: BackupPolicy.Consistency.ValueType  # 2
+
+    DISABLED_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    SCHEDULE_FIELD_NUMBER: _builtins.int
+    TIME_ZONE_FIELD_NUMBER: _builtins.int
+    KEEP_FIELD_NUMBER: _builtins.int
+    CONSISTENCY_FIELD_NUMBER: _builtins.int
+    DUMP_FIELD_NUMBER: _builtins.int
+    LOAD_FIELD_NUMBER: _builtins.int
+    BEFORE_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    TEST_SCHEDULE_FIELD_NUMBER: _builtins.int
+    RESTORE_AFTER_FIELD_NUMBER: _builtins.int
+    TIMEOUT_FIELD_NUMBER: _builtins.int
+    disabled: _builtins.bool
+    """no backups, whatever the cluster's setting"""
+    target: _builtins.str
+    """its name; empty: the cluster's default, or its only one"""
+    schedule: _builtins.str
+    """five fields, as crontab(5); default: daily"""
+    time_zone: _builtins.str
+    """IANA name; empty: UTC"""
+    consistency: Global___BackupPolicy.Consistency.ValueType
+    """not with `dump`"""
+    test_schedule: _builtins.str
+    """of test restores; empty: none"""
+    @_builtins.property
+    def keep(self) -> Global___BackupRetention:
+        """which backups stay"""
+
+    @_builtins.property
+    def dump(self) -> Global___Hook:
+        """its output is backed up in place of the files"""
+
+    @_builtins.property
+    def load(self) -> Global___Hook:
+        """reads a dump from its input, in a restore"""
+
+    @_builtins.property
+    def before(self) -> Global___Hook:
+        """if it fails, so does the backup"""
+
+    @_builtins.property
+    def after(self) -> Global___Hook:
+        """also runs after a failure"""
+
+    @_builtins.property
+    def restore_after(self) -> _duration_pb2.Duration:
+        """restore elsewhere once the node has been down this long; unset: never"""
+
+    @_builtins.property
+    def timeout(self) -> _duration_pb2.Duration:
+        """a backup that takes longer fails"""
+
+    def __init__(
+        self,
+        *,
+        disabled: _builtins.bool = ...,
+        target: _builtins.str = ...,
+        schedule: _builtins.str = ...,
+        time_zone: _builtins.str = ...,
+        keep: Global___BackupRetention | None = ...,
+        consistency: Global___BackupPolicy.Consistency.ValueType = ...,
+        dump: Global___Hook | None = ...,
+        load: Global___Hook | None = ...,
+        before: Global___Hook | None = ...,
+        after: Global___Hook | None = ...,
+        test_schedule: _builtins.str = ...,
+        restore_after: _duration_pb2.Duration | None = ...,
+        timeout: _duration_pb2.Duration | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "timeout", b"timeout"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "consistency", b"consistency", "disabled", b"disabled", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "schedule", b"schedule", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupPolicy: _TypeAlias = BackupPolicy  # noqa: Y015
+
+@_typing.final
+class BackupRetention(_message.Message):
+    """Which backups stay: the latest ones, and the latest of each of so many periods that have one."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LAST_FIELD_NUMBER: _builtins.int
+    HOURLY_FIELD_NUMBER: _builtins.int
+    DAILY_FIELD_NUMBER: _builtins.int
+    WEEKLY_FIELD_NUMBER: _builtins.int
+    MONTHLY_FIELD_NUMBER: _builtins.int
+    YEARLY_FIELD_NUMBER: _builtins.int
+    last: _builtins.int
+    """backups"""
+    hourly: _builtins.int
+    """hours"""
+    daily: _builtins.int
+    """days"""
+    weekly: _builtins.int
+    """weeks"""
+    monthly: _builtins.int
+    """months"""
+    yearly: _builtins.int
+    """years"""
+    def __init__(
+        self,
+        *,
+        last: _builtins.int = ...,
+        hourly: _builtins.int = ...,
+        daily: _builtins.int = ...,
+        weekly: _builtins.int = ...,
+        monthly: _builtins.int = ...,
+        yearly: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["daily", b"daily", "hourly", b"hourly", "last", b"last", "monthly", b"monthly", "weekly", b"weekly", "yearly", b"yearly"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupRetention: _TypeAlias = BackupRetention  # noqa: Y015
 
 @_typing.final
 class IpamConfig(_message.Message):
@@ -1397,6 +1574,7 @@ class ClusterSpec(_message.Message):
     DOCKER_PORT_FIELD_NUMBER: _builtins.int
     WEB_FIELD_NUMBER: _builtins.int
     ROUTING_FIELD_NUMBER: _builtins.int
+    BACKUP_FIELD_NUMBER: _builtins.int
     task_history_limit: _builtins.int
     """past tasks kept for each slot; default 5"""
     subnet_prefix_length: _builtins.int
@@ -1466,6 +1644,10 @@ class ClusterSpec(_message.Message):
     def routing(self) -> _routing_pb2.RoutingConfig:
         """how routes are served"""
 
+    @_builtins.property
+    def backup(self) -> Global___BackupPolicy:
+        """for all data without a policy of their own; unset: those get no backups"""
+
     def __init__(
         self,
         *,
@@ -1492,10 +1674,11 @@ class ClusterSpec(_message.Message):
         docker_port: _builtins.int = ...,
         web: Global___WebConfig | None = ...,
         routing: _routing_pb2.RoutingConfig | None = ...,
+        backup: Global___BackupPolicy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "backup", b"backup", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "maintenance_grace", b"maintenance_grace", "namespace_policies", b"namespace_policies", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -12,7 +12,7 @@ from typing import Any, TypeVar, cast
 
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import Filter
-from swarm_api.kinds import VOLUME, Kind, O, Stored, kind_of
+from swarm_api.kinds import VOLUME, Kind, O, Stored, kind_of, permission_noun
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED
 
 from swarm_manager.core.access.changes import changed_subjects, changes_access, needs, permission_name, state_after
@@ -37,7 +37,7 @@ def sees(view: View) -> Callable[[Any], bool]:
     allowed = grants(view)
     if allowed.is_admin:
         return lambda _: True
-    return lambda obj: allowed.may("get", kind_of(obj).noun, permission_name(obj))
+    return lambda obj: allowed.may("get", permission_noun(kind_of(obj)), permission_name(obj))
 
 
 def visible(view: View, kind: Kind[O]) -> Iterator[O]:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Any, cast
 
+from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import (
     CLUSTER,
     CONFIG,
@@ -18,6 +19,7 @@ from swarm_api.kinds import (
     Stored,
     is_removed,
     kind_of,
+    permission_noun,
     unwrap,
 )
 from swarm_api.naming import STACK_LABEL, VERSION_SEPARATOR, node_name
@@ -56,6 +58,8 @@ def permission_name(obj: Any) -> str:
         return obj.service_annotations.name
     if isinstance(obj, Volume) and obj.HasField("anonymous"):
         return obj.anonymous.service
+    if isinstance(obj, BackupSeries) and obj.spec.owner:
+        return obj.spec.owner
     if isinstance(obj, Node):
         return node_name(obj)
     name: str = obj.annotations.name if isinstance(obj, Stack) else obj.spec.annotations.name
@@ -72,7 +76,10 @@ def needs(view: View, change_set: ChangeSet, followers: Collection[str] = ()) ->
         obj = new or old
         if obj is None or obj.id in followers:
             continue
-        exists = there.setdefault((kind.noun, permission_name(obj)), [False, False])
+        if isinstance(obj, BackupSeries):
+            yield Need("update", permission_noun(kind), permission_name(obj))
+            continue
+        exists = there.setdefault((permission_noun(kind), permission_name(obj)), [False, False])
         exists[0] |= old is not None
         exists[1] |= new is not None and not is_removed(new)
         yield from _beyond_its_own(view, change_set, old, new)
@@ -137,6 +144,8 @@ def _of_cluster(old: Cluster | None, new: Cluster | None) -> Iterator[Need]:
         yield Need("update", "policy")
     if changed & {"web", "routing"}:  # who chooses a site's URL, nodes or key can receive others' logins
         yield Need("update", "policy")
+    if "backup" in changed:  # it sends everyone's data to a target
+        yield Need("update", "backup")
     if "docker_port" in changed:
         yield Need("update", "policy")
     if new.spec.web.certificate_secret not in ("", old.spec.web.certificate_secret):

@@ -16,6 +16,8 @@ from dataclasses import dataclass, field, fields
 from typing import NoReturn, cast
 
 from immutables import Map
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import KINDS, Kind, O, Stored, is_leaving
 from swarm_api.naming import INGRESS_NETWORK, node_name
 from swarm_api.node_claims import hostname_of
@@ -70,6 +72,8 @@ class View:
     groups: Map[str, Group] = field(default_factory=Map)
     roles: Map[str, Role] = field(default_factory=Map)
     volumes: Map[str, Volume] = field(default_factory=Map)
+    backup_targets: Map[str, BackupTarget] = field(default_factory=Map)
+    backup_series: Map[str, BackupSeries] = field(default_factory=Map)
     certificates: Map[str, Certificate] = field(default_factory=Map)
 
     # Remembered requests: by id, and their ids in the order they came (a queue: its first and next number).
