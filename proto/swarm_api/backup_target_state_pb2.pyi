@@ -113,6 +113,7 @@ class BackupCredentials(_message.Message):
     ACCESS_KEY_ID_FIELD_NUMBER: _builtins.int
     SECRET_ACCESS_KEY_FIELD_NUMBER: _builtins.int
     SSH_KEY_FIELD_NUMBER: _builtins.int
+    SEED_FIELD_NUMBER: _builtins.int
     passphrase: _builtins.str
     """opens every repository; never leaves the managers"""
     access_key_id: _builtins.str
@@ -121,6 +122,8 @@ class BackupCredentials(_message.Message):
     """of S3"""
     ssh_key: _builtins.str
     """the private key for SFTP"""
+    seed: _builtins.bytes
+    """random, chosen by the leader; the passwords that nodes get come from it"""
     def __init__(
         self,
         *,
@@ -128,10 +131,11 @@ class BackupCredentials(_message.Message):
         access_key_id: _builtins.str = ...,
         secret_access_key: _builtins.str = ...,
         ssh_key: _builtins.str = ...,
+        seed: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key_id", b"access_key_id", "passphrase", b"passphrase", "secret_access_key", b"secret_access_key", "ssh_key", b"ssh_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key_id", b"access_key_id", "passphrase", b"passphrase", "secret_access_key", b"secret_access_key", "seed", b"seed", "ssh_key", b"ssh_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -148,6 +152,7 @@ class StateBackup(_message.Message):
     INDEX_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     FAILED_S_FIELD_NUMBER: _builtins.int
+    RECORDS_DIGEST_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """restic's"""
     taken_s: _builtins.int
@@ -158,6 +163,8 @@ class StateBackup(_message.Message):
     """why the latest attempt failed; empty: it succeeded"""
     failed_s: _builtins.int
     """when that was"""
+    records_digest: _builtins.bytes
+    """tells which targets and backups of volumes it knows"""
     def __init__(
         self,
         *,
@@ -166,10 +173,11 @@ class StateBackup(_message.Message):
         index: _builtins.int = ...,
         error: _builtins.str = ...,
         failed_s: _builtins.int = ...,
+        records_digest: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failed_s", b"failed_s", "index", b"index", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failed_s", b"failed_s", "index", b"index", "records_digest", b"records_digest", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
