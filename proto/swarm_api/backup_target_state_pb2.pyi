@@ -153,6 +153,7 @@ class StateBackup(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     FAILED_S_FIELD_NUMBER: _builtins.int
     RECORDS_DIGEST_FIELD_NUMBER: _builtins.int
+    WANTED_INDEX_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """restic's"""
     taken_s: _builtins.int
@@ -165,6 +166,8 @@ class StateBackup(_message.Message):
     """when that was"""
     records_digest: _builtins.bytes
     """tells which targets and backups of volumes it knows"""
+    wanted_index: _builtins.int
+    """an admin has asked for one with this commit"""
     def __init__(
         self,
         *,
@@ -174,10 +177,11 @@ class StateBackup(_message.Message):
         error: _builtins.str = ...,
         failed_s: _builtins.int = ...,
         records_digest: _builtins.bytes = ...,
+        wanted_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failed_s", b"failed_s", "index", b"index", "records_digest", b"records_digest", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failed_s", b"failed_s", "index", b"index", "records_digest", b"records_digest", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "wanted_index", b"wanted_index"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -108,24 +108,18 @@ class ListBackupTargetsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TARGETS_FIELD_NUMBER: _builtins.int
-    BEHIND_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def targets(self) -> _containers.RepeatedCompositeFieldContainer[_backup_target_state_pb2.BackupTarget]:
         """sorted by name"""
-
-    @_builtins.property
-    def behind(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """the names of those whose copy of the state lacks the latest backups"""
 
     def __init__(
         self,
         *,
         targets: _abc.Iterable[_backup_target_state_pb2.BackupTarget] | None = ...,
-        behind: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["behind", b"behind", "targets", b"targets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["targets", b"targets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -74,7 +74,7 @@ class BackupTargetsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def UpdateBackupTarget(self, request, context):
-        """Tests new settings of a target, and takes them if that succeeds.
+        """Tests new settings of a target, and takes them if that succeeds. Then the state is stored there again.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

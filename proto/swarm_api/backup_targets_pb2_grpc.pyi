@@ -36,7 +36,7 @@ class BackupTargetsStub:
     ListBackupTargets: _grpc.UnaryUnaryMultiCallable[_backup_targets_pb2.ListBackupTargetsRequest, _backup_targets_pb2.ListBackupTargetsResponse]
     """Returns targets without their credentials."""
     UpdateBackupTarget: _grpc.UnaryUnaryMultiCallable[_backup_targets_pb2.UpdateBackupTargetRequest, _backup_targets_pb2.UpdateBackupTargetResponse]
-    """Tests new settings of a target, and takes them if that succeeds."""
+    """Tests new settings of a target, and takes them if that succeeds. Then the state is stored there again."""
     RemoveBackupTarget: _grpc.UnaryUnaryMultiCallable[_backup_targets_pb2.RemoveBackupTargetRequest, _backup_targets_pb2.RemoveBackupTargetResponse]
     """Forgets a target. What is stored there stays."""
 
@@ -48,7 +48,7 @@ class BackupTargetsAsyncStub(BackupTargetsStub):
     ListBackupTargets: _aio.UnaryUnaryMultiCallable[_backup_targets_pb2.ListBackupTargetsRequest, _backup_targets_pb2.ListBackupTargetsResponse]  # type: ignore[assignment]
     """Returns targets without their credentials."""
     UpdateBackupTarget: _aio.UnaryUnaryMultiCallable[_backup_targets_pb2.UpdateBackupTargetRequest, _backup_targets_pb2.UpdateBackupTargetResponse]  # type: ignore[assignment]
-    """Tests new settings of a target, and takes them if that succeeds."""
+    """Tests new settings of a target, and takes them if that succeeds. Then the state is stored there again."""
     RemoveBackupTarget: _aio.UnaryUnaryMultiCallable[_backup_targets_pb2.RemoveBackupTargetRequest, _backup_targets_pb2.RemoveBackupTargetResponse]  # type: ignore[assignment]
     """Forgets a target. What is stored there stays."""
 
@@ -75,7 +75,7 @@ class BackupTargetsServicer(metaclass=_abc_1.ABCMeta):
         request: _backup_targets_pb2.UpdateBackupTargetRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_backup_targets_pb2.UpdateBackupTargetResponse, _abc.Awaitable[_backup_targets_pb2.UpdateBackupTargetResponse]]:
-        """Tests new settings of a target, and takes them if that succeeds."""
+        """Tests new settings of a target, and takes them if that succeeds. Then the state is stored there again."""
 
     @_abc_1.abstractmethod
     def RemoveBackupTarget(
