@@ -31,6 +31,7 @@ from swarm_api.naming import LOCAL_VOLUME_DRIVERS, MAX_NAME_LENGTH, STACK_LABEL,
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.routing.validation import routes_problems
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, is_part
+from swarm_api.spec.backups import default_backup_problems, service_backup_problems
 from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.spec.message_checks import fields_with_nul
 from swarm_api.spec.modes import has_one_task, is_job
@@ -118,6 +119,7 @@ def _service(spec: ServiceSpec) -> Iterator[str]:
     yield from _service_networks(spec)
     yield from engine_network_problems(spec)
     yield from _ports(spec)
+    yield from service_backup_problems(spec)
     yield from routes_problems(spec.routes)
     if spec.exposed_port > 65535:
         yield f"The service exposes the port {spec.exposed_port}; ports are from 1 to 65535."
@@ -338,6 +340,7 @@ def _cluster(spec: ClusterSpec) -> Iterator[str]:
     yield from web_problems(spec.web)
     if spec.docker_port >= 2**16:
         yield f"The port of Docker's API is {spec.docker_port}; ports are from 1 to 65535."
+    yield from default_backup_problems(spec)
     yield from routing_problems(spec.routing)
     mirrored = (host for one in spec.registry_mirrors for host in (one.registry, one.mirror))
     for host in (*spec.insecure_registries, *mirrored):

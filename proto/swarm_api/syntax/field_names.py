@@ -75,6 +75,7 @@ NAMES = {
 _KEYS = {
     "annotations.labels": "deploy.labels",
     "annotations.name": "name",
+    "backups": "x-backup",
     "endpoint.mode": "deploy.endpoint_mode",
     "exposed_port": "expose",
     "global.stopped": "stopped",

@@ -25,7 +25,7 @@ _WITHHELD = {
         "configs",
     ),
     "TaskSpec": ("log_driver",),
-    "ServiceSpec": ("routes",),
+    "ServiceSpec": ("routes", "backups"),
     "TaskStatus": ("err",),
     "UpdateStatus": ("message",),
 }

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Node, Task
 from swarm_api.spec.constraints import (
     Constraint,
@@ -73,7 +74,7 @@ def filters_for(
     filters += [_without_service(name, node_ids) for name, node_ids in services_avoiding(view, task)]
     filters += [_with_data(path, node_ids) for path, node_ids in nodes_with_folders(view, task)]
     filters += [_with_data(name, node_ids) for name, node_ids in nodes_with_data(view, task)]
-    filters += [_without_move(name, node_ids) for name, node_ids in nodes_closed_to(view, task)]
+    filters += [_without_busy(view, name, node_ids) for name, node_ids in nodes_closed_to(view, task)]
     filters += [_without_blocked(name, node_ids) for name, node_ids in nodes_blocked_for(view, task)]
     filters += [_free_port(view, key) for key in host_port_keys(task)]
     filters += _encryption(view, task)
@@ -164,8 +165,10 @@ def _with_data(volume: str, node_ids: frozenset[str]) -> Filter:
     return Filter(lambda info: info.id in node_ids, f"lacks {words}", f"lack {words}", is_static=True)
 
 
-def _without_move(volume: str, node_ids: frozenset[str]) -> Filter:
-    words = f"busy with a move of volume {volume}"
+def _without_busy(view: View, name: str, node_ids: frozenset[str]) -> Filter:
+    volume = view.named(VOLUME, name)
+    work = min(volume.stopped_for.values()) if volume and volume.stopped_for else "move"
+    words = f"busy with a {work} of volume {name}"
     return Filter(lambda info: info.id not in node_ids, f"is {words}", f"are {words}", is_static=True)
 
 

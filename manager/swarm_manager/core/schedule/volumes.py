@@ -69,6 +69,11 @@ def local_volumes(task: Task, node: Node) -> list[str]:
     return [mount.source for mount in _local_mounts(task, node)]
 
 
+def local_data(task: Task, node: Node) -> list[str]:
+    """Return the names of the task's local volumes on a node, and the paths of its data folders."""
+    return [*local_volumes(task, node), *filter(None, map(data_folder, task.spec.container.mounts))]
+
+
 def _local_mounts(task: Task, node: Node) -> list[Mount]:
     """The mounts of these volumes, with templates such as `data-{{.Task.Slot}}` expanded as the node does.
 
@@ -209,8 +214,8 @@ def _places_of_companions(view: View, names: set[str]) -> Iterator[tuple[str, fr
 
 
 def closed_nodes(volume: Volume) -> frozenset[str]:
-    """The nodes on which no task may have the volume: both ends of its move, and those that must delete a copy."""
-    closed = {leftover.node_id for leftover in volume.leftovers} | set(volume.removal.node_ids)
+    """The nodes on which no task may have the volume: both ends of its move, and those busy with their copy."""
+    closed = {leftover.node_id for leftover in volume.leftovers} | {*volume.removal.node_ids, *volume.stopped_for}
     if is_moving(volume):
         closed.add(volume.move.target_node_id)
         if volume.move.phase != VolumeMove.PHASE_CHECKING:
@@ -220,8 +225,9 @@ def closed_nodes(volume: Volume) -> frozenset[str]:
 
 def nodes_closed_to(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
     """Each volume of the task that has `closed_nodes`, with these."""
-    for mount in filter(is_local, task.spec.container.mounts):
-        for name in sorted(_possible_names(view, task, mount.source)):
+    for mount in task.spec.container.mounts:
+        names = _possible_names(view, task, mount.source) if is_local(mount) else {data_folder(mount)}
+        for name in sorted(names):
             if (volume := view.named(VOLUME, name)) is not None and (closed := closed_nodes(volume)):
                 yield name, closed
 
@@ -235,10 +241,10 @@ def nodes_blocked_for(view: View, task: Task) -> Iterator[tuple[str, frozenset[s
 
 
 def must_release_volume(view: View, task: Task, node: Node) -> bool:
-    """Whether the task has a volume that is closed on its node."""
-    if not has_local_volumes(task.spec):
+    """Whether the task has a volume or folder that is closed on its node."""
+    if not task.spec.container.mounts:
         return False
-    volumes = (view.named(VOLUME, name) for name in local_volumes(task, node))
+    volumes = (view.named(VOLUME, name) for name in local_data(task, node))
     return any(volume is not None and node.id in closed_nodes(volume) for volume in volumes)
 
 

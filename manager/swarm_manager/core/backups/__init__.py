@@ -1,0 +1,1 @@
+"""Which data are backed up and when, and which backups stay."""

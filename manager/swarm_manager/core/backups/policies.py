@@ -1,0 +1,155 @@
+"""Which copies of volumes and folders there are, and the policy and the series of backups of each."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backup_target_state_pb2 import BackupTarget
+from swarm_api.kinds import BACKUP_TARGET, SERVICE, VOLUME, is_removed, name_of
+from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.spec.backups import DEFAULT_POLICY, commands_of
+from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.templates import as_pattern
+from swarm_api.specs_pb2 import BackupPolicy
+from swarm_api.states import has_options, is_folder
+from swarm_api.types_pb2 import Mount
+
+from swarm_manager.core.schedule.copies import Copy, copy_on, holds_data
+from swarm_manager.core.schedule.folders import folder_user
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
+from swarm_manager.core.state.snapshot import View
+
+
+@dataclass(frozen=True, slots=True)
+class Covered:
+    """One copy of a volume or folder that can be backed up."""
+
+    volume: Volume  # without an id: a folder of which the state has no record
+    copy: Copy
+    policy: BackupPolicy | None  # with all defaults; None: no backups are scheduled
+    service: str  # the one whose policy it is; empty: no service mounts the copy
+    series: BackupSeries | None
+    opted_out: bool = False
+
+
+def covered_copies(view: View) -> list[Covered]:
+    """Return every copy that has or had local data, sorted by name."""
+    series_by_name: dict[str, list[BackupSeries]] = defaultdict(list)
+    for series in sorted(view.backup_series.values(), key=lambda series: (-series.since_s, series.id)):
+        series_by_name[name_of(series)].append(series)
+    volumes = {name_of(volume): volume for volume in view.volumes.values()} | _bound_folders(view)
+    found: list[Covered] = []
+    for name, volume in sorted(volumes.items()):
+        if not has_options(volume) and not is_removed(volume):
+            series_by_node = _match(volume, series_by_name[name])
+            copies = filter(holds_data, volume.data)
+            found += filter(None, (_cover(view, volume, copy, series_by_node.get(copy.node_id)) for copy in copies))
+    return found
+
+
+def with_defaults(view: View, own: BackupPolicy) -> BackupPolicy:
+    """Fill in what a policy leaves unset from the cluster's policy, and then from the built-in one."""
+    inherited = view.cluster.spec.backup if view.cluster else BackupPolicy()
+    policy = BackupPolicy()
+    for layer in (DEFAULT_POLICY, inherited, own):
+        if layer.HasField("keep"):
+            policy.ClearField("keep")
+        policy.MergeFrom(layer)
+    return policy
+
+
+def target_of(view: View, policy: BackupPolicy) -> BackupTarget | None:
+    """Return the target that the policy names, else the oldest, so that adding another one redirects nothing."""
+    if policy.target:
+        return view.named(BACKUP_TARGET, policy.target)
+    targets = view.backup_targets.values()
+    return min(targets, key=lambda target: (target.meta.created_at.ToNanoseconds(), target.id), default=None)
+
+
+def series_named(view: View, name: str) -> list[BackupSeries]:
+    """Return the series of all copies of a volume or folder."""
+    named = (series for series in view.backup_series.values() if name_of(series) == name)
+    return sorted(named, key=lambda series: (series.spec.node_name, series.id))
+
+
+def is_restoring(series: BackupSeries) -> bool:
+    """Say whether a restore from the series is under way."""
+    return bool(series.restore.id) and not series.restore.ended_s
+
+
+def services_of(copy: Copy) -> list[str]:
+    """Name the services that have or had the copy."""
+    return sorted({user.partition("/")[0] for user in copy.users})
+
+
+def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) -> Covered | None:
+    services = filter(None, (view.named(SERVICE, name) for name in services_of(copy)))
+    mounts = [(service, mount) for service in services for mount in _mounts_of(service, volume)]
+    if any(mount.volume_driver_opts for _, mount in mounts):
+        return None
+    stated = [
+        (name_of(service), backup.policy)
+        for service, mount in mounts
+        for backup in service.spec.backups
+        if backup.path == mount.target
+    ]
+    if stated:
+        # Of services that disagree, the one that takes the most care decides.
+        name, own = min(stated, key=lambda pair: (pair[1].disabled, not commands_of(pair[1]), -pair[1].consistency))
+        return Covered(volume, copy, None if own.disabled else with_defaults(view, own), name, series, own.disabled)
+    if is_folder(volume) and all(mount.read_only for _, mount in mounts):
+        return None
+    if not mounts:  # the default must not thin out what a removed service's policy has kept
+        return Covered(volume, copy, None, "", series)
+    has_default = view.cluster is not None and view.cluster.spec.HasField("backup")
+    policy = with_defaults(view, BackupPolicy()) if has_default else None
+    return Covered(volume, copy, policy, name_of(mounts[0][0]), series)
+
+
+def _mounts_of(service: Service, volume: Volume) -> Iterator[Mount]:
+    if volume.anonymous.service == name_of(service):
+        yield Mount(type=Mount.TYPE_VOLUME, target=volume.anonymous.target)
+    for mount in service.spec.task.container.mounts:
+        is_volume = mount.type == Mount.TYPE_VOLUME and not is_folder(volume)
+        if data_folder(mount) == name_of(volume) or (
+            is_volume and fnmatchcase(name_of(volume), as_pattern(mount.source))
+        ):
+            yield mount
+
+
+def _bound_folders(view: View) -> dict[str, Volume]:
+    """Return the folders with a policy, with a copy wherever a task has them: one that all nodes have has no record."""
+    folders: dict[str, Volume] = {}
+    for service in sorted((service for service in view.services.values() if service.spec.backups), key=name_of):
+        targets, user = {backup.path for backup in service.spec.backups}, folder_user(name_of(service))
+        paths = {data_folder(mount) for mount in service.spec.task.container.mounts if mount.target in targets}
+        tasks = view.tasks_of_service(service.id).values()
+        node_ids = sorted({task.node_id for task in tasks if is_live(task) and is_assigned(task)})
+        for path in paths - {""}:
+            folder = folders.setdefault(path, copy_of(view.named(VOLUME, path) or Volume()))
+            folder.spec.annotations.name = path
+            if not any(user in copy.users for copy in folder.data):
+                for node_id in node_ids:
+                    (copy_on(folder, node_id) or folder.data.add(node_id=node_id)).users.append(user)
+    return folders
+
+
+def _match(volume: Volume, candidates: Sequence[BackupSeries]) -> dict[str, BackupSeries]:
+    """Return the series of each copy by its node: the one last seen there, else one that its slots had elsewhere."""
+    copies = {copy.node_id: copy for copy in volume.data}
+    matched: dict[str, BackupSeries] = {}
+    for series in sorted(candidates, key=lambda series: series.spec.node_id not in copies):
+        if series.spec.node_id in copies:
+            fitting = [copies[series.spec.node_id]]
+        else:
+            users = set(series.spec.users)
+            fitting = [copy for copy in volume.data if not users or users.intersection(copy.users)]
+        for copy in fitting:
+            # A path may pass to another namespace, whose data the former owner must not get.
+            is_own = not is_folder(volume) or series.spec.owner in services_of(copy)
+            if is_own and copy.node_id not in matched:
+                matched[copy.node_id] = series
+                break
+    return matched

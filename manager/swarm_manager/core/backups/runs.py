@@ -1,0 +1,85 @@
+"""A backup as changes to its series. `leader/backup_runner.py` does the work in between."""
+
+import re
+from collections.abc import Iterator
+
+from swarm_api.backup_state_pb2 import BackupOutcome, BackupRecord, BackupRun, BackupSeries
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Task
+from swarm_api.spec.backups import MAX_KEPT
+from swarm_api.specs_pb2 import BackupPolicy
+from swarm_api.states import is_folder, is_moving
+
+from swarm_manager.core.backups.policies import Covered, is_restoring
+from swarm_manager.core.backups.timing import kept_ids
+from swarm_manager.core.schedule.copies import BLOCKED, place_of
+from swarm_manager.core.schedule.volumes import local_data
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import Zones
+
+
+def current_series(view: View, covered: Covered, fresh_id: str, now_s: int) -> BackupSeries:
+    """Return a copy of the series, or a new one, that says where the data are now."""
+    volume, copy = covered.volume, covered.copy
+    series = copy_of(covered.series or BackupSeries(id=fresh_id, since_s=now_s))
+    spec = series.spec
+    if covered.series is None:
+        spec.owner = covered.service if is_folder(volume) else volume.anonymous.service or name_of(volume)
+        readable = re.sub(r"[^A-Za-z0-9_]+", "-", name_of(volume)).strip("-")
+        spec.repository = f"volumes/{readable[:100]}-{fresh_id[:12]}"
+    spec.annotations.CopyFrom(volume.spec.annotations)
+    if copy.node_id in view.nodes or copy.node_id != spec.node_id:
+        spec.node_id, spec.node_name = copy.node_id, place_of(view, copy)
+    spec.users[:] = copy.users
+    return series
+
+
+def obstacles(view: View, covered: Covered) -> Iterator[str]:
+    """Yield a sentence for each reason why the copy cannot be backed up now."""
+    node = place_of(view, covered.copy)
+    if view.node_is_gone(covered.copy.node_id):
+        yield f"Node {node} is down; bring it back, or restore its data elsewhere."
+    if covered.copy.state in BLOCKED:
+        yield f"Node {node} no longer has the data; restore them."
+    if is_moving(covered.volume):
+        yield "The volume is being moved; wait for the end of that."
+    if covered.series is not None and is_restoring(covered.series):
+        yield "A restore is under way; wait for its end."
+
+
+def tasks_with(view: View, name: str, node_id: str) -> list[Task]:
+    """Return the tasks on a node that have a volume or folder and have not ended."""
+    node = view.nodes.get(node_id)
+    placed = (task for task in view.tasks_on_node(node_id).values() if is_live(task) and is_assigned(task))
+    return sorted((task for task in placed if node and name in local_data(task, node)), key=lambda task: task.id)
+
+
+def begin(series: BackupSeries, policy: BackupPolicy, service: str, run_id: str, now_s: int) -> None:
+    """Ask for a backup."""
+    series.run.CopyFrom(BackupRun(id=run_id, asked_s=now_s, policy=policy, service=service))
+
+
+def succeed(series: BackupSeries, record: BackupRecord, zones: Zones) -> None:
+    """Record a complete backup, and let those on its target expire that the policy no longer keeps."""
+    records = [*map(copy_of, series.records), record]
+    kept = kept_ids([other for other in records if other.target_id == record.target_id], series.run.policy, zones)
+    if series.test.id:
+        kept.add(series.test.snapshot_id)
+    if is_restoring(series):
+        kept.add(series.restore.snapshot_id)
+    del series.records[:]
+    for other in records:
+        stays = other.snapshot_id in kept or other.target_id != record.target_id
+        (series.records if stays else series.expired).append(other)
+    del series.expired[:-MAX_KEPT]  # a target that allows no deletion must not make the state grow
+    series.last.CopyFrom(BackupOutcome(run_id=series.run.id, ended_s=record.ended_s))
+    series.ClearField("run")
+
+
+def fail(series: BackupSeries, why: str, now_s: int) -> None:
+    """End the run without a backup."""
+    error, failures = why[:MAX_PROBLEM_LENGTH], series.last.failures + 1
+    series.last.CopyFrom(BackupOutcome(run_id=series.run.id, ended_s=now_s, error=error, failures=failures))
+    series.ClearField("run")
