@@ -98,6 +98,7 @@ ENTRIES = {
     "task": Entry(f"{_COMMANDS}.task:task", "Manage tasks.", "Objects"),
     "stack": Entry(f"{_COMMANDS}.stack:stack", "Manage stacks.", "Objects"),
     "network": Entry(f"{_COMMANDS}.network:network", "Manage networks.", "Objects"),
+    "backups": Entry(f"{_COMMANDS}.backups:backups", "Manage the backups of volumes and data folders.", "Objects"),
     "route": Entry(f"{_COMMANDS}.route:route", "Manage HTTP routes.", "Objects"),
     "image": Entry(f"{_COMMANDS}.image:image", "Manage images.", "Objects"),
     "system": Entry(f"{_COMMANDS}.system:system", "Show disk usage.", "Objects"),

@@ -36,6 +36,7 @@ from swarm_manager.ca.trust import TrustSource
 from swarm_manager.config import Settings, check_listen_address, metrics_endpoint, read_node
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.backups import BackupsRpcs
 from swarm_manager.control.floating_addresses import FloatingAddressRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
@@ -56,6 +57,7 @@ from swarm_manager.http.gateway.connections import HttpServer
 from swarm_manager.http.gateway.port import WebPort
 from swarm_manager.leader.address_mover import AddressMover
 from swarm_manager.leader.announcement import Announcement
+from swarm_manager.leader.backup_runner import BackupRunner
 from swarm_manager.leader.bootstrap import Bootstrap
 from swarm_manager.leader.ca_rotation import CaRotator
 from swarm_manager.leader.certificate_keeper import CertificateKeeper
@@ -279,6 +281,7 @@ class Manager:
             "Doctor": DoctorRpcs(self._store, self._tunnels),
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
             "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
+            "Backups": BackupsRpcs(self._store),
             "FloatingAddresses": FloatingAddressRpcs(self._store),
             "StandaloneContainers": StandaloneRpcs(self._store, [PinImages(self._store, self._tunnels)]),
             "Ca": CaRpcs(self._store),
@@ -360,6 +363,7 @@ class Manager:
                 "autopilot": Autopilot(store).run,
                 "volumes": VolumeMover(store, self._tunnels).run,
                 "data": DataFinder(store, self._tunnels).run,
+                "backups": BackupRunner(store, self._tunnels).run,
                 "images": self._image_keeper.run,
                 "ca": CaRotator(store).run,
                 "certificates": CertificateKeeper(store).run,

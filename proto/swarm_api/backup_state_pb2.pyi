@@ -159,7 +159,6 @@ class BackupRecord(_message.Message):
     ADDED_BYTES_FIELD_NUMBER: _builtins.int
     IS_DUMP_FIELD_NUMBER: _builtins.int
     NODE_NAME_FIELD_NUMBER: _builtins.int
-    SHA256_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """restic's"""
     target_id: _builtins.str
@@ -176,8 +175,6 @@ class BackupRecord(_message.Message):
     """the output of a command, not files"""
     node_name: _builtins.str
     """where it was taken"""
-    sha256: _builtins.str
-    """of the stream"""
     def __init__(
         self,
         *,
@@ -189,11 +186,10 @@ class BackupRecord(_message.Message):
         added_bytes: _builtins.int = ...,
         is_dump: _builtins.bool = ...,
         node_name: _builtins.str = ...,
-        sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "ended_s", b"ended_s", "is_dump", b"is_dump", "node_name", b"node_name", "sha256", b"sha256", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "ended_s", b"ended_s", "is_dump", b"is_dump", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

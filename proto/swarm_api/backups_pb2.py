@@ -27,7 +27,7 @@ from swarm_api import backup_state_pb2 as swarm__api_dot_backup__state__pb2
 from swarm_api import specs_pb2 as swarm__api_dot_specs__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/backups.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/backup_state.proto\x1a\x15swarm_api/specs.proto\"%\n\x12ListBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\"\xb8\x01\n\x13ListBackupsResponse\x12\'\n\x07\x62\x61\x63kups\x18\x01 \x03(\x0b\x32\x16.swarm.v1.BackupStatus\x12\x44\n\x0ctarget_names\x18\x02 \x03(\x0b\x32..swarm.v1.ListBackupsResponse.TargetNamesEntry\x1a\x32\n\x10TargetNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"n\n\x0c\x42\x61\x63kupStatus\x12&\n\x06series\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupSeries\x12&\n\x06policy\x18\x02 \x01(\x0b\x32\x16.swarm.v1.BackupPolicy\x12\x0e\n\x06next_s\x18\x03 \x01(\x03\"H\n\x11RunBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"~\n\x12RunBackupsResponse\x12\x39\n\x07run_ids\x18\x01 \x03(\x0b\x32(.swarm.v1.RunBackupsResponse.RunIdsEntry\x1a-\n\x0bRunIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\xd9\x01\n\x07\x42\x61\x63kups\x12\x66\n\x0bListBackups\x12\x1c.swarm.v1.ListBackupsRequest\x1a\x1d.swarm.v1.ListBackupsResponse\"\x1a\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\nget volume\x12\x66\n\nRunBackups\x12\x1b.swarm.v1.RunBackupsRequest\x1a\x1c.swarm.v1.RunBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volumeb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/backups.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/backup_state.proto\x1a\x15swarm_api/specs.proto\"%\n\x12ListBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\"\xb8\x01\n\x13ListBackupsResponse\x12\'\n\x07\x62\x61\x63kups\x18\x01 \x03(\x0b\x32\x16.swarm.v1.BackupStatus\x12\x44\n\x0ctarget_names\x18\x02 \x03(\x0b\x32..swarm.v1.ListBackupsResponse.TargetNamesEntry\x1a\x32\n\x10TargetNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"n\n\x0c\x42\x61\x63kupStatus\x12&\n\x06series\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupSeries\x12&\n\x06policy\x18\x02 \x01(\x0b\x32\x16.swarm.v1.BackupPolicy\x12\x0e\n\x06next_s\x18\x03 \x01(\x03\"H\n\x11RunBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"\x8f\x01\n\x12RunBackupsResponse\x12\x39\n\x07run_ids\x18\x01 \x03(\x0b\x32(.swarm.v1.RunBackupsResponse.RunIdsEntry\x12\x0f\n\x07\x65\x61rlier\x18\x02 \x03(\t\x1a-\n\x0bRunIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\xd9\x01\n\x07\x42\x61\x63kups\x12\x66\n\x0bListBackups\x12\x1c.swarm.v1.ListBackupsRequest\x1a\x1d.swarm.v1.ListBackupsResponse\"\x1a\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\nget volume\x12\x66\n\nRunBackups\x12\x1b.swarm.v1.RunBackupsRequest\x1a\x1c.swarm.v1.RunBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volumeb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -52,10 +52,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BACKUPSTATUS']._serialized_end=448
   _globals['_RUNBACKUPSREQUEST']._serialized_start=450
   _globals['_RUNBACKUPSREQUEST']._serialized_end=522
-  _globals['_RUNBACKUPSRESPONSE']._serialized_start=524
-  _globals['_RUNBACKUPSRESPONSE']._serialized_end=650
-  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_start=605
-  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_end=650
-  _globals['_BACKUPS']._serialized_start=653
-  _globals['_BACKUPS']._serialized_end=870
+  _globals['_RUNBACKUPSRESPONSE']._serialized_start=525
+  _globals['_RUNBACKUPSRESPONSE']._serialized_end=668
+  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_start=623
+  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_end=668
+  _globals['_BACKUPS']._serialized_start=671
+  _globals['_BACKUPS']._serialized_end=888
 # @@protoc_insertion_point(module_scope)

@@ -187,18 +187,24 @@ class RunBackupsResponse(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     RUN_IDS_FIELD_NUMBER: _builtins.int
+    EARLIER_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def run_ids(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """by the id of the series"""
+
+    @_builtins.property
+    def earlier(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the series whose run was under way already, and may lack the latest writes"""
 
     def __init__(
         self,
         *,
         run_ids: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        earlier: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["run_ids", b"run_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["earlier", b"earlier", "run_ids", b"run_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1156,7 +1156,7 @@ class BackupPolicy(_message.Message):
     disabled: _builtins.bool
     """no backups, whatever the cluster's setting"""
     target: _builtins.str
-    """its name; empty: the cluster's default, or its only one"""
+    """its name; empty: the cluster's default, else its oldest"""
     schedule: _builtins.str
     """five fields, as crontab(5); default: daily"""
     time_zone: _builtins.str

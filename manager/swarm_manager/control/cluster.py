@@ -27,6 +27,7 @@ from swarm_api.types_pb2 import NodeState, Remedy, TaskState
 
 from swarm_manager.ca import pki
 from swarm_manager.ca.unlock_key import new_unlock_key
+from swarm_manager.control.backup_checks import check_policy
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.writes import check_spec, refuse_stale, write
 from swarm_manager.core.cluster.image_copies import receivers, reported_shortages, shortage_warning
@@ -98,6 +99,9 @@ class ClusterRpcs(ServicerBase):
             if request.HasField("spec"):
                 refuse_stale(self._store, cluster, request.version.index, "The cluster")
                 changed.spec.CopyFrom(request.spec)
+                is_new = changed.spec.backup != cluster.spec.backup or not cluster.spec.HasField("backup")
+                if changed.spec.HasField("backup") and is_new:
+                    check_policy(snapshot, changed.spec.backup, "The default backup")
                 if changed.spec.encrypted_overlays and not cluster.spec.encrypted_overlays:
                     _refuse_without_keys(snapshot)
             if request.rotate_worker_token:

@@ -16,6 +16,7 @@ from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec, TaskSpec
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.control.backup_checks import check_policy
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.port_checks import refuse_taken_ports
 from swarm_manager.control.references import macvlans_of, references, refuse_taken_name, resolve
@@ -60,6 +61,9 @@ def resolve_spec(
     if not of_container:  # that claims its ports when it is started
         refuse_taken_ports(view, resolved, existing)
     refuse_privileges(view, resolved, existing)
+    for backup in spec.backups:
+        if existing is None or backup not in existing.spec.backups:
+            check_policy(view, backup.policy, f"The backup of {backup.path} in service {name}")
     zone = resolved.schedule.time_zone
     if zone_of(zone) is None:
         raise RefusedError(
@@ -228,7 +232,7 @@ def _what_runs_where(spec: ServiceSpec) -> tuple[object, ...]:
     task, container = spec.task, spec.task.container
     uses_labels = container.secrets or container.configs or b".Service.Labels" in container.SerializeToString()
     labels = dict(spec.annotations.labels) if uses_labels else {}
-    return container, task.log_driver, task.placement, list(task.networks), labels
+    return container, task.log_driver, task.placement, list(task.networks), labels, list(spec.backups)
 
 
 def _other_folders(spec: ServiceSpec, roots: Sequence[str]) -> list[str]:

@@ -22,7 +22,7 @@ from swarm_manager.errors import RefusedError
 from swarm_manager.store.interface import Store
 
 _SPEAK_AFTER_S = 1.0
-_PARTS_OF_A_SERVICE = ("update", "rollback", "endpoint", "depends_on", "schedule", "rebalance")
+_PARTS_OF_A_SERVICE = ("backups", "update", "rollback", "endpoint", "depends_on", "schedule", "rebalance")
 
 
 def one_off_spec(service: ServiceSpec, start: RunStart) -> ServiceSpec:

@@ -11,6 +11,7 @@ from grpc_reflection.v1alpha import reflection_pb2
 from swarm_api import (
     audit_pb2,
     auth_pb2,
+    backups_pb2,
     builds_pb2,
     ca_pb2,
     certificates_pb2,
@@ -45,6 +46,7 @@ SERVED = (
     standalone_pb2.DESCRIPTOR,
     oidc_pb2.DESCRIPTOR,
     audit_pb2.DESCRIPTOR,
+    backups_pb2.DESCRIPTOR,
     builds_pb2.DESCRIPTOR,
     registries_pb2.DESCRIPTOR,
     containers_pb2.DESCRIPTOR,

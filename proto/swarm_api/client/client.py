@@ -79,6 +79,7 @@ __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "repl
 
 # These are imported when they are used: every command of swarm-cli would wait for them.
 if TYPE_CHECKING:
+    from swarm_api.client.backups import Backups
     from swarm_api.client.certificates import Certificates
     from swarm_api.client.floating_addresses import FloatingAddresses
     from swarm_api.client.images import Images
@@ -162,6 +163,13 @@ class Client:
         from swarm_api.client.floating_addresses import FloatingAddresses
 
         return FloatingAddresses(self.connection)
+
+    @cached_property
+    def backups(self) -> "Backups":
+        """Requests about the backups of volumes and data folders."""
+        from swarm_api.client.backups import Backups
+
+        return Backups(self.connection)
 
     @cached_property
     def registries(self) -> "Registries":

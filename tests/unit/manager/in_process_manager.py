@@ -17,6 +17,7 @@ from swarm_manager.audit import confidential_reads
 from swarm_manager.ca import pki
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.backups import BackupsRpcs
 from swarm_manager.control.floating_addresses import FloatingAddressRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
 from swarm_manager.control.overview import OverviewRpcs
@@ -133,6 +134,7 @@ def handlers_of(
         "Transfers": TransferRpcs(store, nodes or tunnels),
         "Images": ImageRpcs(store, nodes or tunnels, record),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),
+        "Backups": BackupsRpcs(store),
         "FloatingAddresses": FloatingAddressRpcs(store),
         "StandaloneContainers": StandaloneRpcs(store),
         "Certificates": CertificateRpcs(store),

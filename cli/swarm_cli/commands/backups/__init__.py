@@ -1,0 +1,16 @@
+"""`swarm-cli backups`: the backups of volumes and data folders on targets."""
+
+import click
+
+from swarm_cli.commands.backups.show import ls
+from swarm_cli.commands.backups.take import default, run
+
+
+@click.group()
+def backups() -> None:
+    """Manage the backups of volumes and data folders."""
+
+
+backups.add_command(default)
+backups.add_command(ls)
+backups.add_command(run)

@@ -1,0 +1,81 @@
+"""`swarm-cli backups run` and `default`: backups now, and on the cluster's schedule."""
+
+import click
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.kinds import name_of
+from swarm_api.spec.backups import DEFAULT_POLICY
+from swarm_api.specs_pb2 import BackupRetention, ClusterSpec
+from swarm_api.syntax.retention import parse_retention, retention_text
+from swarm_api.text.sizes import size
+
+from swarm_cli.render.output import echo
+from swarm_cli.session import current
+
+
+@click.command()
+@click.argument("volumes", nargs=-1, metavar="[VOLUME]...")
+@click.option("--target", default="", metavar="NAME", help="Target (default: that of each volume's schedule).")
+@click.option("-d", "--detach", is_flag=True, help="Do not wait for the backups.")
+def run(volumes: tuple[str, ...], target: str, detach: bool) -> None:
+    """Back up volumes and data folders now.
+
+    Without a name, back up all that have a schedule. The backups go on if you interrupt the command.
+    """
+    backups = current().client.backups
+    started = backups.run(volumes, target=target)
+    if detach:
+        echo(f"Started {len(started.run_ids) - len(started.earlier)}, already under way {len(started.earlier)}.")
+        return
+    ended = {series.id: series for series in backups.wait(started.run_ids)}
+    if started.earlier:  # these may lack what was written just before this command
+        again = backups.run([name_of(ended[series_id]) for series_id in started.earlier], target=target)
+        ended |= {series.id: series for series in backups.wait(again.run_ids)}
+    for series in ended.values():
+        if series.records and not series.last.error:
+            record = series.records[-1]
+            echo(f"Backed up {_place(series)}: {size(record.size_bytes)}, snapshot {record.snapshot_id}.")
+    if failed := [series for series in ended.values() if series.last.error]:
+        raise click.ClickException(
+            "\n".join(f"The backup of {_place(series)} failed. {series.last.error}" for series in failed)
+        )
+
+
+def _place(series: BackupSeries) -> str:
+    return f"{name_of(series)} on {series.spec.node_name}"
+
+
+@click.command()
+@click.option("--target", metavar="NAME", help="Target (default: the first that was added).")
+@click.option("--schedule", metavar="CRON", help="When backups are taken.")
+@click.option("--timezone", "time_zone", metavar="ZONE", help="Time zone of the schedules.")
+@click.option("--keep", type=parse_retention, metavar="RULES", help="Which backups stay: 7, or daily=7,weekly=4.")
+@click.option("--test", "test_schedule", metavar="CRON", help="When test restores run.")
+@click.option("--off", is_flag=True, help="Back up only data that have x-backup.")
+def default(keep: BackupRetention | None, off: bool, **texts: str | None) -> None:
+    """Show or set the backups of all data without x-backup.
+
+    Any setting turns them on. The settings also fill in what an x-backup leaves out.
+    """
+    client, given = current().client, {field: text for field, text in texts.items() if text is not None}
+    if off and (given or keep):
+        raise click.UsageError("--off removes all settings; give it alone.")
+
+    def change(spec: ClusterSpec) -> None:
+        for field, text in given.items():
+            setattr(spec.backup, field, text)
+        if keep:
+            spec.backup.keep.CopyFrom(keep)
+        if off:
+            spec.ClearField("backup")
+
+    if given or keep or off:
+        client.edit_cluster(change)
+    spec = client.cluster().spec
+    if not spec.HasField("backup"):
+        echo("Only data with x-backup are backed up; 'swarm-cli backups default --target NAME' covers the rest.")
+        return
+    policy = spec.backup
+    echo(f"Target:   {policy.target or 'the first that was added'}")
+    echo(f"Schedule: {policy.schedule or DEFAULT_POLICY.schedule} ({policy.time_zone or 'UTC'})")
+    echo(f"Keep:     {retention_text(policy.keep) or retention_text(DEFAULT_POLICY.keep)}")
+    echo(f"Test:     {policy.test_schedule or 'never'}")

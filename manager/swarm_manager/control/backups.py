@@ -1,0 +1,89 @@
+"""Lists the backups of volumes and folders, and asks for new ones."""
+
+from swarm_api.backups_pb2 import ListBackupsRequest, ListBackupsResponse, RunBackupsRequest, RunBackupsResponse
+from swarm_api.ids import new_id
+from swarm_api.kinds import VOLUME, name_of
+from swarm_api.spec.backups import MAX_KEPT, without_commands
+from swarm_api.specs_pb2 import BackupPolicy, BackupRetention
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.control.backup_checks import require_target
+from swarm_manager.control.permitted import require, sees
+from swarm_manager.control.writes import write
+from swarm_manager.core.backups.policies import Covered, covered_copies, target_of, with_defaults
+from swarm_manager.core.backups.runs import begin, current_series
+from swarm_manager.core.backups.timing import due_s
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import Snapshot, View
+from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.errors import NotFoundError, RefusedError
+from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.servicers import ServicerBase
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.time_zones import zone_of
+
+
+class BackupsRpcs(ServicerBase):
+    """Every RPC of backups.proto."""
+
+    async def ListBackups(self, request: ListBackupsRequest) -> ListBackupsResponse:
+        """Return the series that the caller may see. Commands are left out, as they may hold passwords."""
+        view, names, reply = await self._view(), set(request.volumes), ListBackupsResponse()
+        policies = {covered.series.id: covered.policy for covered in covered_copies(view) if covered.series}
+        visible = filter(sees(view), view.backup_series.values())
+        for series in sorted(visible, key=lambda series: (name_of(series), series.spec.node_name, series.id)):
+            if names and name_of(series) not in names:
+                continue
+            status = reply.backups.add(series=series)
+            if series.HasField("run"):
+                status.series.run.policy.CopyFrom(without_commands(series.run.policy))
+            if policy := policies.get(series.id):
+                status.policy.CopyFrom(without_commands(policy))
+                status.next_s = due_s(series, policy, zone_of)
+                if target := target_of(view, policy):
+                    status.policy.target = name_of(target)
+        used = {record.target_id for status in reply.backups for record in status.series.records}
+        reply.target_names.update({key: name_of(target) for key, target in view.backup_targets.items() if key in used})
+        return reply
+
+    async def RunBackups(self, request: RunBackupsRequest) -> RunBackupsResponse:
+        """Ask the leader's loop for backups. One that is under way lacks the latest writes, so it is only named."""
+
+        def decide(view: Snapshot, changes: ChangeSetBuilder) -> RunBackupsResponse:
+            reply, now_s = RunBackupsResponse(), changes.wall_ns // SECOND_NS
+            for covered in _chosen(view, set(request.volumes)):
+                series = current_series(view, covered, new_id(), now_s)
+                require(view, ["update"], VOLUME.noun, series.spec.owner)
+                # Without a policy nobody has said which backups may go.
+                policy = copy_of(
+                    covered.policy or with_defaults(view, BackupPolicy(keep=BackupRetention(last=MAX_KEPT)))
+                )
+                policy.target = request.target or policy.target
+                require_target(view, policy, f"The backup of {name_of(series)}")
+                if series.HasField("run"):
+                    reply.earlier.append(series.id)
+                else:
+                    begin(series, policy, covered.service, new_id(), now_s)
+                    changes.update(series)
+                reply.run_ids[series.id] = series.run.id
+            return reply
+
+        return await write(self._store, request, RunBackupsResponse, decide)
+
+
+def _chosen(view: View, names: set[str]) -> list[Covered]:
+    def may(verb: str, covered: Covered) -> bool:
+        return grants(view).may(verb, VOLUME.noun, current_series(view, covered, "", 0).spec.owner)
+
+    copies = covered_copies(view)
+    if names:
+        named = [covered for covered in copies if name_of(covered.volume) in names and may("get", covered)]
+        if missing := names - {name_of(covered.volume) for covered in named}:
+            raise NotFoundError(
+                f"No local volume or data folder named {min(missing)[:200]!r} has data",
+                Remedy(action="Choose one that a task has used.", cli="'swarm-cli volume ls' lists them"),
+            )
+        return named
+    if planned := [covered for covered in copies if covered.policy and may("update", covered)]:
+        return planned
+    raise RefusedError("No data have a backup schedule; name a volume, or add x-backup to one in its compose file.")

@@ -1,0 +1,71 @@
+"""What a node is asked to do for a backup: which tasks it pauses, and in which it runs commands."""
+
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.kinds import name_of
+from swarm_api.node_backups_pb2 import StoreSnapshotRequest, TaskCommand
+from swarm_api.objects_pb2 import Task
+from swarm_api.spec.backups import commands_of
+from swarm_api.spec.modes import is_job
+from swarm_api.spec.privileges import privileges
+from swarm_api.specs_pb2 import BackupPolicy
+from swarm_api.types_pb2 import TASK_STATE_RUNNING
+
+from swarm_manager.core.access.policies import policy_of
+from swarm_manager.core.backups.policies import Covered, covered_copies
+from swarm_manager.core.backups.runs import obstacles, tasks_with
+from swarm_manager.core.state.snapshot import View
+
+
+class BackupError(Exception):
+    """A backup cannot be taken; the text says why."""
+
+
+def ready_copy(view: View, series: BackupSeries) -> Covered:
+    """Return the copy that the series' run is to read, or raise BackupError."""
+    covered = next((found for found in covered_copies(view) if found.series and found.series.id == series.id), None)
+    if covered is None or covered.copy.node_id != series.spec.node_id:
+        raise BackupError("The data were moved or removed before the backup began; run it again.")
+    if why := next(obstacles(view, covered), None):
+        raise BackupError(why)
+    if series.run.policy.consistency == BackupPolicy.CONSISTENCY_STOP:
+        if not covered.volume.id:
+            raise BackupError("The folder holds no service on its node, so a stopped one could leave; use 'pause'.")
+        for task in tasks_with(view, name_of(series), series.spec.node_id):
+            service = view.services.get(task.service_id)
+            if task.spec.HasField("standalone") or (service and is_job(service.spec)):
+                raise BackupError("A job or a standalone container has the data; wait for its end, or use 'pause'.")
+    return covered
+
+
+def store_request(view: View, series: BackupSeries) -> StoreSnapshotRequest:
+    """Return the request for the series' run, without the repository, or raise BackupError."""
+    run, copy = series.run, ready_copy(view, series).copy
+    request = StoreSnapshotRequest(id=run.id, volume=name_of(series), data_id=copy.id, live=not run.policy.consistency)
+    request.cluster_id = view.cluster.id if view.cluster else ""
+    tasks = tasks_with(view, name_of(series), copy.node_id)
+    if run.policy.consistency == BackupPolicy.CONSISTENCY_PAUSE:
+        request.pause_task_ids.extend(task.id for task in tasks if task.status.state == TASK_STATE_RUNNING)
+    commands = commands_of(run.policy)
+    own = [task for task in tasks if task.service_annotations.name == run.service]
+    if commands and not own:  # the files of a stopped service are at rest, and stand in for its dump
+        request.live = False
+    elif commands:
+        task = next((task for task in own if takes_commands(view, task)), None)
+        if task is None:
+            raise BackupError(f"No task of service {run.service} is ready to run its commands; check the service.")
+        for key in commands.keys() - {"load"}:
+            command = TaskCommand(task_id=task.id, command=commands[key].command)
+            if key == "dump":
+                request.dump.CopyFrom(command)
+            else:
+                getattr(request, key).append(command)
+    return request
+
+
+def takes_commands(view: View, task: Task) -> bool:
+    """Say whether the task runs, and has no privilege that its service has dropped: commands come with the new spec."""
+    service = view.services.get(task.service_id)
+    if service is None or not task.status.state == task.desired_state == TASK_STATE_RUNNING:
+        return False
+    policy, roots = policy_of(view.cluster, name_of(service))
+    return set(privileges(task.spec, policy, roots)) <= set(privileges(service.spec.task, policy, roots))

@@ -1,0 +1,48 @@
+"""The backups of volumes and data folders on targets, as `client.backups`."""
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backups_pb2 import ListBackupsRequest, ListBackupsResponse, RunBackupsRequest, RunBackupsResponse
+from swarm_api.backups_pb2_grpc import BackupsStub
+from swarm_api.client.channel import ManagerConnection
+from swarm_api.ids import new_id
+
+_POLL_INTERVAL_S = 0.2
+
+
+class Backups:
+    """Lists and starts backups."""
+
+    def __init__(self, connection: ManagerConnection) -> None:
+        self._connection = connection
+
+    def list(self, volumes: Sequence[str] = ()) -> ListBackupsResponse:
+        """Return the backups of these volumes and folders, or of all."""
+        request = ListBackupsRequest(volumes=volumes)
+        return self._connection.call_on(lambda channel: BackupsStub(channel).ListBackups, request)
+
+    def run(self, volumes: Sequence[str] = (), *, target: str = "") -> RunBackupsResponse:
+        """Start backups of these volumes and folders, or of all with a schedule, without waiting for them."""
+        request = RunBackupsRequest(volumes=volumes, target=target, request_id=new_id())
+        return self._connection.call_on(lambda channel: BackupsStub(channel).RunBackups, request)
+
+    def wait(self, run_ids: Mapping[str, str]) -> Iterator[BackupSeries]:
+        """Yield each series when its run has ended. Its `last.error` is empty if the backup is recorded."""
+        left = dict(run_ids)
+        while left:
+            time.sleep(_POLL_INTERVAL_S)
+            listed = {status.series.id: status.series for status in self.list().backups}
+            for series_id, run_id in tuple(left.items()):
+                series = listed.get(series_id) or _vanished(series_id)
+                if series.run.id != run_id:
+                    del left[series_id]
+                    yield series
+
+
+def _vanished(series_id: str) -> BackupSeries:
+    series = BackupSeries(id=series_id)
+    series.spec.annotations.name = series_id
+    series.last.error = "It is no longer listed; check the target and your permissions."
+    return series

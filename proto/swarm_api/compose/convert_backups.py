@@ -1,0 +1,95 @@
+"""`x-backup` of a volume or a mount as a policy of the service."""
+
+from contextlib import suppress
+from typing import Any
+
+from swarm_api.compose import ComposeError
+from swarm_api.compose.load import Project
+from swarm_api.compose.pre_start import STEP_OF
+from swarm_api.compose.section import Section, Warnings, scalar_text
+from swarm_api.compose.volumes import Volume, long_volumes
+from swarm_api.spec.backups import COMMANDS, commands_of
+from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
+from swarm_api.syntax.quantities import parse_bool, parse_duration
+from swarm_api.syntax.retention import parse_retention
+from swarm_api.text.enums import parse_choice
+from swarm_api.text.similar_names import closest
+
+BACKUP_KEY = "x-backup"
+_KEYS = ("target", "schedule", "timezone", "keep", "consistency", "test", "restore_after", "timeout", *COMMANDS)
+
+
+def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, warnings: Warnings) -> None:
+    """Add the policy of a mount, else that of its volume's definition."""
+    holder, source = Section(volume.keys, volume.position, warnings), str(volume.keys.get("source") or "")
+    is_shared = BACKUP_KEY not in holder and volume.keys.get("type", "volume") == "volume" and bool(source)
+    if is_shared:
+        holder = Section(project.definition("volumes", source), ("volumes", source), warnings)
+    elif volume.position[1] != short:  # it is lent by `volumes_from`, and the policy stays the lender's
+        return
+    if BACKUP_KEY not in holder or STEP_OF in project.defined[short]:
+        return
+    path = str(volume.keys.get("target", ""))
+    if not isinstance(holder.get(BACKUP_KEY), dict):
+        spec.backups.add(path=path, policy=BackupPolicy(disabled=not holder.parse(BACKUP_KEY, _switch)))
+        return
+    section = holder.section(BACKUP_KEY)
+    runner = section.parse("service", _text) if is_shared else short
+    policy = _policy(section)
+    if is_shared and (runner or commands_of(policy)):
+        users = _services_with(project, source)
+        if runner not in users and (runner or len(users) > 1):
+            raise section.error(f"set 'service' to the one that runs its commands: {', '.join(users[:10])}")
+        if short not in ([runner] if runner else users):
+            return
+    spec.backups.add(path=path, policy=policy)
+
+
+def _policy(section: Section) -> BackupPolicy:
+    policy = BackupPolicy(
+        target=section.parse("target", _text) or "",
+        schedule=section.parse("schedule", _text) or "",
+        time_zone=section.parse("timezone", _text) or "",
+        test_schedule=section.parse("test", _text) or "",
+        keep=section.parse("keep", parse_retention),
+        timeout=section.parse("timeout", lambda value: parse_duration(_text(value))),
+        restore_after=section.parse("restore_after", lambda value: parse_duration(_text(value))),
+    )
+    if chosen := section.parse("consistency", lambda word: parse_choice(BackupPolicy.Consistency, word, "consistency")):
+        policy.consistency = chosen
+    for key in COMMANDS:
+        if command := section.parse(key, _command):
+            getattr(policy, key).command.extend(command)
+    for key in section.remaining_keys():  # a misspelled key would show only when the backup is needed
+        remedy = f"write {meant!r}" if (meant := closest(key, _KEYS)) else f"the keys are {', '.join(_KEYS)}"
+        raise section.error(f"there is no such key; {remedy}", (*section.position, key))
+    return policy
+
+
+def _services_with(project: Project, volume: str) -> list[str]:
+    found, unreported = [], Warnings(project.document)  # a service's own conversion reports its problems
+    for short, service in project.defined.items():
+        with suppress(ComposeError):
+            mounts = long_volumes(Section(service, ("services", short), unreported))
+            if STEP_OF not in service and any(mount.keys.get("source") == volume for mount in mounts):
+                found.append(short)
+    return found
+
+
+def _text(value: Any) -> str:
+    if value is None or isinstance(value, dict | list):
+        raise ValueError("it must be a text")
+    return scalar_text(value)
+
+
+def _switch(value: Any) -> bool:
+    try:
+        return parse_bool(_text(value))
+    except ValueError:
+        raise ValueError("it must be true, false, or a mapping such as {schedule: '@daily'}") from None
+
+
+def _command(value: Any) -> list[str]:
+    if not value or not isinstance(value, str | list):
+        raise ValueError("it must be a command for the shell, or a list of words")
+    return ["sh", "-c", value] if isinstance(value, str) else list(map(_text, value))
