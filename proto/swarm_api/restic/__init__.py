@@ -1,0 +1,1 @@
+"""Runs restic, which keeps the backups in a target."""

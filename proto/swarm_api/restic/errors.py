@@ -1,0 +1,62 @@
+"""Turns what restic prints when it fails into a sentence.  Its exit code does not tell: 0.14 has only one."""
+
+import enum
+import re
+
+_MAX_DETAIL_LENGTH = 300
+
+
+class Cause(enum.Enum):
+    """Why restic failed: what to say, and what to do."""
+
+    NOT_INSTALLED = "A program that backups need is missing", "install the packages restic and openssh-client"
+    HOST_KEY = "The SFTP server has another host key than the target names", "if that is expected, update the target"
+    CERTIFICATE = "The target's certificate is not trusted", "check its address and its authority"
+    FULL = "The target or the machine's temporary folder is full", "make room, or keep fewer backups"
+    UNREACHABLE = "The target cannot be reached", "check its address, and that it runs"
+    DENIED = "The target refuses access", "check its credentials and their permissions"
+    WRONG_PASSWORD = "The passphrase does not open the repository", "give the one that the target was added with"
+    LOCKED = "The repository is locked by another run of restic", "try again when that has ended"
+    EXISTS = "The repository exists already", "choose another place"
+    NO_REPOSITORY = "The target has no such repository", "check its address; a folder must be shared by all nodes"
+    NO_SNAPSHOT = "The backup is no longer in the target", "choose another one"
+    DAMAGED = "The backup is damaged in the target", "choose another one, and run 'restic check --read-data'"
+    KILLED = "restic was killed", "check the machine's memory, and try again"
+    OTHER = "restic failed", "check the target, and try again"
+
+
+#: The first that matches counts: restic asks whether there is a repository after almost any error.
+_SIGNS = {
+    Cause.HOST_KEY: r"host key verification failed",
+    Cause.CERTIFICATE: r"x509:",
+    Cause.FULL: r"no space left|quota (is )?(exceeded|reached)|insufficient storage|minimum free (disk|drive)",
+    Cause.UNREACHABLE: r"dial tcp|ssh: connect to|could not resolve|i/o timeout|connection (re|closed|lost|timed)",
+    Cause.DENIED: r"access denied|permission denied|forbidden|signature|access key|read-only file system",
+    Cause.WRONG_PASSWORD: r"wrong password",
+    Cause.LOCKED: r"already locked",
+    Cause.EXISTS: r"already (exists|initialized)",
+    Cause.NO_REPOSITORY: r"unable to open config file.*(not exist|no such file)|repository does not exist",
+    Cause.NO_SNAPSHOT: r"no matching ID",
+    Cause.DAMAGED: r"verification failed|invalid data|not found in (repo|index)|contains errors|<data/|does not match",
+}
+
+
+class ResticError(Exception):
+    """restic failed; the text is a sentence for the user."""
+
+    def __init__(self, cause: Cause, detail: str) -> None:
+        what, remedy = cause.value
+        printable = "".join(filter(str.isprintable, detail.strip().removeprefix("Fatal: ")))
+        super().__init__(f"{what} ({printable[:_MAX_DETAIL_LENGTH].rstrip('.')}); {remedy}.")
+        self.cause = cause
+
+
+def explained(printed: str, otherwise: Cause, detail: str) -> ResticError:
+    """Return the error that restic's messages show, or else one with this cause."""
+    lines = printed.strip().splitlines()
+    for cause, sign in _SIGNS.items():
+        for line in reversed(lines):
+            if re.search(sign, line, re.IGNORECASE):
+                return ResticError(cause, line)
+    fatal = [line for line in lines if line.startswith("Fatal: ")]
+    return ResticError(otherwise, next(iter(fatal + lines), detail))

@@ -1,0 +1,132 @@
+"""One run of restic.  It ends with its block or with this process, and always before its input does.
+
+restic takes the end of its input for the end of the data, and would store a cut stream as a snapshot.
+"""
+
+import asyncio
+import fcntl
+import os
+import signal
+import subprocess
+from collections.abc import AsyncIterator, Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, asynccontextmanager, suppress
+from pathlib import Path
+from typing import IO, TypeVar, cast
+
+from swarm_api.node_backups_pb2 import ResticRepository
+from swarm_api.restic.access import invocation, memory_file, program
+from swarm_api.restic.errors import Cause, ResticError, explained
+
+T = TypeVar("T")
+
+PIPE_BYTES = 1024 * 1024
+_UNLOCK_TIMEOUT_S = 3.0
+_MESSAGE_BYTES = 16 * 1024
+
+
+class Process:
+    """A running restic.  Call `write` and `read`, which block, through `on_thread`."""
+
+    def __init__(self, child: subprocess.Popen[bytes], messages: Path, patience_s: float) -> None:
+        self._child = child
+        self._input, self._output = cast("IO[bytes]", child.stdin), cast("IO[bytes]", child.stdout)
+        self._messages = messages
+        self._patience_s = patience_s
+        self._thread = ThreadPoolExecutor(1, "restic")
+        self.passed_bytes = 0
+        for pipe in (self._input, self._output):
+            with suppress(OSError):
+                fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
+
+    def write(self, data: bytes) -> None:
+        """Add to restic's input; ResticError if it has ended."""
+        try:
+            self.passed_bytes += self._input.write(data)
+        except BrokenPipeError:
+            raise self._failure() from None
+
+    def read(self, size: int = PIPE_BYTES) -> bytes:
+        """Return so much of restic's output, or the rest; ResticError in place of the end if it has failed."""
+        data = self._output.read(size)
+        self.passed_bytes += len(data)
+        if len(data) < size and self._child.wait():
+            raise self._failure()
+        return data
+
+    async def on_thread(self, work: Callable[..., T], *arguments: object) -> T:
+        """Do blocking work with the streams; ResticError if they stand still.  The end of the run waits for it."""
+        result = asyncio.get_running_loop().run_in_executor(self._thread, work, *arguments)
+        try:
+            while True:
+                before = self.passed_bytes
+                if (await asyncio.wait({result}, timeout=self._patience_s))[0]:
+                    return result.result()
+                if self.passed_bytes == before:
+                    raise explained(self._printed(), Cause.UNREACHABLE, f"no answer for {self._patience_s:.0f} s")
+        finally:
+            result.cancel()
+
+    async def finish(self) -> bytes:
+        """Declare the input complete, and return the rest of the output once restic has succeeded."""
+        await self.on_thread(self._close_input)
+        return await self.on_thread(b"".join, iter(self.read, b""))
+
+    def end(self) -> None:
+        """End restic and the work on its streams.  An interrupt lets it remove its lock.  Blocks."""
+        self._child.send_signal(signal.SIGINT)
+        try:
+            self._child.wait(_UNLOCK_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            self._child.kill()
+            self._child.wait()
+        self._thread.shutdown()
+        self._close_input()
+        self._output.close()
+
+    def _close_input(self) -> None:
+        with suppress(BrokenPipeError):
+            self._input.close()
+
+    def _failure(self) -> ResticError:
+        if (code := self._child.wait()) < 0:
+            return ResticError(Cause.KILLED, f"signal {-code}")
+        return explained(self._printed(), Cause.OTHER, f"exit code {code}")
+
+    def _printed(self) -> str:
+        return self._messages.read_bytes()[-_MESSAGE_BYTES:].decode(errors="replace")
+
+
+@asynccontextmanager
+async def running(repository: ResticRepository, *arguments: str, patience_s: float) -> AsyncIterator[Process]:
+    """Run a command of restic for the time of the block."""
+    with ExitStack() as files:
+        process = _start(repository, arguments, files, patience_s)
+        try:
+            yield process
+        finally:
+            ended = asyncio.get_running_loop().run_in_executor(None, process.end)
+            try:
+                await asyncio.shield(ended)
+            finally:
+                while not ended.done():
+                    with suppress(asyncio.CancelledError):  # the first one is raised afterwards
+                        await asyncio.wait({ended})
+
+
+def _start(repository: ResticRepository, arguments: tuple[str, ...], files: ExitStack, patience_s: float) -> Process:
+    try:
+        command, env = invocation(repository, files)
+        messages = Path(memory_file("", files))
+        child = subprocess.Popen(
+            [program("setpriv"), "--pdeathsig=KILL", *command, *arguments],
+            env=env,
+            cwd=os.sep,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=files.enter_context(messages.open("wb")),
+            start_new_session=True,
+        )
+    except (OSError, ValueError) as error:
+        raise ResticError(Cause.OTHER, str(error)) from error
+    return Process(child, messages, patience_s)
