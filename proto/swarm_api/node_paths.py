@@ -84,6 +84,16 @@ class NodePaths:
         return self.worker_dir / "restores"
 
     @property
+    def restored_dir(self) -> Path:
+        """Names the last restore of each volume from a backup target, so that a new leader does not repeat it."""
+        return self.worker_dir / "restored"
+
+    @property
+    def backup_notes_dir(self) -> Path:
+        """Says for each backup under way which containers it pauses, and which hooks must follow it."""
+        return self.worker_dir / "backup-notes"
+
+    @property
     def overlay_key_file(self) -> Path:
         """The node's private keys for encrypted overlay networks."""
         return self.node_dir / "overlay.key"

@@ -17,6 +17,7 @@ from typing import IO, TypeVar, cast
 from swarm_api.node_backups_pb2 import ResticRepository
 from swarm_api.restic.access import invocation, memory_file, program
 from swarm_api.restic.errors import Cause, ResticError, explained
+from swarm_api.runtime.uninterrupted import uninterrupted
 
 T = TypeVar("T")
 
@@ -105,13 +106,7 @@ async def running(repository: ResticRepository, *arguments: str, patience_s: flo
         try:
             yield process
         finally:
-            ended = asyncio.get_running_loop().run_in_executor(None, process.end)
-            try:
-                await asyncio.shield(ended)
-            finally:
-                while not ended.done():
-                    with suppress(asyncio.CancelledError):  # the first one is raised afterwards
-                        await asyncio.wait({ended})
+            await uninterrupted(asyncio.get_running_loop().run_in_executor(None, process.end))
 
 
 def _start(repository: ResticRepository, arguments: tuple[str, ...], files: ExitStack, patience_s: float) -> Process:

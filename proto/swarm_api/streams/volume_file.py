@@ -12,7 +12,7 @@ import zlib
 from collections.abc import Iterable, Iterator
 from decimal import Decimal
 from itertools import chain, groupby
-from typing import IO, Any
+from typing import IO, Any, cast
 
 from swarm_api.streams.volume_chunks import PART_BYTES, chunks_of, parts_of
 from swarm_api.volumes_pb2 import FilePart, VolumeChunk
@@ -27,6 +27,7 @@ _TYPES = {
 }
 _MODES = {kind: mode for mode, kind in _TYPES.items()}
 _ATTRIBUTE = "SCHILY.xattr."
+READ_ERRORS = (OSError, EOFError, ValueError, ArithmeticError, zlib.error, tarfile.TarError)
 
 # Writing
 
@@ -38,10 +39,16 @@ class DamagedArchiveError(Exception):
 def write_archive(chunks: Iterable[VolumeChunk], target: IO[bytes]) -> None:
     """Write the files, except sockets, which tar does not have.  If `chunks` raises, the archive is not valid."""
     packer = zlib.compressobj(1, wbits=zlib.MAX_WBITS + 16)  # with gzip's header and checksum
+    target.writelines(map(packer.compress, tar_blocks(chunks)))
+    target.write(packer.flush())
+
+
+def tar_blocks(chunks: Iterable[VolumeChunk]) -> Iterator[bytes]:
+    """Yield the archive without compression."""
     parts = (part for chunk in chunks for part in chunk.parts if stat.S_IFMT(part.mode) in _TYPES)
     for _, file in groupby(parts, key=lambda part: part.path):
-        target.writelines(map(packer.compress, _member(file)))
-    target.write(packer.compress(bytes(2 * tarfile.BLOCKSIZE)) + packer.flush())
+        yield from _member(file)
+    yield bytes(2 * tarfile.BLOCKSIZE)
 
 
 def _member(parts: Iterator[FilePart]) -> Iterator[bytes]:
@@ -106,16 +113,18 @@ def _text(raw: bytes) -> str:
 def read_archive(source: IO[bytes]) -> Iterator[VolumeChunk]:
     """The files; DamagedArchiveError in place of the last chunk if the archive is damaged."""
     try:
-        yield from chunks_of(_all_parts(source))
-    except (OSError, EOFError, ValueError, ArithmeticError, zlib.error, tarfile.TarError) as error:
+        with gzip.open(source) as plain:
+            yield from chunks_of(tar_parts(cast("IO[bytes]", plain)))
+    except READ_ERRORS as error:
         raise DamagedArchiveError(
             f"The backup is damaged, or not a .tar.gz file ({error}); nothing was restored."
         ) from error
 
 
-def _all_parts(source: IO[bytes]) -> Iterator[FilePart]:
+def tar_parts(plain: IO[bytes]) -> Iterator[FilePart]:
+    """Yield the files of an archive without compression, or raise one of READ_ERRORS."""
     folders = []  # come last, as writing into one changes its time
-    with gzip.open(source) as plain, tarfile.open(fileobj=plain, mode="r|", encoding="utf-8") as archive:
+    with tarfile.open(fileobj=plain, mode="r|", encoding="utf-8") as archive:
         for info in archive:
             part = _described(info)
             if info.isdir():

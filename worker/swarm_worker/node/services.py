@@ -10,6 +10,7 @@ role, and then starts a manager, or stops it and removes its data.
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
 from contextlib import aclosing
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import grpc
@@ -166,6 +167,8 @@ class NodeServices:
                     from swarm_worker.volumes.staging import clear_noted  # most nodes never need it
 
                     self._spawn(asyncio.to_thread(clear_noted, note))
+                for note in self._config.backup_notes_dir.glob("*.json"):  # likewise
+                    self._spawn(self._resume_after_backup(note))
                 self._group.create_task(self._docker_view.run(), name="docker view")
                 self._group.create_task(self.agent.run(), name="agent")
                 self._group.create_task(self.proxy.run(), name="proxy")
@@ -200,13 +203,19 @@ class NodeServices:
         elif method := _TRANSFERS.methods_by_name.get(rpc):
             answers = call_method(self._transfers, method, requests)
         else:
-            if self._containers is None:
-                loaded = await asyncio.to_thread(self._load_containers, self._images.service)
-                self._containers = self._containers or loaded  # calls that came together must share its locks
-            answers = self._containers.answer(rpc, requests)
+            answers = (await self._container_service()).answer(rpc, requests)
         async with aclosing(answers):
             async for message in answers:
                 yield message
+
+    async def _container_service(self) -> "ContainerService":
+        if self._containers is None:
+            loaded = await asyncio.to_thread(self._load_containers, self._images.service)
+            self._containers = self._containers or loaded  # calls that came together must share its locks
+        return self._containers
+
+    async def _resume_after_backup(self, note: Path) -> None:
+        await (await self._container_service()).resume_noted(note)
 
     def _hears_leader(self) -> bool:
         return self.session.hears_leader()

@@ -4,7 +4,16 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 
 import grpc
-from swarm_api import builds_pb2, containers_pb2, images_pb2, node_volumes_pb2, registries_pb2, trace_pb2, volumes_pb2
+from swarm_api import (
+    builds_pb2,
+    containers_pb2,
+    images_pb2,
+    node_backups_pb2,
+    node_volumes_pb2,
+    registries_pb2,
+    trace_pb2,
+    volumes_pb2,
+)
 from swarm_api.containers_pb2 import ReadLogsRequest, ReadLogsResponse
 from swarm_api.node_paths import NodePaths
 from swarm_api.streams.heap import reuse_large_buffers
@@ -15,6 +24,7 @@ from swarm_worker.errors import CallError
 from swarm_worker.images.service import ImageService
 from swarm_worker.manager_link.tunnels import call_method
 from swarm_worker.rpc.archives import ArchiveRpcs
+from swarm_worker.rpc.backups import BackupRpcs
 from swarm_worker.rpc.base import Tasks
 from swarm_worker.rpc.builds import BuildRpcs
 from swarm_worker.rpc.commands import CommandRpcs
@@ -38,6 +48,7 @@ _SERVICES = (
     trace_pb2.DESCRIPTOR.services_by_name["NetworkProbes"],
     volumes_pb2.DESCRIPTOR.services_by_name["Volumes"],
     node_volumes_pb2.DESCRIPTOR.services_by_name["NodeVolumes"],
+    node_backups_pb2.DESCRIPTOR.services_by_name["NodeBackups"],
 )
 _RPCS = {method.name: method for service in _SERVICES for method in service.methods}
 _CODES = {NotFoundError: grpc.StatusCode.NOT_FOUND, UnavailableError: grpc.StatusCode.UNAVAILABLE}
@@ -53,6 +64,7 @@ def container_service(
 
 class ContainerService(
     ArchiveRpcs,
+    BackupRpcs,
     BuildRpcs,
     CommandRpcs,
     ImageRpcs,

@@ -27,6 +27,7 @@ from swarm_api.node_volumes_pb2 import (
     OfferVolumeRequest,
     VolumeCopy,
 )
+from swarm_api.runtime.uninterrupted import uninterrupted
 from swarm_api.transfers_pb2 import TransferSource
 from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest, RestoreVolumeResponse, VolumeChunk
 
@@ -107,36 +108,54 @@ class VolumeRpcs(ContainerRpcs):
         """The files of a volume."""
         name, folder = request.volume, (await self._volume(request.volume)).folder
         with (
-            _explained(name, "read"),
+            explained(name, "read"),
             opened(bytes(folder), os.O_PATH) as handle,
             closing(read_folder(folder, live=request.live)) as chunks,
         ):
             while not (chunk := await _on_thread(next, chunks)).is_last:
                 yield chunk
-            async with self._writing(name):  # a live backup would take their deletion for just another change
-                if not (folder.exists() and os.path.samestat(os.fstat(handle), folder.stat())):
-                    raise RefusedError(f"Volume {name} was moved, restored or removed while it was read; try again.")
+            await self._refuse_replaced(name, folder, handle)
             yield chunk
+
+    async def _refuse_replaced(self, name: str, folder: Path, handle: int) -> None:
+        async with self._writing(name):  # a live backup would take their deletion for just another change
+            if not await _on_thread(lambda: folder.exists() and os.path.samestat(os.fstat(handle), folder.stat())):
+                raise RefusedError(f"Volume {name} was moved, restored or removed while it was read; try again.")
 
     async def RestoreVolume(self, requests: AsyncIterator[RestoreVolumeRequest]) -> RestoreVolumeResponse:
         """Replace the files of a volume, or leave it as it is."""
         first = await anext(requests)
         name = first.volume
         async with self._writing_now(name), self._folder_to_restore(name) as folder:
-            note = self._paths.restores_dir / f"restoring.{new_id()}"  # not a name that is being cleared
-            staging = Staging(folder, note.name)
-            with _explained(name, "written"):
-                if not first.replace and await _on_thread(lambda: any(folder.iterdir())):
-                    raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
-                try:
-                    await _on_thread(staging.note_as, note)
-                    await _stage(staging, requests, is_privileged=first.privileged)
-                    await self._refuse_running(name)
-                    (staging.exchange if first.replace else staging.publish)()  # on the loop: no task starts between
-                    await _on_thread(staging.sync_name)
-                finally:
-                    await _on_thread(clear_noted, note)
+            await self._replace_files(folder, first, requests)
         return RestoreVolumeResponse()
+
+    async def _replace_files(
+        self,
+        folder: Path,
+        first: RestoreVolumeRequest,
+        requests: AsyncIterator[RestoreVolumeRequest],
+        on_replaced: Callable[[], None] = lambda: None,
+    ) -> None:
+        name = first.volume
+        note = self._paths.restores_dir / f"restoring.{new_id()}"  # not a name that is being cleared
+        staging = Staging(folder, note.name)
+
+        def conclude() -> None:
+            staging.sync_name()
+            on_replaced()
+
+        with explained(name, "written"):
+            if not first.replace and await _on_thread(lambda: any(folder.iterdir())):
+                raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
+            try:
+                await _on_thread(staging.note_as, note)
+                await _stage(staging, requests, is_privileged=first.privileged)
+                await self._refuse_running(name)
+                (staging.exchange if first.replace else staging.publish)()  # on the loop: no task starts between
+                await _on_thread(conclude)
+            finally:
+                await _on_thread(clear_noted, note)
 
     @asynccontextmanager
     async def _folder_to_restore(self, name: str) -> AsyncIterator[Path]:
@@ -158,14 +177,14 @@ class VolumeRpcs(ContainerRpcs):
     async def MeasureVolume(self, request: VolumeCopy) -> VolumeCopy:
         """Which copy this node has, and its size."""
         folder, copy_id = await self._volume(request.volume)
-        with _explained(request.volume, "read"):
+        with explained(request.volume, "read"):
             return VolumeCopy(volume=request.volume, id=copy_id, size_bytes=await _on_thread(disk_usage, folder))
 
     async def AdmitVolume(self, request: VolumeCopy) -> VolumeCopy:
         """Refuse a copy that this node could not take."""
         with suppress(NotFoundError):
             _refuse_other(await self._volume(request.volume), request)
-        with _explained(request.volume, "written"):
+        with explained(request.volume, "written"):
             require_room(on_machine(f"{await system.root_dir(self._engine)}/volumes"), request.size_bytes)
         return request
 
@@ -174,7 +193,7 @@ class VolumeRpcs(ContainerRpcs):
         async with self._writing(request.volume):
             folder = (await self._volume(request.volume)).folder
             await self._refuse_running(request.volume)
-            with _explained(request.volume, "read"):
+            with explained(request.volume, "read"):
                 await _on_thread(sync_file_system, folder)
                 return VolumeCopy(volume=request.volume, fingerprint=await _on_thread(fingerprint, folder))
 
@@ -205,7 +224,7 @@ class VolumeRpcs(ContainerRpcs):
         async with self._writing(request.volume):
             with suppress(NotFoundError):
                 if (volume := await self._volume(request.volume)).copy_id == request.id:
-                    with _explained(request.volume, "deleted"):
+                    with explained(request.volume, "deleted"):
                         await self._discard(request, volume.folder)
         return request
 
@@ -236,7 +255,7 @@ class VolumeRpcs(ContainerRpcs):
         async with self._writing(name):
             volume = await self._created_volume(name, {**request.labels, VOLUME_COPY_LABEL: request.copy.id})
             _refuse_other(volume, request.copy)
-            with _explained(name, "written"):
+            with explained(name, "written"):
                 receiver = await _on_thread(Receiver, volume.folder)
                 try:
                     with ThreadPoolExecutor(1, "receive") as thread:  # each thread keeps a heap of its own
@@ -291,7 +310,7 @@ class VolumeRpcs(ContainerRpcs):
         if not found.is_folder:
             raise RefusedError(f"Volume {name} has a driver or options, so its files are not in a folder of Docker.")
         folder = on_machine(found.mountpoint)
-        with _explained(name, "read"):
+        with explained(name, "read"):
             if folder.exists() and folder.samefile(self._paths.state_dir):
                 raise RefusedError(f"Volume {name} has the node's own keys and state; see 'swarm-cli cluster backup'.")
         return _Volume(folder, found.labels.get(VOLUME_COPY_LABEL, ""))
@@ -313,8 +332,9 @@ class VolumeRpcs(ContainerRpcs):
         A task is reported as ended when its process exits, which the engine notices later: wait for that.
         """
         deadline = time.monotonic() + _EXIT_TIMEOUT_S
+        holders = volumes.folder_holders if name.startswith("/") else volumes.holders
         while True:
-            live, found = self._live_containers(), await volumes.holders(self._engine, name)
+            live, found = self._live_containers(), await holders(self._engine, name)
             running = [holder.id for holder in found if not holder.is_at_rest or holder.id in live]
             if not running and self._live_containers() <= live:
                 return
@@ -345,7 +365,7 @@ async def _stage(staging: Staging, requests: AsyncIterator[RestoreVolumeRequest]
 
 
 @contextmanager
-def _explained(name: str, done: str) -> Iterator[None]:
+def explained(name: str, done: str) -> Iterator[None]:
     """Turn the errors of files into sentences for the caller."""
     try:
         yield
@@ -364,10 +384,4 @@ def _explained(name: str, done: str) -> Iterator[None]:
 
 async def _on_thread(work: Callable[..., T], *arguments: object, thread: Executor | None = None) -> T:
     """As `asyncio.to_thread`, but a cancellation waits for the work: what follows may touch the same files."""
-    result = asyncio.get_running_loop().run_in_executor(thread, work, *arguments)
-    try:
-        return await asyncio.shield(result)
-    finally:
-        while not result.done():
-            with suppress(asyncio.CancelledError):  # the first one is raised afterwards
-                await asyncio.wait({result})
+    return await uninterrupted(asyncio.get_running_loop().run_in_executor(thread, work, *arguments))

@@ -2,12 +2,14 @@
 
 import json
 from collections.abc import Mapping
+from pathlib import PurePath
 from typing import NamedTuple
 from urllib.parse import quote
 
 from swarm_api.types_pb2 import Mount
 
 from swarm_worker.engine.http import EngineHttp
+from swarm_worker.engine.parse import Json
 from swarm_worker.tasks.runtime import NotFoundError
 
 _AT_REST = ("created", "exited", "dead")  # states of a container
@@ -58,10 +60,22 @@ async def remove(engine: EngineHttp, name: str) -> None:
 async def holders(engine: EngineHttp, name: str) -> list[Holder]:
     """List the containers that have the volume, whether they run or not."""
     found = await engine.get("/containers/json", all="1", filters=json.dumps({"volume": [name]}))
-    return [
-        Holder(entry["Id"], entry.get("Labels") or {}, entry["State"] in _AT_REST, entry["State"] == "removing")
-        for entry in found
-    ]
+    return list(map(_holder, found))
+
+
+async def folder_holders(engine: EngineHttp, path: str) -> list[Holder]:
+    """List the containers that mount a folder of the machine or a part of it, or may write to one around it."""
+
+    def has_it(mount: Json) -> bool:
+        source = PurePath(mount.get("Source", ""))
+        return source.is_relative_to(path) or (bool(mount.get("RW")) and source in PurePath(path).parents[:-1])
+
+    found = await engine.get("/containers/json", all="1")
+    return [_holder(entry) for entry in found if any(map(has_it, entry.get("Mounts") or ()))]
+
+
+def _holder(entry: Json) -> Holder:
+    return Holder(entry["Id"], entry.get("Labels") or {}, entry["State"] in _AT_REST, entry["State"] == "removing")
 
 
 def _url(name: str) -> str:

@@ -1,0 +1,216 @@
+"""Backups of this node's volumes and data folders in a target (node_backups.proto)."""
+
+import asyncio
+import hashlib
+import os
+import tempfile
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing
+from dataclasses import dataclass
+from functools import cached_property, partial
+from pathlib import Path
+from typing import IO
+from weakref import WeakValueDictionary
+
+from swarm_api.files.atomic_file import write_private
+from swarm_api.files.machine_files import on_machine
+from swarm_api.node_backups_pb2 import (
+    RestoreSnapshotRequest,
+    SnapshotProgress,
+    StoredSnapshot,
+    StoreSnapshotRequest,
+    TaskCommand,
+    VerifySnapshotRequest,
+)
+from swarm_api.restic.errors import ResticError
+from swarm_api.restic.process import Process
+from swarm_api.restic.repository import Restic, commit
+from swarm_api.runtime.uninterrupted import uninterrupted
+from swarm_api.spec.written_data import NO_IDENTITY
+from swarm_api.volumes_pb2 import RestoreVolumeRequest
+
+from swarm_worker.engine.calls import system
+from swarm_worker.rpc.backup_hooks import BackupHooks, time_limit
+from swarm_worker.rpc.mount_sources import MountSourceRpcs
+from swarm_worker.rpc.volumes import VolumeRpcs, explained
+from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
+from swarm_worker.volumes.data_folders import data_folder, replaceable_folder
+from swarm_worker.volumes.reader import ChangedError, opened
+from swarm_worker.volumes.snapshots import filename, receive_dump, received_chunks, send_folder
+
+_PROGRESS_INTERVAL_S = 1.0
+_PROBE_PATIENCE_S = 60.0
+
+
+@dataclass
+class _Meter:
+    """Shows a call how far its restic is."""
+
+    restic: Process | None = None
+
+
+_Work = Callable[[_Meter], Awaitable[StoredSnapshot]]
+
+
+class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
+    """StoreSnapshot, RestoreSnapshot and VerifySnapshot."""
+
+    def StoreSnapshot(self, request: StoreSnapshotRequest) -> AsyncIterator[SnapshotProgress]:
+        """Store the files or a dump."""
+        return self._reported(request.id, partial(self._store, request))
+
+    def RestoreSnapshot(self, request: RestoreSnapshotRequest) -> AsyncIterator[SnapshotProgress]:
+        """Restore the files or a dump."""
+        restore = self._restore_dump if request.HasField("load") else self._restore_files
+        return self._reported(request.id, partial(restore, request))
+
+    def VerifySnapshot(self, request: VerifySnapshotRequest) -> AsyncIterator[SnapshotProgress]:
+        """Read a snapshot as a restore does."""
+        return self._reported(request.id, partial(_verify, request))
+
+    async def _reported(self, run_id: str, work: _Work) -> AsyncIterator[SnapshotProgress]:
+        meter = _Meter()
+        run = asyncio.create_task(_take_over(self._runs.get(run_id) if run_id else None, work, meter))
+        self._runs[run_id] = run
+        try:
+            while not (await asyncio.wait({run}, timeout=_PROGRESS_INTERVAL_S))[0]:
+                yield SnapshotProgress(done_bytes=meter.restic.passed_bytes if meter.restic else 0)
+            if run.cancelled():
+                raise UnavailableError("Another call has taken over.")
+            yield SnapshotProgress(done_bytes=run.result().size_bytes, is_complete=True, snapshot=run.result())
+        except ResticError as error:
+            raise RefusedError(str(error)) from error
+        finally:
+            run.cancel()
+            self._background.start(_ended(run))
+
+    @cached_property
+    def _runs(self) -> WeakValueDictionary[str, asyncio.Task[StoredSnapshot]]:
+        return WeakValueDictionary()
+
+    # Storing
+
+    async def _store(self, request: StoreSnapshotRequest, meter: _Meter) -> StoredSnapshot:
+        is_dump = request.HasField("dump")
+        if request.before or request.pause_task_ids:  # no task should wait for a target that is down
+            await Restic(request.repository, _PROBE_PATIENCE_S).run("cat", "config", "--no-lock")
+        async with Restic(request.repository).storing(filename(is_dump=is_dump), [request.id]) as restic:
+            meter.restic = restic
+            with explained(request.volume, "backed up"):
+                async with self._at_rest(request):
+                    await (self._send_dump(request.dump, restic) if is_dump else self._send_files(request, restic))
+            snapshot = await commit(restic)
+        snapshot.is_dump = is_dump
+        return snapshot
+
+    async def _send_dump(self, command: TaskCommand, restic: Process) -> None:
+        what = "The dump command"
+        async with time_limit(what, command), aclosing(self._output(what, command)) as output:
+            async for data in output:
+                await restic.on_thread(restic.write, data)
+        if not restic.passed_bytes:
+            raise RefusedError(f"{what} printed nothing; let it write the dump to its standard output.")
+
+    async def _send_files(self, request: StoreSnapshotRequest, restic: Process) -> None:
+        name, folder = request.volume, await self._known_folder(request)
+        with opened(bytes(folder), os.O_PATH) as handle:
+            try:
+                await restic.on_thread(partial(send_folder, folder, restic, live=request.live))
+            except ChangedError as error:
+                raise RefusedError(f"Volume {name} changed while it was read; stop what else writes to it.") from error
+            await self._refuse_replaced(name, folder, handle)
+
+    async def _known_folder(self, request: StoreSnapshotRequest) -> Path:
+        """Refuse other data than the cluster's: their backups would push the good ones out."""
+        name, is_path, is_same = request.volume, request.volume.startswith("/"), False
+        if request.data_id:
+            found = await self._identify(name, request.cluster_id)
+            is_same = found.id == request.data_id
+            may_differ = NO_IDENTITY in (found.id, request.data_id) or (is_path and not found.is_empty)
+            if not found.id or not (is_same or may_differ):
+                raise NotFoundError(f"The data of {name} were deleted or replaced on their node; restore them.")
+        if is_path:
+            return await asyncio.to_thread(data_folder, name, self._paths.state_dir, follows_links=is_same)
+        return (await self._volume(name)).folder
+
+    # Restoring
+
+    async def _restore_files(self, request: RestoreSnapshotRequest, meter: _Meter) -> StoredSnapshot:
+        name = request.volume
+        options = RestoreVolumeRequest(volume=name, replace=request.replace, privileged=request.privileged)
+        with explained(name, "written"):
+            async with self._writing_now(name), AsyncExitStack() as stack:
+                if name.startswith("/"):
+                    place = replaceable_folder(name, self._paths.state_dir, follows_links=request.privileged)
+                    folder = stack.enter_context(place)
+                else:
+                    folder = await stack.enter_async_context(self._folder_to_restore(name))
+                if not (self._is_restored(request) and any(folder.iterdir())):
+                    restic = meter.restic = await stack.enter_async_context(_loading(request))
+                    chunks = _as_requests(restic, request.snapshot)
+                    await self._replace_files(folder, options, chunks, partial(self._mark_restored, request))
+        return request.snapshot
+
+    async def _restore_dump(self, request: RestoreSnapshotRequest, meter: _Meter) -> StoredSnapshot:
+        """A command takes a cut input for all.  So the dump is fetched first, and its load outlasts the call."""
+        if not request.snapshot.is_dump:
+            raise RefusedError("This backup has files, and no dump for a command to read.")
+        disk = on_machine(f"{await system.root_dir(self._engine)}/volumes")
+        async with self._writing_now(request.volume):
+            with explained(request.volume, "written"), tempfile.TemporaryFile(dir=disk) as dump:
+                if not self._is_restored(request):
+                    async with _loading(request) as restic:
+                        meter.restic = restic
+                        await restic.on_thread(receive_dump, restic, request.snapshot, dump, disk)
+                    await uninterrupted(self._load_dump(request, dump))
+        return request.snapshot
+
+    async def _load_dump(self, request: RestoreSnapshotRequest, dump: IO[bytes]) -> None:
+        await self._run("The command that restores the dump", request.load, stdin=dump)
+        await asyncio.to_thread(self._mark_restored, request)
+
+    def _is_restored(self, request: RestoreSnapshotRequest) -> bool:
+        mark = self._restored_mark(request.volume)
+        return bool(request.id) and mark.exists() and mark.read_bytes() == _signature(request)
+
+    def _mark_restored(self, request: RestoreSnapshotRequest) -> None:
+        self._paths.restored_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_private(self._restored_mark(request.volume), _signature(request))
+
+    def _restored_mark(self, name: str) -> Path:
+        return self._paths.restored_dir / hashlib.sha256(name.encode()).hexdigest()
+
+
+def _signature(request: RestoreSnapshotRequest) -> bytes:
+    return f"{request.id} {request.snapshot.id} {request.HasField('load')}".encode()
+
+
+async def _take_over(earlier: asyncio.Task[StoredSnapshot] | None, work: _Work, meter: _Meter) -> StoredSnapshot:
+    if earlier is not None:
+        earlier.cancel()
+        await uninterrupted(_ended(earlier))
+    return await work(meter)
+
+
+async def _ended(run: asyncio.Task[StoredSnapshot]) -> None:
+    await asyncio.gather(run, return_exceptions=True)
+
+
+def _loading(request: RestoreSnapshotRequest | VerifySnapshotRequest) -> AbstractAsyncContextManager[Process]:
+    return Restic(request.repository).loading(request.snapshot.id, filename(is_dump=request.snapshot.is_dump))
+
+
+async def _as_requests(restic: Process, snapshot: StoredSnapshot) -> AsyncIterator[RestoreVolumeRequest]:
+    chunks = received_chunks(restic, snapshot)
+    while chunk := await restic.on_thread(lambda: next(chunks, None)):
+        request = RestoreVolumeRequest()
+        request.chunk.CopyFrom(chunk)  # the constructor would serialize and parse it
+        yield request
+
+
+async def _verify(request: VerifySnapshotRequest, meter: _Meter) -> StoredSnapshot:
+    async with _loading(request) as restic:
+        meter.restic = restic
+        await restic.on_thread(deque, received_chunks(restic, request.snapshot), 0)
+    return request.snapshot

@@ -1,0 +1,56 @@
+"""The one file of a snapshot, to and from restic: a volume as an uncompressed tar archive, or a dump."""
+
+import stat
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import IO, cast
+
+from swarm_api.node_backups_pb2 import StoredSnapshot
+from swarm_api.restic.errors import Cause, ResticError
+from swarm_api.restic.process import Process
+from swarm_api.streams.volume_chunks import chunks_of, parts_of
+from swarm_api.streams.volume_file import READ_ERRORS, tar_blocks, tar_parts
+from swarm_api.volumes_pb2 import FilePart, VolumeChunk
+
+from swarm_worker.transfers.disk import require_room
+from swarm_worker.volumes.reader import read_folder
+
+
+def filename(*, is_dump: bool) -> str:
+    """Return the file's name in the snapshot."""
+    return "dump" if is_dump else "volume.tar"
+
+
+def send_folder(folder: Path, restic: Process, *, live: bool) -> None:
+    """Give restic the folder's files."""
+    with closing(read_folder(folder, live=live)) as chunks:
+        for block in tar_blocks(chunks):
+            restic.write(block)
+
+
+def received_chunks(restic: Process, snapshot: StoredSnapshot) -> Iterator[VolumeChunk]:
+    """Yield the snapshot's files; ResticError in place of the last chunk unless they are whole."""
+    return chunks_of(_received_parts(restic, snapshot))
+
+
+def receive_dump(restic: Process, snapshot: StoredSnapshot, file: IO[bytes], disk: Path) -> None:
+    """Copy a whole dump into a file on that disk, and rewind it."""
+    require_room(disk, snapshot.size_bytes)
+    file.writelines(part.data for part in _received_parts(restic, snapshot))
+    file.seek(0)
+
+
+def _received_parts(restic: Process, snapshot: StoredSnapshot) -> Iterator[FilePart]:
+    size = snapshot.size_bytes
+    try:
+        if snapshot.is_dump:
+            file = FilePart(path=b"dump", mode=stat.S_IFREG | 0o644, size_bytes=size, modified_ns=time.time_ns())
+            yield from parts_of(file, [(0, size)], lambda _, length: restic.read(length))
+        else:
+            yield from tar_parts(cast("IO[bytes]", restic))
+    except READ_ERRORS as error:
+        raise ResticError(Cause.DAMAGED, str(error)) from error
+    if restic.read() or restic.passed_bytes != size:  # an archive that is cut between two files looks whole
+        raise ResticError(Cause.DAMAGED, f"it does not have the {size} bytes that were stored")
