@@ -43,6 +43,7 @@ nav:
       - operate/managers.md
       - upgrading.md
       - operate/backup.md
+      - operate/alerts.md
       - operate/monitoring.md
       - operate/web.md
       - operate/floating-address.md

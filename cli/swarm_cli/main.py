@@ -67,6 +67,7 @@ ENTRIES = {
     "node": Entry(f"{_COMMANDS}.node:node", "Manage nodes.", "Cluster"),
     "rebalance": Entry(f"{_COMMANDS}.node:rebalance", "Rebalance tasks across the nodes.", "Cluster"),
     "events": Entry(f"{_COMMANDS}.events:events", "Stream events from the cluster.", "Cluster"),
+    "alert": Entry(f"{_COMMANDS}.alert:alert", "Show alerts, and choose where they go.", "Cluster"),
     "audit": Entry(f"{_COMMANDS}.audit:audit", "Show and verify the audit log.", "Cluster"),
     "doctor": Entry(f"{_COMMANDS}.doctor:doctor", "Check machines and their connectivity.", "Cluster"),
     "debug": Entry(f"{_COMMANDS}.debug:debug", "Collect information for troubleshooting.", "Cluster"),

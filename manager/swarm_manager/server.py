@@ -34,6 +34,7 @@ from swarm_manager.ca.credentials import CredentialsFile
 from swarm_manager.ca.server_certificate import ServerCertificates
 from swarm_manager.ca.trust import TrustSource
 from swarm_manager.config import Settings, check_listen_address, metrics_endpoint, read_node
+from swarm_manager.control.alerts import AlertRpcs
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.control.backups import BackupsRpcs
@@ -56,6 +57,8 @@ from swarm_manager.http.docker.view import DockerViewRpcs
 from swarm_manager.http.gateway.connections import HttpServer
 from swarm_manager.http.gateway.port import WebPort
 from swarm_manager.leader.address_mover import AddressMover
+from swarm_manager.leader.alert_keeper import keep_alerts
+from swarm_manager.leader.alert_sender import AlertSender
 from swarm_manager.leader.announcement import Announcement
 from swarm_manager.leader.backup_runner import BackupRunner
 from swarm_manager.leader.bootstrap import Bootstrap
@@ -276,6 +279,7 @@ class Manager:
             "Readings": ReadingRpcs(self._store, self._tunnels, self._sessions),
             "Transfers": TransferRpcs(self._store, self._tunnels),
             "Routes": RouteRpcs(self._store),
+            "Alerts": AlertRpcs(self._store),
             "Overview": OverviewRpcs(self._store, self._overview),
             "DockerView": DockerViewRpcs(lambda: self._docker, self._authenticator.latest_holder_of),
             "Doctor": DoctorRpcs(self._store, self._tunnels),
@@ -357,6 +361,8 @@ class Manager:
                 "announcement": Announcement(store).run,
                 "planning": PlannerLoop(store, self._plans).run,
                 "assignments": AssignmentNotifier(store, sessions).run,
+                "alerts": partial(keep_alerts, store, self._overview),
+                "alert channels": AlertSender(store).run,
                 "floating addresses": AddressMover(store, sessions).run,
                 "nodes": NodeMonitor(store, sessions).run,
                 "reports": self._reports.run,

@@ -10,6 +10,7 @@ from typing import Any, Generic, TypeVar, cast
 
 from google.protobuf.message import Message
 
+from swarm_api.alert_state_pb2 import Alerting
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.objects_pb2 import (
@@ -47,6 +48,7 @@ Stored = (
     | Certificate
     | BackupTarget
     | BackupSeries
+    | Alerting
 )
 O_co = TypeVar("O_co", bound=Stored, covariant=True)
 O = TypeVar("O", bound=Stored)  # noqa: E741 - an object
@@ -110,6 +112,7 @@ BACKUP_TARGET = Kind(
     unique_names=True,
     confidential=("credentials",),
 )
+ALERTING = Kind(ObjectKind.OBJECT_KIND_ALERTING, "alerting", "alertings", Alerting, confidential=("channels",))
 BACKUP_SERIES = Kind(ObjectKind.OBJECT_KIND_BACKUP_SERIES, "backup_series", "backup_series", BackupSeries)
 
 #: By number, in the order in which snapshots hold them.
@@ -129,6 +132,7 @@ KINDS: dict[int, Kind[Any]] = {
         CERTIFICATE,
         BACKUP_TARGET,
         BACKUP_SERIES,
+        ALERTING,
         SERVICE,
         TASK,
     )
@@ -146,7 +150,9 @@ def kind_of(obj: O) -> Kind[O]:
 
 def permission_noun(kind: Kind[Any]) -> str:
     """Return the kind as permissions know it. Backups go with their volumes."""
-    return {BACKUP_SERIES.noun: VOLUME.noun, BACKUP_TARGET.noun: "backup"}.get(kind.noun, kind.noun)
+    return {BACKUP_SERIES.noun: VOLUME.noun, BACKUP_TARGET.noun: "backup", ALERTING.noun: "policy"}.get(
+        kind.noun, kind.noun
+    )
 
 
 def name_of(obj: Stored) -> str:

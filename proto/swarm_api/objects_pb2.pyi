@@ -10,6 +10,7 @@ from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarm_api import alert_state_pb2 as _alert_state_pb2
 from swarm_api import backup_state_pb2 as _backup_state_pb2
 from swarm_api import backup_target_state_pb2 as _backup_target_state_pb2
 from swarm_api import floating_pb2 as _floating_pb2
@@ -66,6 +67,7 @@ class _ObjectKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ObjectKind
     OBJECT_KIND_CERTIFICATE: _ObjectKind.ValueType  # 340
     OBJECT_KIND_BACKUP_TARGET: _ObjectKind.ValueType  # 520
     OBJECT_KIND_BACKUP_SERIES: _ObjectKind.ValueType  # 521
+    OBJECT_KIND_ALERTING: _ObjectKind.ValueType  # 550
 
 class ObjectKind(_ObjectKind, metaclass=_ObjectKindEnumTypeWrapper): ...
 
@@ -85,6 +87,7 @@ OBJECT_KIND_VOLUME: ObjectKind.ValueType  # 12
 OBJECT_KIND_CERTIFICATE: ObjectKind.ValueType  # 340
 OBJECT_KIND_BACKUP_TARGET: ObjectKind.ValueType  # 520
 OBJECT_KIND_BACKUP_SERIES: ObjectKind.ValueType  # 521
+OBJECT_KIND_ALERTING: ObjectKind.ValueType  # 550
 Global___ObjectKind: _TypeAlias = ObjectKind  # noqa: Y015
 
 @_typing.final
@@ -2968,6 +2971,7 @@ class Object(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
+    ALERTING_FIELD_NUMBER: _builtins.int
     BACKUP_TARGET_FIELD_NUMBER: _builtins.int
     BACKUP_SERIES_FIELD_NUMBER: _builtins.int
     @_builtins.property
@@ -2999,6 +3003,10 @@ class Object(_message.Message):
         """only in the managers' own data"""
 
     @_builtins.property
+    def alerting(self) -> _alert_state_pb2.Alerting:
+        """likewise"""
+
+    @_builtins.property
     def backup_target(self) -> _backup_target_state_pb2.BackupTarget:
         """likewise"""
 
@@ -3022,14 +3030,15 @@ class Object(_message.Message):
         role: Global___Role | None = ...,
         volume: Global___Volume | None = ...,
         certificate: _route_certificates_pb2.Certificate | None = ...,
+        alerting: _alert_state_pb2.Alerting | None = ...,
         backup_target: _backup_target_state_pb2.BackupTarget | None = ...,
         backup_series: _backup_state_pb2.BackupSeries | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["alerting", b"alerting", "backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerting", b"alerting", "backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["node", "service", "task", "network", "secret", "config", "stack", "cluster", "user", "group", "role", "volume", "certificate", "backup_target", "backup_series"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["node", "service", "task", "network", "secret", "config", "stack", "cluster", "user", "group", "role", "volume", "certificate", "alerting", "backup_target", "backup_series"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 

@@ -102,6 +102,8 @@ LISTINGS = (
     "node ps n1",
     "registry ls",
     "role inspect restarter",
+    "alert ls",
+    "alert channel ls",
     "route address ls",
     "route inspect api.test",
     "route ls",

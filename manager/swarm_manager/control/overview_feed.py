@@ -69,6 +69,13 @@ class OverviewFeed:
             await self._wake.wait()
         return self._latest.new
 
+    async def picture_after(self, earlier: Picture) -> Picture:
+        """Return the picture of the present, for a reader that asks too seldom to keep pictures coming."""
+        if self._latest is not None:
+            earlier = self._latest.new
+        moment = self._moment(earlier.moment.wall_ahead_ns)
+        return earlier if earlier.holds_at(moment) else await asyncio.to_thread(next_picture, earlier, moment)
+
     def between(self, old: Picture, new: Picture) -> Difference:
         """Compare two pictures. Readers that keep up share the result."""
         latest = self._latest

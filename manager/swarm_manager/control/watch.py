@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any
 
 from swarm_api.control_pb2 import WatchEvent, WatchMessage, WatchRequest
-from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CERTIFICATE, KINDS, wrap
+from swarm_api.kinds import ALERTING, BACKUP_SERIES, BACKUP_TARGET, CERTIFICATE, KINDS, wrap
 from swarm_api.objects_pb2 import Object
 
 from swarm_manager.control.permitted import sees
@@ -82,7 +82,7 @@ def _messages(
 def _is_wanted(request: WatchRequest, event: Event) -> bool:
     if event.kind == CERTIFICATE.number:  # little but keys, and of a kind that released clients do not know
         return False
-    if event.kind in (BACKUP_SERIES.number, BACKUP_TARGET.number):  # they have their own listings
+    if event.kind in (ALERTING.number, BACKUP_SERIES.number, BACKUP_TARGET.number):  # they have their own listings
         return False
     if request.kinds and event.kind not in request.kinds:
         return False

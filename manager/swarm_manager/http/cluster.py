@@ -12,6 +12,7 @@ from swarm_api.states import state_name
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeState
 
+from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.certificates.needs import host_of, needs_of, shown_key
 from swarm_manager.core.cluster.image_copies import reported_shortages
 from swarm_manager.core.cluster.warnings import problems
@@ -38,6 +39,9 @@ class ClusterCollector:
         yield from _task_metrics(view)
         yield from _service_metrics(view)
         yield _certificate_metric(view)
+        alerting = alerting_of(view)
+        yield gauges("raftswarm_alerts", "Open alerts by kind", "kind", Counter(alert.kind for alert in alerting.open))
+        yield gauge("raftswarm_alert_notices_waiting", "Notices that a channel has yet to get", len(alerting.notices))
         found = problems(view, health(self._store.raft), time.time_ns(), self._store.clock.problems)
         kinds = Counter(problem.kind for problem in found)
         kinds.update("image_copy" for _ in reported_shortages(view, view.services.values()))

@@ -9,6 +9,7 @@ from google.protobuf.message_factory import GetMessageClass
 from grpc_health.v1 import health_pb2
 from grpc_reflection.v1alpha import reflection_pb2
 from swarm_api import (
+    alerts_pb2,
     audit_pb2,
     auth_pb2,
     backups_pb2,
@@ -54,6 +55,7 @@ SERVED = (
     volumes_pb2.DESCRIPTOR,
     docker_view_pb2.DESCRIPTOR,
     doctor_pb2.DESCRIPTOR,
+    alerts_pb2.DESCRIPTOR,
     overview_pb2.DESCRIPTOR,
     routes_pb2.DESCRIPTOR,
     images_pb2.DESCRIPTOR,

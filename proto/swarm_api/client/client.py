@@ -79,6 +79,7 @@ __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "repl
 
 # These are imported when they are used: every command of swarm-cli would wait for them.
 if TYPE_CHECKING:
+    from swarm_api.client.alerts import Alerts
     from swarm_api.client.backups import Backups
     from swarm_api.client.certificates import Certificates
     from swarm_api.client.floating_addresses import FloatingAddresses
@@ -156,6 +157,13 @@ class Client:
         self.users = resources.Users(self.connection)
         self.groups = resources.Groups(self.connection)
         self.roles = resources.Roles(self.connection)
+
+    @cached_property
+    def alerts(self) -> "Alerts":
+        """Requests about alerts and their channels."""
+        from swarm_api.client.alerts import Alerts
+
+        return Alerts(self.connection)
 
     @cached_property
     def floating_addresses(self) -> "FloatingAddresses":

@@ -79,7 +79,8 @@ _OF_CLUSTER = {
     "ca-replace": Action("has another CA"),
     "restore": Action("was restored", _WARNING),
 }
-ACTIONS: dict[str, Action] = {**_OF_ANY, **_OF_TASK, **_OF_NODE, **_OF_SERVICE, **_OF_CLUSTER}
+_OF_ALERTS = {"alert": Action("began", _WARNING), "resolve": Action("ended")}
+ACTIONS: dict[str, Action] = {**_OF_ANY, **_OF_TASK, **_OF_NODE, **_OF_SERVICE, **_OF_CLUSTER, **_OF_ALERTS}
 
 
 def describe(event: ClusterEvent) -> None:
@@ -97,6 +98,8 @@ def task_name_in(event: ClusterEvent) -> str:
 
 def _subject(event: ClusterEvent) -> str:
     noun = KINDS[event.kind].noun if event.kind in KINDS else "object"
+    if noun == "alerting":
+        return "an alert"
     if noun != "task":
         return f"{noun} {event.name or short_id(event.id)}"
     place = event.node or event.node_id

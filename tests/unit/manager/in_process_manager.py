@@ -15,6 +15,7 @@ from swarm_api.security.identity import NodeCredentials
 from swarm_api.types_pb2 import NodeRole
 from swarm_manager.audit import confidential_reads
 from swarm_manager.ca import pki
+from swarm_manager.control.alerts import AlertRpcs
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
 from swarm_manager.control.backups import BackupsRpcs
@@ -127,6 +128,7 @@ def handlers_of(
         "Containers": ContainerRpcs(store, nodes or tunnels, record, _no_answer),
         "Ca": CaRpcs(store),
         "Routes": RouteRpcs(store),
+        "Alerts": AlertRpcs(store),
         "Overview": OverviewRpcs(store, OverviewFeed(store)),
         "DockerView": DockerViewRpcs(_no_docker, _no_docker),
         "Doctor": DoctorRpcs(store, nodes or tunnels),

@@ -16,6 +16,7 @@ from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.kinds import CERTIFICATE, KINDS, Kind, Stored, is_leaving
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import (
+    OBJECT_KIND_ALERTING,
     OBJECT_KIND_CLUSTER,
     OBJECT_KIND_NODE,
     OBJECT_KIND_SERVICE,
@@ -29,6 +30,7 @@ from swarm_api.spec.field_diff import changed_fields
 from swarm_api.store_pb2 import ChangeSet
 
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.events.alerts import events_of_alerting
 from swarm_manager.core.events.certificates import events_of_certificate
 from swarm_manager.core.events.clusters import events_of_cluster
 from swarm_manager.core.events.nodes import events_of_node
@@ -41,6 +43,7 @@ _MAX_REASON = 300
 
 _Found = Callable[[View, Any, Any], Iterator[ClusterEvent]]
 _SPECIAL: dict[int, _Found] = {
+    OBJECT_KIND_ALERTING: events_of_alerting,
     OBJECT_KIND_CLUSTER: events_of_cluster,
     OBJECT_KIND_NODE: events_of_node,
     OBJECT_KIND_SERVICE: events_of_service,

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field, fields
 from typing import NoReturn, cast
 
 from immutables import Map
+from swarm_api.alert_state_pb2 import Alerting
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import KINDS, Kind, O, Stored, is_leaving
@@ -72,6 +73,7 @@ class View:
     groups: Map[str, Group] = field(default_factory=Map)
     roles: Map[str, Role] = field(default_factory=Map)
     volumes: Map[str, Volume] = field(default_factory=Map)
+    alertings: Map[str, Alerting] = field(default_factory=Map)  # at most one
     backup_targets: Map[str, BackupTarget] = field(default_factory=Map)
     backup_series: Map[str, BackupSeries] = field(default_factory=Map)
     certificates: Map[str, Certificate] = field(default_factory=Map)

@@ -1,0 +1,115 @@
+"""What is worth an alert now: the overview's problems, less those that are planned or that another one explains."""
+
+from collections.abc import Iterator
+
+from swarm_api.alert_state_pb2 import Alert
+from swarm_api.kinds import NODE, SERVICE
+from swarm_api.naming import node_name
+from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, OverviewChange, Problem
+from swarm_api.states import is_rebooting, is_restarting
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.core.alerts.ledger import alerting_of
+from swarm_manager.core.overview.picture import Picture
+from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
+from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.snapshot import View
+
+#: What an operator has done, or has time for.
+_NO_ALERTS = frozenset({"upgrade", "node_left", "machine_changed", "image_spare", "quorum_lost"})
+_OF_MISSING_TASKS = frozenset({"no_node", "data_lost", "replicas_missing"})
+_FILLING_SHARE = 0.9
+_MAX_TEXT = 300
+
+
+def conditions(picture: Picture) -> dict[str, Alert]:
+    """Return an alert for each problem by its id, the worst first, without times."""
+    view, missing_managers = picture.moment.view, picture.moment.managers.missing
+    is_open = {alert.id for alert in alerting_of(view).open}
+    planned = {node.id for node in view.nodes.values() if is_rebooting(node) or is_restarting(node)}
+    absent = planned | set(filter(view.node_is_gone, view.nodes))
+    hit = {task.service_id for node_id in absent for task in view.tasks_on_node(node_id).values() if is_live(task)}
+
+    def is_explained(problem: Problem) -> bool:
+        if problem.kind == "node_down":
+            return problem.severity != SEVERITY_ERROR  # it was drained
+        if problem.kind == "quorum":
+            return bool(missing_managers) and missing_managers <= planned
+        if problem.kind in _OF_MISSING_TASKS:
+            return problem.service_id in hit
+        return problem.node_id in planned
+
+    findings = (*picture.findings, *_missing_replicas(picture), *_filling_disks(view), *_failing_channels(view))
+    return {
+        problem.id: _alert(view, problem, scope)
+        for problem, scope in findings
+        if problem.kind not in _NO_ALERTS and (problem.id in is_open or not is_explained(problem))
+    }
+
+
+def _alert(view: View, problem: Problem, scope: Scope) -> Alert:
+    reason = problem.reason
+    if problem.kind == "node_down" and (tasks := sum(map(is_live, view.tasks_on_node(problem.node_id).values()))):
+        reason += f" Tasks on it: {tasks}. Those with local data wait for it; the others are replaced where they fit."
+    return Alert(
+        id=problem.id,
+        kind=problem.kind,
+        subject=scope.name or (problem.node_id and view.name_of_node(problem.node_id)),
+        subject_kind=scope.kind,
+        is_error=problem.severity == SEVERITY_ERROR,
+        title=plain_line(problem.title),
+        reason=plain_line(reason),
+        remedy=plain_line(f"{problem.remedy.action} {sentence(problem.remedy.cli)}"),
+    )
+
+
+def plain_line(text: str) -> str:
+    """Return a short line without control characters: the text may be a container's output."""
+    line = " ".join("".join(letter if letter.isprintable() else " " for letter in text[: 2 * _MAX_TEXT]).split())
+    return line if len(line) <= _MAX_TEXT else f"{line[: _MAX_TEXT - 1]}…"
+
+
+def _missing_replicas(picture: Picture) -> Iterator[Finding]:
+    """Yield the services that lack tasks for a reason that is no problem at first, such as a pull."""
+    for service_id, part in picture.services.items():
+        if part.findings or not part.waits_at:
+            continue
+        (row,) = OverviewChange.FromString(part.rows[SERVICE.noun][service_id]).services
+        if not row.job and row.progress.running < row.progress.wanted:
+            problem = Problem(
+                kind="replicas_missing",
+                severity=SEVERITY_WARNING if row.progress.running else SEVERITY_ERROR,
+                title=f"{part.name} runs {row.progress.running} of {row.progress.wanted} tasks",
+                reason=row.judgement.reason,
+                remedy=Remedy(cli=f"run 'swarm-cli service ps {part.name}'"),
+                service_id=service_id,
+            )
+            yield found(problem, Scope(SERVICE.noun, part.name))
+
+
+def _filling_disks(view: View) -> Iterator[Finding]:
+    for node in view.nodes.values():
+        disk, name = node.description.disk, node_name(node)
+        if disk.free_bytes < (1 - _FILLING_SHARE) * disk.size_bytes:
+            problem = Problem(
+                kind="disk_filling",
+                severity=SEVERITY_WARNING,
+                title=f"The disk of {name} is filling up",
+                reason=f"{disk.folder} has {disk.free_bytes / 1e9:.1f} of {disk.size_bytes / 1e9:.1f} GB free.",
+                remedy=Remedy(cli="see what takes the space with 'swarm-cli system df'"),
+                node_id=node.id,
+            )
+            yield found(problem, Scope(NODE.noun, name))
+
+
+def _failing_channels(view: View) -> Iterator[Finding]:
+    for channel in alerting_of(view).channels:
+        if channel.error:
+            problem = Problem(
+                kind="channel_failing",
+                severity=SEVERITY_WARNING,
+                title=f"The channel {channel.name} gets no messages",
+                reason=channel.error,
+                remedy=Remedy(cli=f"check it with 'swarm-cli alert test {channel.name}'"),
+            )
+            yield found(problem, Scope("policy", channel.name), channel.name)

@@ -1,0 +1,80 @@
+"""The message that a channel gets for some notices."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from swarm_api.alert_state_pb2 import Alert, Notice
+
+from swarm_manager.core.alerts.conditions import plain_line
+from swarm_manager.core.state.snapshot import View
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """What one request or mail says."""
+
+    cluster: str
+    notices: Sequence[Notice]
+    dropped: int = 0  # earlier notices that the channel will never get
+
+    @property
+    def title(self) -> str:
+        """One line."""
+        others = len(self.notices) - 1
+        return f"[{self.cluster}] {_headline(self.notices[0].alert)}" + (f" (and {others} more)" if others else "")
+
+    @property
+    def text(self) -> str:
+        """A paragraph for each notice."""
+        paragraphs = [_paragraph(notice.alert) for notice in self.notices]
+        if self.dropped:
+            paragraphs.append(f"{self.dropped} earlier notices could not be delivered; see 'swarm-cli alert ls'.")
+        return "\n\n".join(paragraphs)
+
+    @property
+    def is_urgent(self) -> bool:
+        """Whether an error begins."""
+        return any(notice.alert.is_error and not notice.alert.ended_s for notice in self.notices)
+
+    def for_webhook(self) -> dict[str, object]:
+        """Return the JSON that docs/operate/alerts.md describes."""
+        alerts = list(map(_notice_json, self.notices))
+        return {"cluster": self.cluster, "title": self.title, "text": self.text, "alerts": alerts}
+
+    def for_slack(self) -> dict[str, object]:
+        """Return JSON in which no text becomes a link, a mention or markup."""
+        text = f"[{self.cluster}] {self.text}".replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+        # Other programs with this format, such as Mattermost, take a plain @all for a mention.
+        return {"text": text.replace("@", "@\u200b"), "mrkdwn": False, "parse": "none", "unfurl_links": False}
+
+
+def cluster_name(view: View) -> str:
+    """Return what messages call the cluster."""
+    return plain_line(view.cluster.spec.annotations.name if view.cluster else "") or "default"
+
+
+def _headline(alert: Alert) -> str:
+    return f"Resolved: {alert.title}" if alert.ended_s else alert.title
+
+
+def _paragraph(alert: Alert) -> str:
+    if alert.ended_s:
+        return f"{_headline(alert)}\nFrom {_time(alert.began_s)} to {_time(alert.ended_s)}."
+    return "\n".join(filter(None, (alert.title, alert.reason, alert.remedy, f"Since {_time(alert.began_s)}.")))
+
+
+def _notice_json(notice: Notice) -> dict[str, object]:
+    alert = notice.alert
+    return {
+        "number": notice.number,
+        "state": "resolved" if alert.ended_s else "open",
+        "severity": "error" if alert.is_error else "warning",
+        **{name: getattr(alert, name) for name in ("id", "kind", "subject", "title", "reason", "remedy")},
+        "began_at": _time(alert.began_s),
+        "ended_at": _time(alert.ended_s) if alert.ended_s else None,
+    }
+
+
+def _time(wall_s: int) -> str:
+    return f"{datetime.fromtimestamp(wall_s, UTC):%Y-%m-%dT%H:%M:%SZ}"

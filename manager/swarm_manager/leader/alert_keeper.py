@@ -1,0 +1,34 @@
+"""Opens and ends alerts as the overview's problems come and go."""
+
+import asyncio
+import time
+
+from swarm_manager.control.overview_feed import OverviewFeed
+from swarm_manager.core.alerts.conditions import conditions
+from swarm_manager.core.alerts.ledger import advanced, alerting_of, differing_since
+from swarm_manager.core.cluster.upgrade import is_finalized
+from swarm_manager.core.overview.picture import Picture
+from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.pace import until_next
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Store
+
+_INTERVAL_S = 2.0
+
+
+async def keep_alerts(store: Store, feed: OverviewFeed, term: int) -> None:
+    """Work until cancelled."""
+    picture, since_s = Picture(), dict[str, float]()
+    await asyncio.sleep(_INTERVAL_S)  # a new leader has more urgent work
+    while True:
+        await asyncio.sleep(until_next(_INTERVAL_S))
+        if not is_finalized(store.snapshot):
+            continue
+        picture = await feed.picture_after(picture)
+        holding, stored, now_s = conditions(picture), alerting_of(store.snapshot), time.monotonic()
+        since_s = differing_since(stored, holding, since_s, now_s)
+        changes, lasted_s = ChangeSetBuilder(), {key: now_s - began_s for key, began_s in since_s.items()}
+        if (changed := advanced(stored, holding, lasted_s, changes.wall_ns // SECOND_NS)) != stored:
+            changes.update(changed)
+            await store.propose(changes.change_set, term)
+            since_s = differing_since(alerting_of(store.snapshot), holding, since_s, now_s)
