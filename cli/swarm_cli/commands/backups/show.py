@@ -9,6 +9,7 @@ from swarm_api.backups_pb2 import ListBackupsResponse
 from swarm_api.kinds import name_of
 from swarm_api.text.sizes import size
 
+from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, wide_option
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago, minute
@@ -24,7 +25,7 @@ def ls(volumes: tuple[str, ...]) -> None:
     session = current()
     listed = session.client.backups.list(volumes)
     if unknown := set(volumes) - {name_of(status.series) for status in listed.backups}:
-        raise click.ClickException(f"There are no backups of {min(unknown)!r}; 'swarm-cli backups ls' lists all.")
+        raise CliError(f"There are no backups of {min(unknown)!r}; 'swarm-cli backups ls' lists all.")
     session.show(list(listed.backups), partial(_records if volumes else _summary, listed))
 
 

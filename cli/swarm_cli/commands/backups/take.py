@@ -8,6 +8,7 @@ from swarm_api.specs_pb2 import BackupRetention, ClusterSpec
 from swarm_api.syntax.retention import parse_retention, retention_text
 from swarm_api.text.sizes import size
 
+from swarm_cli.errors import CliError
 from swarm_cli.render.output import echo
 from swarm_cli.session import current
 
@@ -35,9 +36,7 @@ def run(volumes: tuple[str, ...], target: str, detach: bool) -> None:
             record = series.records[-1]
             echo(f"Backed up {_place(series)}: {size(record.size_bytes)}, snapshot {record.snapshot_id}.")
     if failed := [series for series in ended.values() if series.last.error]:
-        raise click.ClickException(
-            "\n".join(f"The backup of {_place(series)} failed. {series.last.error}" for series in failed)
-        )
+        raise CliError("\n".join(f"The backup of {_place(series)} failed. {series.last.error}" for series in failed))
 
 
 def _place(series: BackupSeries) -> str:
