@@ -44,6 +44,7 @@ nav:
       - upgrading.md
       - operate/backup.md
       - operate/alerts.md
+      - operate/backup-targets.md
       - operate/monitoring.md
       - operate/web.md
       - operate/floating-address.md

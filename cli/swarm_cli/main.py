@@ -52,6 +52,9 @@ ENTRIES = {
     "leave": Entry(f"{_COMMANDS}.cluster:leave", "Leave the cluster.", "Cluster"),
     "rejoin": Entry(f"{_COMMANDS}.rejoin:rejoin", "Reconnect this node to its cluster.", "Cluster"),
     "import": Entry(f"{_COMMANDS}.import_:import_", "Import from Docker Swarm or a compose host.", "Cluster"),
+    "backup-target": Entry(
+        f"{_COMMANDS}.backup_target:backup_target", "Manage the places that backups go to.", "Cluster"
+    ),
     "backup": Entry(f"{_COMMANDS}.backup:backup", "Back up the cluster's state to an encrypted file.", "Cluster"),
     "restore": Entry(f"{_COMMANDS}.backup:restore", "Restore a cluster from a backup.", "Cluster"),
     "recover": Entry(

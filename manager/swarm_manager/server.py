@@ -37,6 +37,7 @@ from swarm_manager.config import Settings, check_listen_address, metrics_endpoin
 from swarm_manager.control.alerts import AlertRpcs
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.backup_targets import BackupTargetRpcs
 from swarm_manager.control.backups import BackupsRpcs
 from swarm_manager.control.floating_addresses import FloatingAddressRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
@@ -70,6 +71,7 @@ from swarm_manager.leader.image_keeper import ImageKeeper
 from swarm_manager.leader.loops import LeaderLoops
 from swarm_manager.leader.node_monitor import NodeMonitor
 from swarm_manager.leader.planner_loop import PlannerLoop
+from swarm_manager.leader.state_copier import StateCopier
 from swarm_manager.leader.volume_mover import VolumeMover
 from swarm_manager.membership.admission import Admission
 from swarm_manager.membership.autopilot import Autopilot
@@ -291,6 +293,7 @@ class Manager:
             "Ca": CaRpcs(self._store),
             "Certificates": CertificateRpcs(self._store),
             "Oidc": OidcRpcs(self._store),
+            "BackupTargets": BackupTargetRpcs(self._store),
             "RaftMembership": MembershipRpcs(self._store, self._store),
             "Builds": BuildRpcs(self._store, self._tunnels, self._record_calls),
             "Registries": RegistryRpcs(self._store, self._tunnels, self._record_calls),
@@ -371,6 +374,7 @@ class Manager:
                 "data": DataFinder(store, self._tunnels).run,
                 "backups": BackupRunner(store, self._tunnels).run,
                 "images": self._image_keeper.run,
+                "state backups": StateCopier(store).run,
                 "ca": CaRotator(store).run,
                 "certificates": CertificateKeeper(store).run,
                 "acme": CertificateOrderer(store, DnsHook.of(self._settings)).run,

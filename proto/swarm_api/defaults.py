@@ -67,5 +67,7 @@ BUILD_TIMEOUT_S = 3600
 BUILD_CACHE_BYTES = 10 * 2**30  # that a node keeps after a build
 BUILD_DISK_RESERVE_BYTES = 512 * 2**20  # a build is stopped when less is free: the node's tasks need the disk, too
 MAX_SECRET_SIZE_BYTES = 500 * 1024  # Docker's
+MAX_BACKUP_TARGETS = 8  # the leader runs a restic for each
+MIN_PASSPHRASE_LENGTH = 12  # a stolen backup can be tried without limit
 MAX_PASSWORD_BYTES = 1024
 LOG_WINDOW = 2  # chunks of one log that may be on their way to its reader

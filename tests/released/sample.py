@@ -92,6 +92,8 @@ LISTINGS = (
     "image ls",
     "info",
     "join-token ls",
+    "backup-target inspect",
+    "backup-target ls",
     "join-token manager",
     "join-token worker",
     "ls",

@@ -26,6 +26,7 @@ from swarm_cli.commands.cluster import (
     with_port,
 )
 from swarm_cli.errors import CliError, InputError
+from swarm_cli.flags.backup_target import read_target, target_options
 from swarm_cli.flags.common import format_option
 from swarm_cli.flags.param_type import ParamType
 from swarm_cli.local.daemon import Daemon, local_node_id
@@ -110,8 +111,11 @@ def _contents(head: BackupHead) -> str:
 
 
 @click.command()
-@click.argument("file")
+@click.argument("file", required=False)
+@click.option("--from", "url", default="", metavar="URL", help="Restore from a backup target instead of a file.")
+@click.option("--snapshot", default="", metavar="ID", help="The target's snapshot of the state. Default: the latest.")
 @passphrase_option
+@target_options
 @click.option(
     "--advertise-address",
     "--advertise-addr",
@@ -132,7 +136,7 @@ def _contents(head: BackupHead) -> str:
 @config_option
 @format_option
 def restore(
-    file: str,
+    file: str | None,
     passphrase_file: str | None,
     advertise_address: str | None,
     listen_address: str,
@@ -140,6 +144,9 @@ def restore(
     availability: str,
     wait_for_nodes: Duration,
     config_file: str | None,
+    url: str = "",
+    snapshot: str = "",
+    **access: str,
 ) -> None:
     """Create a cluster from a backup, with this machine as its only manager.
 
@@ -148,7 +155,18 @@ def restore(
     """
     session = current()
     refuse_second(local_node_id(session))
-    _, passphrase = _open_backup(file, passphrases_to_try(passphrase_file))
+    if bool(file) == bool(url):
+        raise InputError("Name either a backup file, or a backup target with --from URL.")
+    if file and (snapshot or any(access.values())):
+        raise InputError("--snapshot and the options for S3 and SFTP are only for --from; leave them out.")
+    passphrases = passphrases_to_try(passphrase_file)
+    if not file:
+        from swarm_cli.local.stored_state import fetched_state
+
+        folder = Daemon.of(session).paths.state_dir  # a daemon in a container sees it, too
+        fetched = fetched_state(*read_target(url, access, passphrase=passphrases[0]), snapshot, folder)
+        file = click.get_current_context().with_resource(fetched)
+    _, passphrase = _open_backup(file, passphrases)
     address = with_port(advertise_address or default_address())
     daemon = Daemon.of(session, config_file)
     daemon.ensure_running()
@@ -174,3 +192,5 @@ def restore(
         "Former managers come back as workers; 'swarm-cli node promote' makes them managers again. Keep those that do "
         "not come back switched off, and remove them with 'swarm-cli node rm'."
     )
+    if url:
+        echo("\nIf their data are lost, join the new machines first, and run:\n\n    swarm-cli backups restore --all")

@@ -6,14 +6,13 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
-from swarm_api.defaults import MAX_PASSWORD_BYTES
+from swarm_api.defaults import MAX_PASSWORD_BYTES, MIN_PASSPHRASE_LENGTH
 from swarm_api.files.bounded_file import read_bounded
 from swarm_api.files.user_text import secret_bytes
 
 from swarm_cli.errors import InputError
 
 VARIABLE = "RAFTSWARM_BACKUP_PASSPHRASE"
-_MIN_PASSPHRASE_LENGTH = 12  # a stolen backup can be tried without limit
 _MAX_PASSPHRASE_BYTES = 64 * 1024
 _IS_EMPTY = "The passphrase is empty: a backup contains all secrets and the CA's key, so it needs one."
 _Command = TypeVar("_Command", bound=Callable[..., Any])
@@ -65,10 +64,10 @@ def read_passphrase(file: str | None, *, is_new: bool) -> bytes:
         raise InputError(f"There is no terminal to ask for the passphrase: give --passphrase-file, or set {VARIABLE}.")
     if not found:
         raise InputError(_IS_EMPTY)
-    if is_new and len(found.decode(errors="replace")) < _MIN_PASSPHRASE_LENGTH:
+    if is_new and len(found.decode(errors="replace")) < MIN_PASSPHRASE_LENGTH:
         raise InputError(
             f"The passphrase is too short: a backup contains all secrets and the CA's key, so it needs at least "
-            f"{_MIN_PASSPHRASE_LENGTH} characters."
+            f"{MIN_PASSPHRASE_LENGTH} characters."
         )
     return found
 

@@ -3,16 +3,25 @@
 The target's passphrase opens all of them. That of a volume has a second password, which is all that its node gets.
 """
 
+import asyncio
 import hmac
+import os
 from collections.abc import Collection
 
 from swarm_api.backup_target_state_pb2 import BackupTarget
+from swarm_api.files.machine_files import on_machine
 from swarm_api.node_backups_pb2 import ResticRepository
 from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.restic.repository import Restic
-from swarm_api.restic.targets import repository_in
+from swarm_api.restic.targets import STATE_REPOSITORY, repository_in, scheme_of
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import RefusedError
+from swarm_manager.store.managers import cluster_of
 
 _PATIENCE_S = 60.0  # for commands that move no data
+_TEST_PATIENCE_S = 45.0  # an admin waits
 
 
 def node_repository(target: BackupTarget, path: str) -> ResticRepository:
@@ -47,3 +56,39 @@ async def forget_snapshots(target: BackupTarget, path: str, snapshot_ids: Collec
     await restic.unlock(remove_all=True)
     await restic.forget(snapshot_ids)
     await restic.prune()
+
+
+async def prepare_target(target: BackupTarget, view: View) -> None:
+    """Prove that a target can be written and is this cluster's alone, and make the repository for the state."""
+    url, restic = target.spec.url, opened(target, STATE_REPOSITORY, _TEST_PATIENCE_S)
+    if scheme_of(url) == "folder" and not await asyncio.to_thread(lambda: os.path.isdir(on_machine(url))):  # noqa: PTH112 - this one raises nothing
+        raise RefusedError(f"The leader has no folder {url}; mount the same shared storage there on every node.")
+    try:
+        snapshots = await restic.snapshots()
+    except ResticError as error:
+        if error.cause is not Cause.NO_REPOSITORY:
+            raise
+        if _leaves_records(target, view):
+            raise RefusedError(f"{url} lacks this target's backups; copy them there, or add another target.") from error
+        await restic.init()
+        return
+    if any(cluster_of(view).id not in snapshot.tags for snapshot in snapshots):
+        raise RefusedError(
+            f"{url} has the backups of another cluster",
+            Remedy(
+                action="Choose another path, or restore that cluster from it.",
+                cli="choose another path, or get that cluster back with 'swarm-cli restore --from'",
+            ),
+        )
+    try:
+        await restic.run("list", "keys")  # it writes a lock
+    except ResticError as error:
+        if error.cause is not Cause.LOCKED:
+            raise
+
+
+def _leaves_records(target: BackupTarget, view: View) -> bool:
+    """Say whether the target has a new address, and backups at its old one."""
+    is_moved = view.backup_targets.get(target.id, target).spec.url != target.spec.url
+    records = (record for series in view.backup_series.values() for record in series.records)
+    return is_moved and any(record.target_id == target.id for record in records)

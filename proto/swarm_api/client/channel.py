@@ -177,9 +177,11 @@ class ManagerConnection:
         method: "Callable[[grpc.Channel], grpc.UnaryUnaryMultiCallable[_Request, _Response]]",
         request: _Request,
         budget_s: float | None = None,
+        *,
+        attempt_s: float = _ATTEMPT_TIMEOUT_S,
     ) -> _Response:
         """`call` for services other than Control: `lambda channel: CaStub(channel).IssueUserCertificate`."""
-        return self._call(lambda index: method(self.channel(index)), request, budget_s)
+        return self._call(lambda index: method(self.channel(index)), request, budget_s, attempt_s)
 
     def cluster_version(self) -> Release:
         """The release whose formats and features the cluster uses."""

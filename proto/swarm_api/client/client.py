@@ -80,6 +80,7 @@ __all__ = ["Client", "Convergence", "LogOptions", "LogSelection", "Watch", "repl
 # These are imported when they are used: every command of swarm-cli would wait for them.
 if TYPE_CHECKING:
     from swarm_api.client.alerts import Alerts
+    from swarm_api.client.backup_targets import BackupTargets
     from swarm_api.client.backups import Backups
     from swarm_api.client.certificates import Certificates
     from swarm_api.client.floating_addresses import FloatingAddresses
@@ -178,6 +179,13 @@ class Client:
         from swarm_api.client.backups import Backups
 
         return Backups(self.connection)
+
+    @cached_property
+    def backup_targets(self) -> "BackupTargets":
+        """Requests about the places that backups go to."""
+        from swarm_api.client.backup_targets import BackupTargets
+
+        return BackupTargets(self.connection)
 
     @cached_property
     def registries(self) -> "Registries":

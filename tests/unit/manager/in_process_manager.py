@@ -18,6 +18,7 @@ from swarm_manager.ca import pki
 from swarm_manager.control.alerts import AlertRpcs
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.backup_targets import BackupTargetRpcs
 from swarm_manager.control.backups import BackupsRpcs
 from swarm_manager.control.floating_addresses import FloatingAddressRpcs
 from swarm_manager.control.oidc.service import OidcRpcs
@@ -110,6 +111,10 @@ async def _no_answer(_: str, __: Message) -> bytes:
     raise StatusError(grpc.StatusCode.UNAVAILABLE, "No one answers.")
 
 
+async def _any_target_works(*_: object) -> None:
+    """Stand in for restic, which must not visit the addresses that tests make up."""
+
+
 def _no_docker(*_: object) -> NoReturn:
     raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "This manager does not serve Docker's API.")
 
@@ -141,6 +146,7 @@ def handlers_of(
         "StandaloneContainers": StandaloneRpcs(store),
         "Certificates": CertificateRpcs(store),
         "Oidc": OidcRpcs(store),
+        "BackupTargets": BackupTargetRpcs(store, _any_target_works),
         "RaftMembership": MembershipRpcs(store, _Members()),
         "Builds": BuildRpcs(store, nodes or tunnels, record),
         "Registries": RegistryRpcs(store, nodes or tunnels, record),

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from google.protobuf.json_format import ParseDict
 from google.protobuf.message import Message
 from swarm_api.alerts_pb2 import SetAlertChannelRequest, SilenceAlertsRequest
+from swarm_api.backup_targets_pb2 import AddBackupTargetRequest
 from swarm_api.ca_pb2 import (
     IssueAdminCertificateRequest,
     IssueNodeCertificateRequest,
@@ -166,6 +167,11 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         "AddFloatingAddress": [AddFloatingAddressRequest(spec={"address": "192.0.2.10", "interface": "eth0"})],
         "SilenceAlerts": [SilenceAlertsRequest(pattern="w*", duration_s=60)],
         "SetAlertChannel": [SetAlertChannelRequest(channel={"name": "ops", "url": "http://127.0.0.1:9/hook"})],
+        "AddBackupTarget": [
+            AddBackupTargetRequest(
+                spec={"annotations": {"name": "nas"}, "url": "/nas"}, credentials={"passphrase": "x" * 12}
+            )
+        ],
         "WaitDrained": [WaitDrainedRequest(id="w1", max_wait={})],
         "RemoveNode": [RemoveNodeRequest(id="w1", force=True)],
         "DeployStack": [ParseDict(stack, DeployStackRequest())],

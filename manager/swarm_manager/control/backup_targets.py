@@ -1,0 +1,166 @@
+"""The places that backups go to. A target is tested before the state takes it."""
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable
+
+from swarm_api import backup_targets_pb2 as api
+from swarm_api.backup_target_state_pb2 import BackupTarget
+from swarm_api.defaults import MAX_BACKUP_TARGETS, MIN_PASSPHRASE_LENGTH
+from swarm_api.ids import new_id
+from swarm_api.kinds import BACKUP_TARGET, name_of, redacted
+from swarm_api.naming import name_error
+from swarm_api.restic.errors import ResticError
+from swarm_api.restic.targets import STATE_REPOSITORY, TargetError, foreign_settings, repository_in
+from swarm_api.types_pb2 import Remedy
+
+from swarm_manager.control.backup_repositories import prepare_target
+from swarm_manager.control.writes import write
+from swarm_manager.core.backups.policies import covered_copies, is_restoring, target_of
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import AlreadyExistsError, BadRequestError, RefusedError
+from swarm_manager.rpc.servicers import ServicerBase
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Store
+from swarm_manager.store.lookup import find, first_few
+from swarm_manager.store.managers import cluster_of
+
+
+class BackupTargetRpcs(ServicerBase):
+    """Every RPC of backup_targets.proto."""
+
+    def __init__(self, store: Store, prepare: Callable[[BackupTarget, View], Awaitable[None]] = prepare_target) -> None:
+        super().__init__(store)
+        self._prepare = prepare
+        self._testing = asyncio.Lock()  # two that make one repository would damage it
+
+    async def AddBackupTarget(self, request: api.AddBackupTargetRequest) -> api.AddBackupTargetResponse:
+        """Test a target and store it. The leader's loop then sends the state there."""
+        target = BackupTarget(id=new_id(), spec=request.spec, credentials=request.credentials)
+        target.credentials.seed = secrets.token_bytes(32)
+
+        def decide(view: View, changes: ChangeSetBuilder) -> api.AddBackupTargetResponse:
+            target.state.wanted_index = view.index + 1
+            changes.create(_checked(view, target))
+            return api.AddBackupTargetResponse(target=redacted(target))
+
+        async with self._testing:
+            await self._test(request.request_id, lambda view: _checked(view, target))
+            return await write(self._store, request, api.AddBackupTargetResponse, decide)
+
+    async def ListBackupTargets(self, request: api.ListBackupTargetsRequest) -> api.ListBackupTargetsResponse:
+        """Return targets without their credentials."""
+        view = await self._store.read()
+        named = [find(view, BACKUP_TARGET, name) for name in set(request.names)]
+        targets = sorted(named or view.backup_targets.values(), key=name_of)
+        return api.ListBackupTargetsResponse(targets=[redacted(target) for target in targets])
+
+    async def UpdateBackupTarget(self, request: api.UpdateBackupTargetRequest) -> api.UpdateBackupTargetResponse:
+        """Test new settings and store them. The leader's loop then sends the state there."""
+
+        def decide(view: View, changes: ChangeSetBuilder) -> api.UpdateBackupTargetResponse:
+            target = _updated(view, request)
+            target.state.wanted_index, target.state.error, target.state.failed_s = view.index + 1, "", 0
+            changes.update(target)
+            return api.UpdateBackupTargetResponse(target=redacted(target))
+
+        async with self._testing:
+            await self._test(request.request_id, lambda view: _updated(view, request))
+            return await write(self._store, request, api.UpdateBackupTargetResponse, decide)
+
+    async def RemoveBackupTarget(self, request: api.RemoveBackupTargetRequest) -> api.RemoveBackupTargetResponse:
+        """Forget a target and its records. What is stored there stays."""
+
+        def decide(view: View, changes: ChangeSetBuilder) -> api.RemoveBackupTargetResponse:
+            target = find(view, BACKUP_TARGET, request.name)
+            if not request.force:
+                _refuse_needed(view, target)
+            _forget_records(view, target, changes)
+            changes.delete(target)
+            return api.RemoveBackupTargetResponse()
+
+        return await write(self._store, request, api.RemoveBackupTargetResponse, decide)
+
+    async def _test(self, request_id: str, wanted: Callable[[View], BackupTarget]) -> None:
+        view = await self._store.read()
+        if view.requests.get(request_id) is not None:
+            return
+        try:
+            await self._prepare(wanted(view), view)
+        except TargetError as error:
+            raise BadRequestError(str(error)) from error
+        except ResticError as error:
+            raise RefusedError(str(error)) from error
+
+
+def _checked(view: View, target: BackupTarget) -> BackupTarget:
+    if (problem := name_error(name_of(target), "backup target")) is not None:
+        raise BadRequestError(problem)
+    repository_in(target.spec, target.credentials, STATE_REPOSITORY)
+    passphrase = target.credentials.passphrase
+    # restic drops the spaces around a password, and the state's file would then need another one than its repository.
+    if len(passphrase) < MIN_PASSPHRASE_LENGTH or passphrase != passphrase.strip() or not passphrase.isprintable():
+        raise BadRequestError(
+            f"The passphrase must be one line of at least {MIN_PASSPHRASE_LENGTH} characters, without spaces around "
+            "it; choose another."
+        )
+    others = [other for other in view.backup_targets.values() if other.id != target.id]
+    for other in others:
+        if name_of(other) == name_of(target) or other.spec.url.rstrip("/") == target.spec.url.rstrip("/"):
+            raise AlreadyExistsError(
+                f"The backup target {name_of(other)} at {other.spec.url} exists already; update it, or choose another "
+                "name and place."
+            )
+    if len(others) >= MAX_BACKUP_TARGETS:
+        raise RefusedError(f"A cluster can have {MAX_BACKUP_TARGETS} backup targets; remove one first.")
+    return target
+
+
+def _updated(view: View, request: api.UpdateBackupTargetRequest) -> BackupTarget:
+    stored = find(view, BACKUP_TARGET, request.spec.annotations.name)
+    if request.credentials.passphrase not in ("", stored.credentials.passphrase) or request.credentials.seed:
+        raise RefusedError("A target keeps its passphrase, which opens all that is stored there; add another target.")
+    target = copy_of(stored)
+    for field in foreign_settings(request.spec.url or stored.spec.url):
+        setattr(target.spec if hasattr(target.spec, field) else target.credentials, field, "")
+    target.spec.MergeFrom(request.spec)
+    target.spec.annotations.name = name_of(stored)
+    target.credentials.MergeFrom(request.credentials)
+    return _checked(view, target)
+
+
+def _refuse_needed(view: View, target: BackupTarget) -> None:
+    users = {
+        name_of(series)
+        for series in view.backup_series.values()
+        if any(record.target_id == target.id for record in series.records)
+    }
+    for covered in covered_copies(view):
+        if covered.policy is not None and target_of(view, covered.policy) == target:
+            users.add(name_of(covered.volume))
+    if cluster_of(view).spec.backup.target == name_of(target):
+        users.add("the cluster's default")
+    if users:
+        raise RefusedError(
+            f"The target {name_of(target)} has or gets the backups of {first_few(sorted(users))}",
+            Remedy(
+                action="Force the removal to forget them; only plain restic can then read them.",
+                cli="--force forgets them, and only plain restic can then read them",
+            ),
+        )
+
+
+def _forget_records(view: View, target: BackupTarget, changes: ChangeSetBuilder) -> None:
+    for series in view.backup_series.values():
+        changed = copy_of(series)
+        for before, after in ((series.records, changed.records), (series.expired, changed.expired)):
+            del after[:]
+            after.extend(record for record in before if record.target_id != target.id)
+        is_written = series.HasField("run") and target_of(view, series.run.policy) == target
+        if is_written or (changed != series and (is_restoring(series) or series.test.id)):
+            raise RefusedError(f"A backup or restore of {name_of(series)} is under way; wait for its end.")
+        if changed != series:
+            if not changed.expired:
+                changed.prune_error = ""
+            changes.update(changed)
