@@ -89,7 +89,7 @@ class FakeDaemon(NodeControlServicer):
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[FakeDaemon]:
     """A daemon that runs already."""
-    (tmp_path / "run").mkdir()
+    (tmp_path / "run").mkdir(exist_ok=True)
     served = FakeDaemon(tmp_path / "state")
     server = grpc.server(futures.ThreadPoolExecutor(4))
     add_NodeControlServicer_to_server(served, server)
