@@ -6,6 +6,7 @@ from swarm_api.control_pb2 import UpdateServiceRequest
 from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.validation_common import share_problems
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
@@ -61,6 +62,11 @@ def run_again_if_due(view: View, service: Service, deployed: Service, at: Timest
     if last_run.completed and deployed.update_status.state in _RESUMED:  # a retry succeeded after the pause
         return resumed(deployed, caller_name(), at)
     return deployed
+
+
+def _refuse_standalone(service: Service) -> None:
+    if is_standalone(service):
+        raise RefusedError(f"{service.spec.annotations.name} is a standalone container; use 'docker restart'.")
 
 
 def with_grace(service: Service, period: Duration) -> Service:
@@ -161,6 +167,7 @@ def promoted(service: Service, who: str, at: Timestamp) -> Service:
 
 def restarted(service: Service, who: str, at: Timestamp) -> Service:
     """The service with all its tasks to be replaced as by an update, without another spec; a job runs again."""
+    _refuse_standalone(service)
     changed = copy_of(service)
     if is_job(service.spec):
         changed.job_iteration.index += 1
@@ -180,6 +187,7 @@ def restarted(service: Service, who: str, at: Timestamp) -> Service:
 
 def restarted_task(service: Service, task: Task) -> Task:
     """The task on its way out; the planner gives its slot another one."""
+    _refuse_standalone(service)
     name = service.spec.annotations.name
     if task.service_id != service.id:
         raise RefusedError(f"Task {task.id} is not of the service {name}.")

@@ -31,8 +31,8 @@ from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.allocate.allocator import allocated_ports
 from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.orchestrate.container_states import container_id
-from swarm_manager.core.orchestrate.standalone import is_over, task_of
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.orchestrate.standalone import is_drained, is_over, task_of
+from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import AlreadyExistsError, BadRequestError, RefusedError
 from swarm_manager.rpc.auth import caller_name
@@ -151,6 +151,7 @@ def _set_run(view: View, service: Service, request: SetContainerRunRequest) -> N
             run.stopped = True
             service.run.CopyFrom(run)
     elif request.action == request.ACTION_RESTART or not _is_started(view, service):
+        _refuse_unfit_place(view, service)
         if is_at_rest(service):
             _refuse_ports_of_others(view, service)
         run.number += 1
@@ -158,6 +159,18 @@ def _set_run(view: View, service: Service, request: SetContainerRunRequest) -> N
         ports = allocated_ports(view, service)  # in this commit, so that only one of two starts gets a port
         del service.endpoint.ports[:]
         service.endpoint.ports.extend(ports)
+
+
+def _refuse_unfit_place(view: View, service: Service) -> None:
+    if (task := task_of(view, service)) is None:
+        return
+    if is_drained(view, task):
+        raise RefusedError(
+            f"The node of container {name_of(service)} is drained; make it active, or create the container again."
+        )
+    partner = view.tasks.get(task.shares_network_of)
+    if task.shares_network_of and (partner is None or not is_live(partner) or is_at_rest(partner)):
+        raise RefusedError(f"Container {name_of(service)} shares the network of a container that does not run.")
 
 
 def _refuse_ports_of_others(view: View, service: Service) -> None:

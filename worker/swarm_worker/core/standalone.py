@@ -101,6 +101,7 @@ def take_answer(record: TaskRecord, step: Step, container: Container) -> None:
     record.container = container
     if step in (Step.PREPARE, Step.RECONFIGURE):
         record.run.spec_version, record.run.update_error, record.is_stale = record.step_version, "", True
+        record.run.error = ""
     elif step is Step.INSPECT and record.running:
         record.process_ended = False  # that was the process of an earlier run
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from swarm_api import naming
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.host_paths import folder_of, forbidden_source
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import Hook
 from swarm_api.types_pb2 import Mount, RegistrySource
@@ -193,7 +194,7 @@ class DockerRuntime:
             return ""
         label = f"{naming.TASK_ID_LABEL}={task.shares_network_of}"
         with self._api.call(SHORT_TIMEOUT_S) as client:
-            found = client.containers(filters={"label": label})
+            found = client.containers(all=is_standalone(task), filters={"label": label})
         if not found:
             raise UnavailableError("The container whose network it shares is not running.")
         return str(found[0]["Id"])

@@ -8,6 +8,7 @@ from swarm_api.control_pb2 import WaitDrainedResponse
 from swarm_api.kinds import VOLUME
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
+from swarm_api.spec.standalone import has_ended, is_at_rest
 from swarm_api.states import is_moving, is_wanted
 
 from swarm_manager.core.node_changes.trial import without_place
@@ -32,7 +33,7 @@ class DrainState(NamedTuple):
 def drain_state(view: View, node_id: str) -> DrainState:
     """Find the tasks that keep a drain from being done."""
     # A node that is down never reports that a task has stopped.
-    held = filter(is_live, view.tasks_on_node(node_id).values())
+    held = (task for task in view.tasks_on_node(node_id).values() if is_live(task) and not _rests(task))
     left = [task for task in held if is_wanted(task) or not view.node_is_gone(node_id)]
     waiting = (task for task in view.unassigned.values() if task.slot and is_wanted(task))
     pending = [task for task in waiting if _comes_from(view, task, node_id)]
@@ -52,6 +53,11 @@ def drain_verdict(view: View, node_id: str, sees: Callable[[Task], bool]) -> Wai
         verdict=WaitDrainedResponse.VERDICT_BLOCKED if blocked else WaitDrainedResponse.VERDICT_WAITING,
         reason=f"{node}: {count}: {'; '.join(named[:_MAX_NAMED])}".removesuffix(": "),
     )
+
+
+def _rests(task: Task) -> bool:
+    """A stopped container stays on its node, with its files."""
+    return is_at_rest(task) and has_ended(task.status.container.run, task.run.number)
 
 
 def _describe(task: Task, node: str, reason: str) -> str:

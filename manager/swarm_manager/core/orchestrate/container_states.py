@@ -77,11 +77,11 @@ def obstacle(view: View, service: Service, task: Task) -> str:
     run = task.status.container.run
     if service.pending_delete and service.run.stop_signal:  # its user has removed it, which nothing prevents
         return ""
-    if run.error and run.number == service.run.number:
+    if run.error and (run.number, run.spec_version) == (service.run.number, service.spec_version.index):
         return run.error
     if service.pending_delete or task.run.number != service.run.number:
         return ""
-    if run.update_error and run.spec_version == service.spec_version.index:
+    if run.update_error and is_settled(service, task):
         return run.update_error
     if is_live(task) and is_assigned(task) and view.node_is_gone(task.node_id) and not is_settled(service, task):
         return f"its node {view.name_of_node(task.node_id)} is down, and will do it when it returns"

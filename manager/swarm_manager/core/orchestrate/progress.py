@@ -11,6 +11,7 @@ from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Service, Task, TaskStatus, UpdateStatus
 from swarm_api.spec.modes import is_job, is_stopped
+from swarm_api.spec.standalone import is_at_rest
 from swarm_api.states import is_wanted, message_of, problem_of, state_name
 from swarm_api.types_pb2 import (
     NODE_STATE_DOWN,
@@ -57,6 +58,8 @@ def progress(view: View, service_id: str, now_ns: int = 0, stable_ns: int = STAB
         return _of_ending(view, Service(id=service_id, pending_delete=True))
     if is_ending(service):
         return _of_ending(view, service)
+    if is_at_rest(service):
+        return ServiceProgress(verdict=ServiceProgress.VERDICT_STOPPED)
     rules, tasks = NodeRules(service), view.tasks_of_service(service_id).values()
     wanted = [task for task in tasks if is_wanted(task) and not is_left_out(view, rules, task)]
     if is_job(service.spec):

@@ -19,6 +19,7 @@ from collections.abc import Iterable
 
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Node, Service, Task, UpdateStatus
 from swarm_api.spec.networks import shared_service
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.types_pb2 import (
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,
@@ -78,6 +79,8 @@ def why_not(view: View, service: Service) -> str:
     spec = service.spec
     if not spec.HasField("replicated"):
         return "only replicated services can be moved."
+    if is_standalone(service):
+        return "a standalone container would lose its files."
     if partner := shared_service(spec.task):
         return f"its tasks are where those of service {partner} are."
     if not is_spread(view, service):

@@ -7,6 +7,7 @@ partner, on the same node, and is replaced when the partner ends.
 
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Service, Task
 from swarm_api.spec.networks import is_network, shared_service, sharing
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 from swarm_manager.core.state.objects import is_live
@@ -67,6 +68,6 @@ def _belong_together(task: Task, other: Task) -> bool:
     return (
         (other.slot == task.slot if task.slot else other.node_id == task.node_id and not other.slot)
         and other.desired_state == TASK_STATE_RUNNING
-        and _has_started(other)
+        and (bool(other.status.container.container_id) if is_standalone(task) else _has_started(other))
         and all(is_network(attachment.target) for attachment in other.spec.networks)
     )

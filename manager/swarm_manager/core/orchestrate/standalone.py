@@ -6,13 +6,13 @@ Theory of operation
     over, the service is marked as stopped, which frees its ports.
 
     The task is replaced only if its restart policy wants it to run and its node cannot have it, if its volumes move,
-    or if a user starts a container that its node has lost.
+    or if a user starts a container that its node has lost.  Without a restart policy, a drain stops it.
 """
 
 from swarm_api.kinds import SERVICE, TASK, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
 from swarm_api.spec.standalone import has_ended, is_at_rest
-from swarm_api.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN, RestartPolicy
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN, RestartPolicy
 
 from swarm_manager.core.allocate.allocator import allocate_attachment, allocate_service
 from swarm_manager.core.allocate.gateways import allocate_gateways
@@ -43,6 +43,12 @@ def is_over(service: Service, task: Task) -> bool:
     return has_ended(task.status.container.run, service.run.number) if is_live(task) else not _is_kept_running(service)
 
 
+def is_drained(view: View, task: Task) -> bool:
+    """Say whether the task is on a node where nothing may run."""
+    node = view.nodes.get(task.node_id)
+    return is_live(task) and node is not None and node.spec.availability == NODE_AVAILABILITY_DRAIN
+
+
 def _is_kept_running(service: Service) -> bool:
     return not is_at_rest(service) and service.spec.task.restart.condition != RestartPolicy.CONDITION_NONE
 
@@ -69,11 +75,14 @@ def keep_container(txn: PlanningTransaction, service: Service) -> None:
 
 def _note_end(txn: PlanningTransaction, service: Service) -> Service:
     task = task_of(txn, service)
-    if service.pending_delete or task is None or not is_over(service, task):
+    if service.pending_delete or task is None:
+        return service
+    has_exited = is_over(service, task)
+    if not has_exited and (is_at_rest(service) or _is_kept_running(service) or not is_drained(txn, task)):
         return service
     ended = copy_of(service)
     ended.run.stopped = True
-    ended.pending_delete = ended.deletes_volumes = service.spec.task.standalone.auto_remove
+    ended.pending_delete = ended.deletes_volumes = has_exited and service.spec.task.standalone.auto_remove
     txn.put(SERVICE.number, ended)
     return ended
 

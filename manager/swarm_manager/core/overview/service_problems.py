@@ -7,6 +7,7 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import ScheduledRun, Service, Task, UpdateStatus
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, Problem
 from swarm_api.spec.modes import is_job, is_stopped
+from swarm_api.spec.standalone import is_at_rest
 from swarm_api.states import is_failure, is_unhealthy, problem_of
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED, Remedy
 
@@ -37,7 +38,7 @@ def service_problems(
     """Yield the service's problems, the worst first."""
     if service.planning_error:
         yield _unplanned(service)
-    if is_ending(service) or is_stopped(service.spec):
+    if is_ending(service) or is_stopped(service.spec) or is_at_rest(service):
         return
     if is_job(service.spec):
         yield from _failed_job(view, service, progress)

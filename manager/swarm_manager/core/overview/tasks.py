@@ -20,6 +20,7 @@ from swarm_api.overview_pb2 import (
     TaskRow,
 )
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.standalone import has_ended
 from swarm_api.states import is_failure, is_wanted, message_of, problem_of, state_name
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_RUNNING
 
@@ -179,6 +180,8 @@ def _how_it_ended(task: Task) -> str:
 
 
 def _by_status(status: TaskStatus) -> Judgement:
+    if status.container.HasField("run") and status.state <= TASK_STATE_RUNNING and has_ended(status.container.run, 0):
+        return Judgement(severity=SEVERITY_NONE, state="exited" if status.container.exited else "created")
     if status.state < TASK_STATE_RUNNING:
         state = "pending" if status.waiting_for else "starting"
         return Judgement(severity=SEVERITY_BUSY, state=state, reason=sentence(problem_of(status) or message_of(status)))
