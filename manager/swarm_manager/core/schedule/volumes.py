@@ -18,9 +18,11 @@ from itertools import islice
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
+from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.stack_parts import mounted_by
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.templates import TemplateError, as_pattern, expand, expand_container, values_of
 from swarm_api.spec.validation_container import VOLUME_NAME
 from swarm_api.spec.written_data import is_local, written_data
@@ -90,10 +92,20 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
             names = {name for name, _ in needed}
             nodes = frozenset(copy.node_id for name, copy in needed if can_mount(view, task, name, copy))
             yield names.pop() if len(names) == 1 else mount.source, nodes
+        elif is_standalone(task) and (nodes := _nodes_with_unrecorded(view, mount.source)):
+            yield mount.source, nodes
     if mounts and task.slot:
         copies = (found for mount in mounts for found in _named_copies(view, task, mount))
         if all(_is_abandoned(view, name, copy) for name, copy in copies):
             yield from islice(_places_of_companions(view, {mount.source for mount in mounts}), 1)
+
+
+def _nodes_with_unrecorded(view: View, name: str) -> frozenset[str]:
+    """Find another container's anonymous volume that has no data yet. It may get them as that container stops."""
+    if not ENGINE_GIVEN_NAME.fullmatch(name):
+        return frozenset()
+    reported = ((task, volume) for task in view.tasks.values() for volume in task.status.container.anonymous_volumes)
+    return frozenset(task.node_id for task, volume in reported if volume.name == name and is_live(task))
 
 
 def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:

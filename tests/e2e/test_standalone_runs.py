@@ -26,8 +26,9 @@ class Containers:
 
     @property
     def stub(self) -> StandaloneContainersStub:
-        assert self.host.init is not None
-        socket = f"unix:/proc/{self.host.init.pid}/root/run/raftswarm/manager.sock"
+        init = self.host.init()
+        assert init is not None
+        socket = f"unix:/proc/{init.pid}/root/run/raftswarm/manager.sock"
         return StandaloneContainersStub(grpc.insecure_channel(socket))
 
     def wait(self, name: str, until: str) -> Iterator[State]:
@@ -94,6 +95,19 @@ def test_auto_remove_gives_the_exit_code_and_deletes_anonymous_volumes(container
     containers.swarm.wait(lambda: not containers.host.run(["docker", "volume", "ls", "-q"]).stdout, "no volume", 60)
 
 
+@pytest.mark.parametrize("script", ["echo saved > /data/x", "trap 'echo saved > /data/x; exit' TERM"])
+def test_a_replacement_takes_over_an_anonymous_volume(containers: Containers, script: str) -> None:
+    mount = {"type": "TYPE_VOLUME", "target": "/data"}
+    old = containers.create("", f"{script}; touch /ready; sleep 999 & wait", container={"mounts": [mount]}).id
+    [volume] = containers.do("start", old).task.status.container.anonymous_volumes
+    containers.prints(old, "ls /ready", "/ready")
+    new = containers.create("", container={"mounts": [{**mount, "source": volume.name}]}).id
+    containers.do("stop", old)
+    containers.stub.RemoveContainer(pb.RemoveContainerRequest(container=old, volumes=True))
+    containers.do("start", new)
+    containers.prints(new, "cat /data/x", "saved")
+
+
 def test_a_failed_start_says_why_and_leaves_the_container(containers: Containers) -> None:
     containers.create("wrong", container={"args": ["nothing"], "init": False})
     for _ in range(2):
@@ -116,12 +130,12 @@ def test_networks_names_and_limits_change_in_place(containers: Containers) -> No
     containers.create("side", "sleep 999", networks=[{"target": "service:server"}])
     for name in ("server", "client", "side"):
         containers.do("start", name)
-    containers.prints("side", "wget -qO- -T2 127.0.0.1/name", server.id[:12])
+    containers.prints("side", "timeout 2 wget -qO- 127.0.0.1/name", server.id[:12])
     containers.update("client", connect={"target": "back"})
-    containers.prints("client", "wget -qO- -T2 db/name", server.id[:12])
+    containers.prints("client", "timeout 2 wget -qO- db/name", server.id[:12])
     engine_id = containers.update("server", name="other", cpu_shares=300).task.status.container.container_id
     assert containers.host.run(["docker", "inspect", "-f", "{{.HostConfig.CpuShares}}", engine_id]).stdout == "300\n"
-    containers.prints("client", "wget -qO- -T2 other/name", server.id[:12])
+    containers.prints("client", "timeout 2 wget -qO- other/name", server.id[:12])
     containers.update("client", disconnect="back")
     containers.prints("client", "ls /sys/class/net | grep -c eth", "1")
 
@@ -130,7 +144,7 @@ def test_a_group_shares_its_port(containers: Containers) -> None:
     ids = [containers.create(name, port=8080, standalone={"port_group": "g"}).id[:12] for name in ("a", "b")]
     for name in ("a", "b"):
         containers.do("start", name)
-    ask = f"for i in $(seq 20); do wget -qO- -T2 {containers.host.address}:8080/name; done | sort -u"
+    ask = f"for i in $(seq 20); do timeout 2 wget -qO- {containers.host.address}:8080/name; done | sort -u"
     containers.prints("b", ask, *sorted(ids))
     containers.do("stop", "a")
     containers.prints("b", ask, ids[1])

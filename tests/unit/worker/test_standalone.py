@@ -1,0 +1,85 @@
+"""A standalone container is started once for each run, in whatever order the engine's news arrive."""
+
+from swarm_api.objects_pb2 import RunStatus, Task
+from swarm_api.types_pb2 import TASK_STATE_RUNNING, RestartPolicy
+from swarm_worker.core import effects, events
+from swarm_worker.core.events import Container, Health, Phase, Step
+
+from tests.unit.worker.story import Story, container, make_task
+
+
+def wanted(number: int, *, restarts: bool = False, **run: object) -> Task:
+    task = make_task()
+    task.MergeFrom(Task(spec={"standalone": {}}, run={"number": number, **run}))
+    task.spec.restart.condition = RestartPolicy.CONDITION_ANY if restarts else RestartPolicy.CONDITION_NONE
+    return task
+
+
+def seen(phase: Phase, start: int, **more: object) -> Container:
+    return container(phase, image_id="sha256:1", started_at=f"2026-01-01T00:00:0{start}Z" if start else "", **more)
+
+
+def running(*, restarts: bool = False) -> Story:
+    story = Story()
+    story.assigned(wanted(0))
+    story.done(Step.PREPARE, container(Phase.CREATED))
+    assert story.done(Step.INSPECT, seen(Phase.CREATED, 0)) == []
+    task = wanted(1, restarts=restarts)
+    assert story.assigned(task) == [effects.Start("t1", "c1", task)]
+    story.done(Step.START, seen(Phase.RUNNING, 1))
+    return story
+
+
+def exits(story: Story, start: int) -> list[effects.Effect]:
+    assert story.happens(events.ContainerExited("t1", "c1", 1)) == [effects.Inspect("t1", "c1")]
+    return story.done(Step.INSPECT, seen(Phase.EXITED, start, exit_code=1))
+
+
+def test_an_exit_ends_the_run_and_not_the_task() -> None:
+    story = running()
+    assert exits(story, 1) == []
+    assert (story.last.state, story.last.container.exited) == (TASK_STATE_RUNNING, True)
+
+
+def test_a_late_exit_of_the_previous_run_changes_nothing() -> None:
+    story = running()
+    assert story.assigned(wanted(2))[0] == effects.Signal("t1", "c1", "SIGTERM")
+    assert exits(story, 1) == [effects.Start("t1", "c1", wanted(2))]
+    story.done(Step.START, seen(Phase.RUNNING, 2))
+    story.happens(events.ProcessEnded("t1", "c1"))
+    story.happens(events.ContainerExited("t1", "c1", 1))
+    assert story.done(Step.INSPECT, seen(Phase.RUNNING, 2)) == []
+    assert story.happens(events.TimerFired("t1", 1)) == []  # nor does the end of its grace period
+    assert (story.last.container.run.number, story.last.container.exited) == (2, False)
+
+
+def test_a_daemon_that_remembers_nothing_does_not_repeat_a_run() -> None:
+    story = Story(engine=False)
+    story.happens(events.EngineUp((seen(Phase.EXITED, 1),)))
+    assert story.assigned(wanted(4)) == []
+    assert (story.last.container.run.number, story.last.container.run.phase) == (4, RunStatus.PHASE_EXITED)
+
+
+def test_a_kill_cuts_a_stop_short() -> None:
+    story = running()
+    story.assigned(wanted(1, stopped=True))
+    assert story.assigned(wanted(1, stopped=True, stop_signal="SIGKILL"))[0] == effects.Signal("t1", "c1", "SIGKILL")
+
+
+def test_restarts_wait_ever_longer_until_a_stop() -> None:
+    story = running(restarts=True)
+    for start, delay_s in enumerate((0.1, 0.2, 0.4), start=1):
+        assert exits(story, start) == [effects.StartTimer("t1", delay_s, start)]
+        story.happens(events.TimerFired("t1", start))
+        story.done(Step.START, seen(Phase.RUNNING, start + 1))
+    exits(story, 4)
+    story.assigned(wanted(1, restarts=True, stopped=True))
+    assert story.happens(events.TimerFired("t1", 4)) == []
+    assert (story.last.container.run.phase, story.last.container.run.restart_count) == (RunStatus.PHASE_EXITED, 3)
+
+
+def test_an_unhealthy_container_keeps_running() -> None:
+    story = running()
+    story.happens(events.HealthChanged("t1", "c1", Health.UNHEALTHY))
+    assert story.done(Step.INSPECT, seen(Phase.RUNNING, 1, health=Health.UNHEALTHY)) == []
+    assert (story.last.state, story.last.container.run.health) == (TASK_STATE_RUNNING, "unhealthy")
