@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.naming import STACK_LABEL, node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Task, TaskStatus
+from swarm_api.spec.standalone import is_standalone
 from swarm_api.states import is_unhealthy, problem_of
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,
@@ -50,7 +51,9 @@ def events_of_tasks(view: View, tasks: Iterable[Task]) -> Iterator[ClusterEvent]
             yield from _replacement(view, task)
         else:
             yield from _pull(view, old, task)
-            if state != old.status.state and state in _ACTIONS:
+            # The task of a standalone container does not begin and end with its process.
+            is_silent = is_standalone(task) and state in (TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN)
+            if state != old.status.state and state in _ACTIONS and not is_silent:
                 yield _new_state(view, task)
         if state < TASK_STATE_ASSIGNED and _waits(task) and (old is None or not _waits(old)):
             event = waiting.setdefault(task.service_id, _about(OBJECT_KIND_SERVICE, task.service_id, task))
