@@ -26,6 +26,7 @@ _WITHHELD = {
     ),
     "TaskSpec": ("log_driver",),
     "ServiceSpec": ("routes",),
+    "ClusterEvent": ("reason", "message"),
     "TaskStatus": ("err",),
     "UpdateStatus": ("message",),
 }

@@ -1,7 +1,9 @@
 """Who gets what on the TCP port and on a node's read-only socket."""
 
 import asyncio
+import shutil
 import ssl
+from asyncio.subprocess import PIPE
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -24,7 +26,8 @@ from swarm_manager.rpc.status import StatusError
 from swarm_worker.manager_link.docker_view import DockerView
 
 from tests.ports import free_ports
-from tests.unit.manager.docker_api.served import Api
+from tests.unit.manager.docker_api.served import Api, serving
+from tests.unit.manager.docker_api.test_frame import UPGRADE, routes
 from tests.unit.manager.gateway.loopback import is_listening, until
 from tests.unit.manager.in_process_manager import CA, WORKER_NODE
 
@@ -70,17 +73,41 @@ async def create_reader(api: Api, caller: Caller = LOCAL_ADMIN) -> None:
     api.manager.lead()
 
 
-async def test_the_port_follows_the_setting_and_judges_each_request(api: Api, tmp_path: Path) -> None:
+async def port_with_user(api: Api, tmp_path: Path) -> DockerPort:
+    """Return the port. The file `pem` has the certificate and key of a viewer."""
     add_user(api, "viewer")
     key_pem, csr_pem = new_key_and_csr()
     request = IssueUserCertificateRequest(csr_pem=csr_pem, name="ci").SerializeToString()
     issued = await api.door.handle(LOCAL_ADMIN, "/swarm.v1.Ca/IssueUserCertificate", request)
     (tmp_path / "pem").write_bytes(IssueUserCertificateResponse.FromString(issued).certificate_pem + key_pem)
-    tls, number = ssl.create_default_context(cadata=CA.certificate_pem.decode()), free_ports(1)[0]
     hosts = {"listen_host": "127.0.0.1", "advertised_host": "127.0.0.1"}
-    port = DockerPort(
+    return DockerPort(
         api.store, lambda: api.store.snapshot.cluster, api.endpoint, authenticator(api).holder_of, **hosts
     )
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("docker"), reason="needs Docker's client")
+async def test_dockers_client_can_end_its_input_and_read_on_over_tls(tmp_path: Path) -> None:
+    (tmp_path / "ca").write_bytes(CA.certificate_pem)
+    number = free_ports(1)[0]
+    words = (
+        f"docker -H tcp://127.0.0.1:{number} --tlsverify --tlscacert ca --tlscert pem --tlskey pem system dial-stdio"
+    )
+    async with serving([*ROUTES, *routes.declared]) as api, asyncio.TaskGroup() as group:
+        running = group.create_task((await port_with_user(api, tmp_path)).run())
+        await set_port(api, number)
+        await until(lambda: is_listening(number))
+        docker = await asyncio.create_subprocess_exec(*words.split(), cwd=tmp_path, stdin=PIPE, stdout=PIPE)
+        docker.stdin.write(UPGRADE)
+        await docker.stdout.readuntil(b"\r\n\r\n")
+        assert await docker.communicate(bytes(3_000_000)) == (b"3000000", None)
+        running.cancel()
+
+
+async def test_the_port_follows_the_setting_and_judges_each_request(api: Api, tmp_path: Path) -> None:
+    port = await port_with_user(api, tmp_path)
+    tls, number = ssl.create_default_context(cadata=CA.certificate_pem.decode()), free_ports(1)[0]
     async with asyncio.TaskGroup() as group, aiohttp.ClientSession(f"https://127.0.0.1:{number}") as client:
         running = group.create_task(port.run())
         await set_port(api, number)
