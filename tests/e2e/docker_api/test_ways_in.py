@@ -71,7 +71,7 @@ def test_traefik_routes_to_all_nodes_and_outlasts_a_restart_of_the_daemon(swarm:
     start_reader(swarm, mount, "--entrypoint=/traefik", PROMETHEUS_IMAGE, "--entryPoints.web.address=:8000", *options)
 
     def answering() -> set[str]:
-        return set(in_reader(swarm, "for i in $(seq 12); do wget -T 2 -qO- http://127.0.0.1:8000/; done").split())
+        return set(in_reader(swarm, "for i in $(seq 12); do timeout 2 wget -qO- http://127.0.0.1:8000/; done").split())
 
     names = {host.name for host in swarm.hosts}
     swarm.wait(lambda: answering() == names, "Traefik to reach every node", 90)
