@@ -92,7 +92,7 @@ def mount_json(mount: Mount) -> Json:
         "Destination": mount.target,
         "Mode": "ro" if mount.read_only else "rw",
         "RW": not mount.read_only,
-        "Propagation": mount.bind_propagation,
+        "Propagation": mount.bind_propagation or ("rprivate" if mount.type == Mount.TYPE_BIND else ""),
     }
     if mount.type == Mount.TYPE_VOLUME:
         shown |= {"Name": mount.source, "Driver": mount.volume_driver or "local"}
