@@ -46,7 +46,7 @@ class Docker:
         return self.host.run(self.argv(*words), stdin="", check=False)
 
     def argv(self, *words: str | Path) -> list[str | Path]:
-        return ["env", f"DOCKER_HOST=unix://{self.socket}", self.program, *self.options, *words]
+        return ["env", f"DOCKER_HOST=unix://{self.socket}", "DOCKER_BUILDKIT=0", self.program, *self.options, *words]
 
 
 def newest_docker() -> Path:

@@ -22,6 +22,16 @@ def standing_cluster(request: pytest.FixtureRequest) -> Iterator[None]:
         yield
 
 
+@pytest.fixture(autouse=True)
+def images_after_prune(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Pull again what one test prunes and later ones need."""
+    yield
+    if request.node.name == "test_prune_images":
+        with docker.APIClient(os.environ["DOCKER_HOST"]) as client:
+            for image in ("alpine:3.10", "alpine:latest", "busybox:latest"):
+                client.pull(image)
+
+
 def _node_id(client: docker.APIClient, *_: object, **__: object) -> str:
     return str(client.info()["Swarm"]["NodeID"])
 

@@ -20,6 +20,7 @@ _TABLE = tomllib.loads(Path(__file__).with_name("reasons.toml").read_text())
 NOT_RUN: list[str] = _TABLE["not_run"]
 _API_VERSION = "1.41"  # the newest of Debian 12's engine
 _HUB = "registry-1.docker.io"
+_AS_IN_ALPINE = "mkdir -p /var/opt /mnt; echo root:x:0: > /etc/group; echo postgres:x:70:70::/: >> /etc/passwd"
 _STAND_INS = {
     "alpine:3.10": 'CMD ["/bin/sh"]',
     "alpine:latest": 'CMD ["/bin/sh"]',
@@ -58,7 +59,7 @@ def stand_in_for_hub(host: Host) -> None:
     docker = clients.DEBIAN_DOCKER
     for name, command in _STAND_INS.items():
         pushed = f"{registry.address}/library/{name}"
-        recipe = f"FROM {IMAGE}\nRUN mkdir -p /var /root /mnt /home && echo root:x:0: > /etc/group\n{command}\n"
+        recipe = f"FROM {IMAGE}\nRUN {_AS_IN_ALPINE}\n{command}\n"
         host.run([docker, "build", "--network=none", "-t", name, "-t", pushed, "-"], stdin=recipe)
         host.run([docker, "push", pushed])
         host.run([docker, "rmi", pushed])
