@@ -1,5 +1,6 @@
 """Identifiers: 25 characters of lower-case base 36, as Docker's API has them."""
 
+import hashlib
 import secrets
 
 ID_LENGTH = 25
@@ -14,6 +15,11 @@ def new_id() -> str:
 def short_id(object_id: str) -> str:
     """As tables and messages show an id: its first 12 characters, as Docker does."""
     return object_id[:12]
+
+
+def hex_id(object_id: str) -> str:
+    """Return the 64 hexadecimal digits by which Docker's clients know the container of a service or task."""
+    return hashlib.sha256(object_id.encode()).hexdigest()
 
 
 def short_digest(digest: str) -> str:

@@ -4,7 +4,7 @@ A task's states are SwarmKit's; they only move forward (types.proto, TaskState).
 """
 
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS
-from swarm_api.objects_pb2 import Node, Task, TaskStatus, Volume, VolumeMove
+from swarm_api.objects_pb2 import Node, RunStatus, Service, Task, TaskStatus, Volume, VolumeMove
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY, TaskState
@@ -132,3 +132,18 @@ def without_inherited(spec: TaskSpec) -> TaskSpec:
         if mount.inherited:
             given.container.mounts.remove(mount)
     return given
+
+
+def is_standalone(obj: Service | Task) -> bool:
+    """Say whether this is the service, or a task, of a standalone container."""
+    return (obj.spec.task if isinstance(obj, Service) else obj.spec).HasField("standalone")
+
+
+def is_at_rest(obj: Service | Task) -> bool:
+    """Say whether it is a standalone container that is not meant to run: only created, stopped, or exited."""
+    return is_standalone(obj) and (obj.run.stopped or not obj.run.number)
+
+
+def has_ended(run: RunStatus, number: int) -> bool:
+    """Say whether the run of this number is over, or has failed to start."""
+    return run.number >= number and run.phase in (RunStatus.PHASE_CREATED, RunStatus.PHASE_EXITED)

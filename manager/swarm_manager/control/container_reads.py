@@ -5,10 +5,10 @@ Any manager serves a wait from its own state, as it does a watch, so that `docke
 
 from collections.abc import AsyncIterator, Iterator, Sequence
 
+from swarm_api.ids import hex_id
 from swarm_api.kinds import SERVICE
 from swarm_api.naming import container_name
 from swarm_api.objects_pb2 import Service, Task
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.standalone_pb2 import (
     ClusterContainer,
     GetContainerRequest,
@@ -16,9 +16,10 @@ from swarm_api.standalone_pb2 import (
     ListContainersResponse,
     WaitContainerRequest,
 )
+from swarm_api.states import is_standalone
 
 from swarm_manager.control.permitted import sees
-from swarm_manager.core.orchestrate.container_states import ACTIVE, Owner, container_id, describe, is_settled, obstacle
+from swarm_manager.core.orchestrate.container_states import ACTIVE, Owner, describe, is_settled, obstacle
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
@@ -73,7 +74,7 @@ def find_container(view: View, text: str) -> Owner:
     found = [
         owner
         for owner in _owners(view)
-        if container_id(owner.id).startswith(name) or (isinstance(owner, Task) and _is_name_of(owner, name))
+        if hex_id(owner.id).startswith(name) or (isinstance(owner, Task) and _is_name_of(owner, name))
     ]
     if not found or not name:
         raise NotFoundError(f"No such container: {text[:_SHOWN]}")
@@ -110,7 +111,7 @@ def _take_last_state(container: ClusterContainer, owner: Owner, batches: Sequenc
 
 
 def _is_met(view: View, until: int, first: ClusterContainer, now: ClusterContainer) -> bool:
-    """Say whether the wait is over; raise RefusedError if it is in vain."""
+    """Say whether the wait is over; raise RefusedError if it cannot succeed."""
     run, first_run = now.task.status.container.run, first.task.status.container.run
     if until == WaitContainerRequest.UNTIL_SETTLED:
         if reason := obstacle(view, now.service, now.task):

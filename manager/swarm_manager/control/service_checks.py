@@ -10,9 +10,9 @@ from swarm_api.spec.host_paths import folder_of, forbidden_source
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import is_network, shared_service
 from swarm_api.spec.privileges import privileges
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.validation_common import cycle_problem, find_cycle
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec, TaskSpec
+from swarm_api.states import is_standalone
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import Remedy
 

@@ -6,10 +6,9 @@ from swarm_api.control_pb2 import UpdateServiceRequest
 from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.validation_common import share_problems
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.states import is_wanted
+from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import Remedy, Share, TaskState
 
 from swarm_manager.core.orchestrate.canary import is_held_back, promote, size_of, start_or_continue

@@ -3,11 +3,10 @@
 from collections.abc import Callable
 
 from swarm_api.control_pb2 import CreateServiceRequest
-from swarm_api.ids import new_id, short_id
+from swarm_api.ids import hex_id, new_id, short_id
 from swarm_api.kinds import NETWORK, SERVICE, name_of
 from swarm_api.objects_pb2 import Service, WantedRun
 from swarm_api.spec.networks import is_network, shared_service
-from swarm_api.spec.standalone import is_at_rest
 from swarm_api.spec.validation_container import is_signal
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.standalone_pb2 import (
@@ -17,6 +16,7 @@ from swarm_api.standalone_pb2 import (
     SetContainerRunRequest,
     UpdateContainerRequest,
 )
+from swarm_api.states import is_at_rest
 from swarm_api.types_pb2 import EndpointSpec, RestartPolicy
 
 from swarm_manager.control.container_reads import ContainerReadRpcs, find_container
@@ -30,7 +30,6 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.allocate.allocator import allocated_ports
 from swarm_manager.core.allocate.shared_ports import sharers
-from swarm_manager.core.orchestrate.container_states import container_id
 from swarm_manager.core.orchestrate.standalone import is_drained, is_over, task_of
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -47,7 +46,7 @@ class StandaloneRpcs(ContainerReadRpcs, PreparingServicer):
     async def CreateContainer(self, request: CreateContainerRequest) -> ContainerChange:
         """Create a container without starting it."""
         service_id = new_id()
-        spec = _completed(request.spec, short_id(container_id(service_id)))
+        spec = _completed(request.spec, short_id(hex_id(service_id)))
         prepared = await self._prepare(
             CreateServiceRequest(spec=spec, request_id=request.request_id, await_images=request.await_images)
         )
@@ -61,7 +60,7 @@ class StandaloneRpcs(ContainerReadRpcs, PreparingServicer):
             refuse_unfit_partners(snapshot, [service])
             changes.create(service)
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
-            return ContainerChange(id=container_id(service_id), warnings=prepared.warnings)
+            return ContainerChange(id=hex_id(service_id), warnings=prepared.warnings)
 
         return await write(self._store, request, ContainerChange, decide)
 
@@ -104,7 +103,7 @@ class StandaloneRpcs(ContainerReadRpcs, PreparingServicer):
                 if service.pending_delete and verb != "remove":
                     raise RefusedError(f"Container {name_of(service)} is being removed.")
                 changes.update(changed)
-            return ContainerChange(id=container_id(service.id), unchanged=changed == service)
+            return ContainerChange(id=hex_id(service.id), unchanged=changed == service)
 
         return await write(self._store, request, ContainerChange, decide)
 

@@ -12,10 +12,12 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from swarm_api.ids import hex_id, short_id
 from swarm_api.naming import container_name, stable_task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.patterns import PatternError, parse_pattern
 from swarm_api.specs_pb2 import Affinity
+from swarm_api.states import is_standalone
 
 _FORM = re.compile(r"\s*(?P<key>[^\s=!]+)\s*(?P<operator>==|!=)(?P<soft>~?)\s*(?P<pattern>\S.*?)\s*")
 _LABEL = "label"
@@ -88,6 +90,12 @@ def _label_test(pattern: str) -> Callable[[Task], bool]:
         return any(key in labels and wanted.matches(labels[key]) for labels in places)
 
     return test
+
+
+def _container_names(task: Task) -> tuple[str, ...]:
+    if is_standalone(task):
+        return (task.service_annotations.name, hex_id(task.service_id), short_id(hex_id(task.service_id)))
+    return (stable_task_name(task), task.id, container_name(task))
 
 
 def _image_names(task: Task) -> tuple[str, ...]:

@@ -123,6 +123,14 @@ async def test_containers_spread_unless_they_share_a_volume(cluster: Cluster) ->
     assert [len({cluster.get(name).task.node_id for name in names}) for names in ("abc", "def")] == [2, 1]
 
 
+async def test_an_affinity_names_a_container_or_its_id(cluster: Cluster) -> None:
+    await cluster.create("a")
+    first = cluster.get("a")
+    for name, pattern in zip("bcd", (first.name, first.id, first.id[:12]), strict=True):
+        await cluster.create(name, placement={"affinities": [{"kind": "container", "pattern": pattern}]})
+        assert cluster.get(name).task.node_id == first.task.node_id
+
+
 async def test_a_replacement_goes_to_an_anonymous_volume_that_is_still_empty(cluster: Cluster) -> None:
     await cluster.create("old")
     old = cluster.get("old").task

@@ -9,9 +9,8 @@ from dataclasses import replace
 from typing import Any
 
 from swarm_api.objects_pb2 import Task, TaskStatus
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.written_data import written_data
-from swarm_api.states import TERMINAL
+from swarm_api.states import TERMINAL, is_standalone
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core import events, standalone

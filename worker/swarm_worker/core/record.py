@@ -8,8 +8,7 @@ from enum import Enum, auto
 
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
 from swarm_api.objects_pb2 import RunStatus, Task, TaskStatus
-from swarm_api.spec.standalone import is_standalone
-from swarm_api.states import TERMINAL, WANTED
+from swarm_api.states import TERMINAL, WANTED, is_standalone
 from swarm_api.types_pb2 import FoundData, PortConfig, TaskState
 
 from swarm_worker.core.effects import Effect, Report, StartTimer

@@ -17,7 +17,7 @@ from swarm_api.types_pb2 import RestartPolicy, TaskState
 from swarm_worker.core.events import Container, Health, Phase, Step
 from swarm_worker.core.record import Backoff, Stop, TaskRecord
 
-#: As in Docker, the delay before a restart doubles, and begins anew after a run of some length.
+#: As in Docker, the delay before a restart doubles, and begins again after a run of some length.
 MIN_BACKOFF_S, MAX_BACKOFF_S, STABLE_S = 0.1, 60.0, 10.0
 _MESSAGES = {
     RunStatus.PHASE_CREATED: "created",
@@ -74,8 +74,8 @@ def is_due(record: TaskRecord) -> bool:
     if run.phase != RunStatus.PHASE_RESTARTING:
         return run.number < wanted.number
     if record.backoff is Backoff.NONE:
-        begins_anew = not run.restart_count or _duration_s(run) >= STABLE_S
-        record.backoff_s = MIN_BACKOFF_S if begins_anew else min(2 * record.backoff_s or MIN_BACKOFF_S, MAX_BACKOFF_S)
+        begins_again = not run.restart_count or _duration_s(run) >= STABLE_S
+        record.backoff_s = MIN_BACKOFF_S if begins_again else min(2 * record.backoff_s or MIN_BACKOFF_S, MAX_BACKOFF_S)
         record.backoff = Backoff.WAITING
         record.start_timer(record.backoff_s)
     return record.backoff is Backoff.OVER

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator, Sequence
 from swarm_api import naming
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.host_paths import folder_of, forbidden_source
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import Hook
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Mount, RegistrySource
 
 from swarm_worker.core.events import Container, Phase

@@ -14,8 +14,8 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec.docker_view import docker_view_env
 from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.privileges import split_option
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import HealthConfig, Mount, PortConfig
 
 from swarm_worker.net.plan import PROTOCOLS

@@ -15,9 +15,9 @@ import structlog
 from swarm_api.images.image_names import digest_in, local_name, needed_images, parse_image, pinned_name
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.runtime.background_tasks import SharedTasks
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
 from swarm_api.specs_pb2 import ContainerSpec, Hook
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import ExpectedData, FoundData, RegistrySource
 
 from swarm_worker.core import effects

@@ -21,7 +21,7 @@ from swarm_api.objects_pb2 import (
     VirtualIp,
 )
 from swarm_api.spec.networks import OVERLAY, is_macvlan
-from swarm_api.spec.standalone import is_at_rest, is_standalone
+from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_PENDING, EndpointSpec, PortConfig
 
 from swarm_manager.core.allocate.addresses import free_address, free_count, pool_of

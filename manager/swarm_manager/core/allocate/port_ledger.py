@@ -11,8 +11,8 @@ from ipaddress import IPv4Network, IPv6Address, ip_address
 from swarm_api.addresses import AddressError, is_ip, split_address
 from swarm_api.defaults import API_PORT, RAFT_PORT_OFFSET, TRANSFER_PORT, VXLAN_PORT, WIREGUARD_PORT
 from swarm_api.objects_pb2 import Node, Service
-from swarm_api.spec.standalone import is_at_rest
 from swarm_api.spec.web import web_port
+from swarm_api.states import is_at_rest
 from swarm_api.types_pb2 import PortConfig
 
 from swarm_manager.core.state.objects import port_key

@@ -5,8 +5,7 @@ from collections.abc import Iterable, Iterator
 from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.naming import STACK_LABEL, node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Task, TaskStatus
-from swarm_api.spec.standalone import is_standalone
-from swarm_api.states import is_unhealthy, problem_of
+from swarm_api.states import is_standalone, is_unhealthy, problem_of
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,

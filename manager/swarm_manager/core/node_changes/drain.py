@@ -8,8 +8,7 @@ from swarm_api.control_pb2 import WaitDrainedResponse
 from swarm_api.kinds import VOLUME
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec.standalone import has_ended, is_at_rest
-from swarm_api.states import is_moving, is_wanted
+from swarm_api.states import has_ended, is_at_rest, is_moving, is_wanted
 
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.reconciler import created_ns

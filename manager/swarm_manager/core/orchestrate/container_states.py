@@ -1,12 +1,11 @@
 """Containers as Docker's clients see them: their state, and whether their nodes have done what was asked."""
 
-from hashlib import sha256
-
+from swarm_api.ids import hex_id
 from swarm_api.kinds import name_of
 from swarm_api.naming import container_name
 from swarm_api.objects_pb2 import RunStatus, Service, Task
-from swarm_api.spec.standalone import is_at_rest, is_standalone
 from swarm_api.standalone_pb2 import ClusterContainer
+from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.orchestrate.standalone import task_of
@@ -24,11 +23,6 @@ _OF_PHASE = {
 }
 
 
-def container_id(owner_id: str) -> str:
-    """Return the 64 hexadecimal digits by which Docker's clients know the container."""
-    return sha256(owner_id.encode()).hexdigest()
-
-
 def describe(view: View, owner: Owner) -> ClusterContainer:
     """Return the container as the API shows it."""
     if isinstance(owner, Task):
@@ -37,7 +31,7 @@ def describe(view: View, owner: Owner) -> ClusterContainer:
         found = ClusterContainer(name=name_of(owner), service=owner, task=task_of(view, owner))
         found.service.ClearField("history")
         found.service.ClearField("previous_spec")
-    found.id, found.state = container_id(owner.id), _state(view, found.task)
+    found.id, found.state = hex_id(owner.id), _state(view, found.task)
     if found.task.node_id:
         found.node_name = view.name_of_node(found.task.node_id)
     if found.service.pending_delete:

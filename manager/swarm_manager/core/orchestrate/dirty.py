@@ -21,7 +21,7 @@ from swarm_api.objects_pb2 import (
 from swarm_api.releases import cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
-from swarm_api.spec.standalone import is_standalone
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 from swarm_manager.core.orchestrate.anonymous_volumes import newly_written

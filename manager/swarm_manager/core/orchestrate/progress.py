@@ -11,8 +11,7 @@ from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Service, Task, TaskStatus, UpdateStatus
 from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.spec.standalone import is_at_rest
-from swarm_api.states import is_wanted, message_of, problem_of, state_name
+from swarm_api.states import is_at_rest, is_wanted, message_of, problem_of, state_name
 from swarm_api.types_pb2 import (
     NODE_STATE_DOWN,
     TASK_STATE_COMPLETE,

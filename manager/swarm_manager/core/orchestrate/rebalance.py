@@ -19,7 +19,7 @@ from collections.abc import Iterable
 
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Node, Service, Task, UpdateStatus
 from swarm_api.spec.networks import shared_service
-from swarm_api.spec.standalone import is_standalone
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import (
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,

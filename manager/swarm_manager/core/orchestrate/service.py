@@ -16,7 +16,7 @@ Theory of operation
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_job
-from swarm_api.spec.standalone import is_standalone
+from swarm_api.states import is_standalone
 
 from swarm_manager.core.allocate.allocator import allocate_service
 from swarm_manager.core.orchestrate.anonymous_volumes import keep_anonymous_volumes

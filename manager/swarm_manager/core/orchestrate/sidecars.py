@@ -7,7 +7,7 @@ partner, on the same node, and is replaced when the partner ends.
 
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Service, Task
 from swarm_api.spec.networks import is_network, shared_service, sharing
-from swarm_api.spec.standalone import is_standalone
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 from swarm_manager.core.state.objects import is_live

@@ -11,7 +11,7 @@ Theory of operation
 
 from swarm_api.kinds import SERVICE, TASK, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
-from swarm_api.spec.standalone import has_ended, is_at_rest
+from swarm_api.states import has_ended, is_at_rest
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN, RestartPolicy
 
 from swarm_manager.core.allocate.allocator import allocate_attachment, allocate_service

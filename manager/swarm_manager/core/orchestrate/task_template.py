@@ -5,10 +5,9 @@ from collections.abc import Callable
 from swarm_api.objects_pb2 import NetworkAttachment, Service, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import is_network
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import PrivilegePolicy, TaskSpec
-from swarm_api.states import is_wanted
+from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_PENDING, NetworkAttachmentConfig
 
 from swarm_manager.core.access.policies import policy_of

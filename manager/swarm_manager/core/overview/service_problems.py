@@ -7,8 +7,7 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import ScheduledRun, Service, Task, UpdateStatus
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, Problem
 from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.spec.standalone import is_at_rest
-from swarm_api.states import is_failure, is_unhealthy, problem_of
+from swarm_api.states import is_at_rest, is_failure, is_unhealthy, problem_of
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED, Remedy
 
 from swarm_manager.core.orchestrate.progress import STABLE_AFTER_CRASH_NS

@@ -20,8 +20,7 @@ from swarm_api.overview_pb2 import (
     TaskRow,
 )
 from swarm_api.spec.modes import is_job
-from swarm_api.spec.standalone import has_ended
-from swarm_api.states import is_failure, is_wanted, message_of, problem_of, state_name
+from swarm_api.states import has_ended, is_failure, is_wanted, message_of, problem_of, state_name
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_RUNNING
 
 from swarm_manager.core.orchestrate.progress import (

@@ -7,8 +7,8 @@ from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.host_paths import canonical, with_parents
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.schedule.volumes import records_of

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec.standalone import is_at_rest
+from swarm_api.states import is_at_rest
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, PortConfig
 
 from swarm_manager.core.state.node_resources import NodeFacts, NodeLoad, add_generic

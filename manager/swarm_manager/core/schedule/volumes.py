@@ -22,12 +22,11 @@ from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.stack_parts import mounted_by
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.templates import TemplateError, as_pattern, expand, expand_container, values_of
 from swarm_api.spec.validation_container import VOLUME_NAME
 from swarm_api.spec.written_data import is_local, written_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
-from swarm_api.states import is_moving, is_wanted
+from swarm_api.states import is_moving, is_standalone, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_REJECTED, ExpectedData, Mount
 
 from swarm_manager.core.schedule.copies import (

@@ -34,8 +34,7 @@ from swarm_api.objects_pb2 import (
     Task,
     TaskStatus,
 )
-from swarm_api.spec.standalone import is_standalone
-from swarm_api.states import may_advance, state_name, without_inherited
+from swarm_api.states import is_standalone, may_advance, state_name, without_inherited
 from swarm_api.store_pb2 import Change, ChangeSet, RememberedRequest
 from swarm_api.types_pb2 import Meta
 

@@ -8,8 +8,8 @@ from google.protobuf.message import Message
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.routing.labels import has_router_labels
-from swarm_api.spec.standalone import is_at_rest, is_standalone
 from swarm_api.specs_pb2 import ContainerSpec
+from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_COMPLETE, TASK_STATE_RUNNING, PortConfig
 

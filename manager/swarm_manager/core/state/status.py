@@ -11,8 +11,7 @@ from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import Stored, kind_of, wrap
 from swarm_api.objects_pb2 import Node, NodeDescription, Task, TaskStatus
 from swarm_api.releases import Release, cluster_version
-from swarm_api.spec.standalone import is_standalone
-from swarm_api.states import LEFT_IN_0_1, is_wanted, may_advance
+from swarm_api.states import LEFT_IN_0_1, is_standalone, is_wanted, may_advance
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,

@@ -14,7 +14,7 @@ from swarm_api.objects_pb2 import (
     Task,
     Volume,
 )
-from swarm_api.spec.standalone import is_standalone
+from swarm_api.states import is_standalone
 from swarm_api.store_pb2 import RememberedRequest
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 
 from swarm_api.control_pb2 import WatchEvent
+from swarm_api.ids import hex_id
 from swarm_api.objects_pb2 import ContainerStatus, RunStatus
 
 from swarm_manager.http.docker.translate.events import event_json
 from swarm_manager.http.docker.translate.fields import Json
-from swarm_manager.http.docker.translate.ids import hex_id
 
 
 def container_events(change: WatchEvent, at_ns: int) -> list[Json]:

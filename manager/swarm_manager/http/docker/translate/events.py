@@ -1,12 +1,12 @@
 """The cluster's events as Docker has them, and their filters."""
 
 from swarm_api.events_pb2 import ClusterEvent
+from swarm_api.ids import hex_id
 from swarm_api.kinds import CONFIG, KINDS, NETWORK, NODE, SECRET, SERVICE, TASK, VOLUME
 from swarm_api.naming import STACK_LABEL
 
 from swarm_manager.http.docker.translate.fields import Json
 from swarm_manager.http.docker.translate.filters import Filters
-from swarm_manager.http.docker.translate.ids import hex_id
 
 OBJECT_KINDS = (SERVICE, NODE, NETWORK, VOLUME, SECRET, CONFIG)
 _TYPES = ("container", "daemon", "plugin", *(kind.noun for kind in OBJECT_KINDS))

@@ -1,6 +1,7 @@
 """Networks in Docker's form. A bridge becomes an overlay, because its containers are on several nodes."""
 
 from swarm_api.defaults import ENGINE_NETWORKS
+from swarm_api.ids import hex_id
 from swarm_api.objects_pb2 import Network
 from swarm_api.spec.networks import OVERLAY, ipv4_config, ipv6_config, is_macvlan
 from swarm_api.spec.validation_network import driver_options
@@ -8,7 +9,6 @@ from swarm_api.specs_pb2 import IpamConfig, NetworkSpec
 
 from swarm_manager.http.docker.translate.fields import Fields, Json
 from swarm_manager.http.docker.translate.filters import Filters
-from swarm_manager.http.docker.translate.ids import hex_id
 from swarm_manager.http.docker.translate.times import format_time
 
 FILTERS = ("name", "id", "label", "driver", "scope", "type")

@@ -3,13 +3,13 @@
 from copy import deepcopy
 
 from swarm_api.defaults import ENGINE_NETWORKS, RESTART_DELAY_S, STOP_GRACE_PERIOD_S, UPDATE_MONITOR_S
+from swarm_api.ids import hex_id
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import NetworkAttachmentConfig, Resources
 
 from swarm_manager.core.orchestrate.spec_changes import is_other_job
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.translate.fields import UINT32_MAX, Fields, Json
-from swarm_manager.http.docker.translate.ids import hex_id
 from swarm_manager.http.docker.translate.service_container import CONTAINER_SPEC
 from swarm_manager.http.docker.translate.tables import (
     NAME_AND_LABELS,

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from swarm_api.control_pb2 import ServiceProgress
+from swarm_api.ids import hex_id
 from swarm_api.objects_pb2 import Network, NetworkAttachment, Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.task_template import container_fields
@@ -11,7 +12,6 @@ from swarm_api.types_pb2 import TaskState
 
 from swarm_manager.core.orchestrate.spec_changes import host_ports_of, is_host_port
 from swarm_manager.http.docker.translate.fields import Json
-from swarm_manager.http.docker.translate.ids import hex_id
 from swarm_manager.http.docker.translate.service_spec import ENDPOINT_SPEC, PORT, SERVICE_SPEC, TASK_SPEC
 from swarm_manager.http.docker.translate.swarm_objects import meta_json
 from swarm_manager.http.docker.translate.tables import NAME_AND_LABELS, show
