@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from swarm_api.naming import JOB_LABEL
+from swarm_api.naming import JOB_LABEL, STANDALONE_LABEL
 from swarm_worker.core.events import AnonymousVolume, Container, Phase, VolumesWritten
 from swarm_worker.engine.anonymous_volumes import AnonymousVolumeWatch, split_by_data
 from swarm_worker.engine.parse import Json
@@ -53,6 +53,19 @@ def test_disposable_ones_go_with_their_container(folder: Path, target: str, labe
     container = inspected(folder, target)
     container["Config"]["Labels"][label] = "true"
     assert split_by_data(container) == (set(), {NAME})
+
+
+@pytest.mark.parametrize("target", ["/d/data", "/var/cache/x", "/d/uploads"])
+def test_a_standalone_container_keeps_what_is_copied_in_before_its_start(folder: Path, target: str) -> None:
+    created = inspected(folder, target)
+    created["Config"]["Labels"][STANDALONE_LABEL] = "true"
+    created["State"] |= {"Status": "created", "Running": False}
+    (folder / "old").touch()
+    os.utime(folder / "old", (0, 0))
+    container = AnonymousVolumeWatch(print).add(Container("c", "t", Phase.CREATED), created)
+    assert container.anonymous_volumes == (AnonymousVolume(NAME, target, has_data=False),)
+    os.utime(folder.with_name("filled"), (1, 1))  # as if the file had come after that look
+    assert split_by_data(created) == ({NAME}, set())
 
 
 def test_an_inherited_one_is_left_alone(folder: Path) -> None:

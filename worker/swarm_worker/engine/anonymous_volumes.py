@@ -3,6 +3,8 @@
 Many images declare a `VOLUME` that is never written.  Only one with data is worth holding a task on its node (the
 manager's `core/orchestrate/anonymous_volumes.py`).  Data are files and links that did not come with the image.  A mark
 next to the volume's folder makes that finding final: the managers count on the volume from then on.
+
+A standalone container has no disposable volumes.  Its user may fill or lend them before its first start.
 """
 
 import os
@@ -23,6 +25,7 @@ from swarm_worker.core.events import AnonymousVolume, Container, VolumesWritten
 from swarm_worker.engine.parse import Json
 
 _MARK = "written"
+_FILLED = "filled"  # as old as the first look at a standalone container, which precedes any `docker cp`
 _INTERVAL_S = 0.25  # a node that dies this soon after the first write has not told the managers
 _CPU_SHARE = 0.01  # images may fill a volume with any number of files
 
@@ -35,7 +38,7 @@ class _Candidate:
     target: str
     folder: Path
     created_s: float  # of its container
-    started_s: float
+    filled_s: float  # by then it had the image's files
 
     def look(self) -> AnonymousVolume:
         mark = self.folder.with_name(_MARK)
@@ -50,7 +53,7 @@ class _Candidate:
 
     def _is_written(self, file: os.stat_result) -> bool:
         """The engine copies the image's files with their times, and may note the start after the first writes."""
-        return file.st_mtime > self.created_s or file.st_ctime > self.started_s
+        return file.st_mtime > self.created_s or file.st_ctime > self.filled_s
 
 
 def _files(folder: Path) -> Iterator[os.stat_result]:
@@ -77,16 +80,30 @@ def _anonymous_mounts(inspected: Json) -> list[Json]:
 
 def _candidates(inspected: Json) -> Iterator[_Candidate]:
     config, requested = inspected["Config"], _requested(inspected)
-    if naming.JOB_LABEL in (config.get("Labels") or {}) or inspected["State"]["Status"] == "created":
+    labels, is_new = config.get("Labels") or {}, inspected["State"]["Status"] == "created"
+    keeps_all = naming.STANDALONE_LABEL in labels
+    if naming.JOB_LABEL in labels or (is_new and not keeps_all):
         return
     of_image = set(map(canonical, config.get("Volumes") or ()))
     for mount in _anonymous_mounts(inspected):
         target = canonical(mount["Destination"])
         driver = (requested.get(target, {}).get("VolumeOptions") or {}).get("DriverConfig") or {}
         is_folder = mount["Driver"] == "local" and not driver.get("Options")
-        if is_folder and mount["RW"] and not is_disposable(target, () if target in of_image else requested):
-            created_s, started_s = _seconds(inspected["Created"]), _seconds(inspected["State"]["StartedAt"])
-            yield _Candidate(mount["Name"], target, on_machine(mount["Source"]), created_s, started_s)
+        may_be_kept = keeps_all or not is_disposable(target, () if target in of_image else requested)
+        if is_folder and mount["RW"] and may_be_kept:
+            folder = on_machine(mount["Source"])
+            filled_s = _first_look_s(folder) if keeps_all else _seconds(inspected["State"]["StartedAt"])
+            yield _Candidate(mount["Name"], target, folder, _seconds(inspected["Created"]), filled_s)
+
+
+def _first_look_s(folder: Path) -> float:
+    mark = folder.with_name(_FILLED)
+    try:
+        with suppress(FileExistsError):
+            mark.touch(exist_ok=False)
+        return mark.stat().st_mtime
+    except OSError:  # in doubt, every file counts
+        return 0.0
 
 
 def _seconds(text: str) -> float:

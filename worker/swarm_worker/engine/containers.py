@@ -118,7 +118,9 @@ class DockerRuntime:
     def inspect(self, container_id: str) -> Container:
         """See `Runtime.inspect`."""
         with self._api.call(LONG_TIMEOUT_S) as client:
-            return parse.container(client.inspect_container(container_id))
+            inspected = client.inspect_container(container_id)
+        container = parse.container(inspected)
+        return self._watch.volumes.add(container, inspected) if self._watch else container
 
     def reconfigure(self, order: CreateOrder, container_id: str) -> Container:
         """See `Runtime.reconfigure`."""
@@ -127,7 +129,7 @@ class DockerRuntime:
             inspected = client.inspect_container(container_id)
             container = parse.container(inspected)
             is_new = container.phase is Phase.CREATED and any(in_place.network_changes(inspected, order, names))
-            is_untouched = is_new and not client.diff(container_id)
+            is_untouched = is_new and not client.diff(container_id) and not split_by_data(inspected)[0]
         if is_untouched:  # only a new container gets the nodes' resolvers, and its MAC addresses on every engine
             self.remove(container_id)
             return self.create(order)
