@@ -92,11 +92,11 @@ def _candidates(inspected: Json) -> Iterator[_Candidate]:
         may_be_kept = keeps_all or not is_disposable(target, () if target in of_image else requested)
         if is_folder and mount["RW"] and may_be_kept:
             folder = on_machine(mount["Source"])
-            filled_s = _first_look_s(folder) if keeps_all else _seconds(inspected["State"]["StartedAt"])
+            filled_s = _filled_s(folder) if keeps_all else _seconds(inspected["State"]["StartedAt"])
             yield _Candidate(mount["Name"], target, folder, _seconds(inspected["Created"]), filled_s)
 
 
-def _first_look_s(folder: Path) -> float:
+def _filled_s(folder: Path) -> float:
     mark = folder.with_name(_FILLED)
     try:
         with suppress(FileExistsError):
