@@ -83,9 +83,11 @@ class _Log:
     waited_for_since: float = 0.0
     last_order: bytes = b""
     at: bytes = b""  # the time of the last frame
-    count: int = 0  # of the frames of that time
-    has_all: bool = True  # that there are of that time; not when it is where `tail` began
-    repeated: int = 0  # how many frames of that time come again
+    # By stream, the last time and the number of its frames. Times rise only within a stream: all parts of a long line
+    # have that of the first, whatever the other stream printed between them.
+    latest: dict[int, tuple[bytes, int]] = field(default_factory=dict)
+    has_all: bool = True  # frames of the time `at`; not when it is where `tail` began
+    repeated: dict[int, tuple[bytes, int]] = field(default_factory=dict)  # the same, up to which frames come again
     drops: bool = False  # only the position is wanted
     has_details: bool = False  # each frame has the log driver's attributes, also within a line
     is_verbatim: bool = False
@@ -103,7 +105,7 @@ class _Log:
         found.FromJsonString(self.at.decode())
         if not self.has_all:
             found.FromNanoseconds(found.ToNanoseconds() + 1)
-        self.repeated = self.count if self.has_all else 0
+        self.repeated = {stream: last for stream, last in self.latest.items() if self.has_all and last[0] >= self.at}
         return found
 
     def take(self, frames: bytes) -> None:
@@ -123,19 +125,27 @@ class _Log:
             self.problem = " ".join(content.decode(errors="replace").split())
             return
         at = content[:_TIME]
+        if stream in self.repeated and self._is_repeated(stream, at):
+            return
         if at != self.at:
             self.has_all = self.has_all or bool(self.at)
-            self.at, self.count, self.repeated = at, 1, 0
-        elif self.repeated:
-            self.repeated -= 1
-            return
-        else:
-            self.count += 1
+            self.at = at
+        last_at, count = self.latest.get(stream, (b"", 0))
+        self.latest[stream] = at, count + 1 if at == last_at else 1
         text = content[_TIME + 1 :]
         if self.has_details and stream in self.parts:
             text = text.partition(b" ")[2]
         if not self.drops:
             self._take_text(stream, at, text)
+
+    def _is_repeated(self, stream: int, at: bytes) -> bool:
+        """Say whether a frame was taken before the log was read again, and count it."""
+        last_at, count = self.repeated.pop(stream)
+        if at > last_at:
+            return False
+        if left := count - (at == last_at):
+            self.repeated[stream] = last_at, left
+        return True
 
     def _take_text(self, stream: int, at: bytes, text: bytes) -> None:
         if self.is_verbatim:

@@ -69,6 +69,15 @@ def test_lines_of_several_logs_come_in_order_of_time() -> None:
     assert reader.merge.is_over
 
 
+def test_a_long_line_around_one_of_the_other_stream_is_not_repeated() -> None:
+    reader = Reader(LogOptions(follow=True, verbatim=True), "1")
+    frames = Frame(1, b"long "), Frame(2, b"warning\r\n", STDERR), Frame(1, b"line\n")
+    reader.chunk("1", *frames)
+    reader.end("1", again=True)
+    reader.chunk("1", *frames, line(3))
+    assert reader.lines() == ["long ", "warning\r\n", "line\n", "3\n"]
+
+
 def test_a_clock_that_was_set_back_changes_no_log_s_own_order() -> None:
     reader = Reader(LogOptions(), "1", "2")
     reader.chunk("1", line(5, "a"), line(2, "b"))
