@@ -178,8 +178,10 @@ class ContainerRpcs:
 
     async def ResizeTerminal(self, request: ResizeTerminalRequest) -> bytes:
         """Set the size of the terminal of a task's first process."""
-        (answer,) = [answer async for answer in self._relay(request.task_id, request, repeats=True)]
-        return answer
+        task = await self._task(request.task_id, "exec", "task")
+        require_entry(self._store.snapshot, task)
+        async with self._audit.recorded_sparingly(task, verb="attach to"):
+            return await self._answer_of(task.node_id, request)
 
     async def ReadEngineStats(self, request: ReadEngineStatsRequest) -> AsyncIterator[bytes]:
         """Yield the engine's counters of a task's container."""

@@ -25,12 +25,14 @@ from swarm_manager.rpc.status import StatusError
 
 routes = Routes()
 
+_AT_REST = (ClusterContainer.STATE_CREATED, ClusterContainer.STATE_EXITED)
+
 
 @routes.get("/containers/{id}/logs")
 async def container_logs(call: Call) -> Response:
-    """Send a container's log. One that was never started is not waited for."""
+    """Send a container's log. One that does not run is not waited for."""
     container = await named_container(call)
-    options = _options(call, may_follow=container.state != ClusterContainer.STATE_CREATED)
+    options = _options(call, may_follow=container.state not in _AT_REST)
     return await _send(call, LogSelection(tasks=[container.task.id]), options, container.task.spec)
 
 
