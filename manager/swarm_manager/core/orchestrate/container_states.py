@@ -53,6 +53,8 @@ def _state(view: View, task: Task) -> ClusterContainer.State.ValueType:
         return _OF_PHASE[container.run.phase]
     if view.node_is_gone(task.node_id):
         return ClusterContainer.STATE_DEAD
+    if task.status.state == TASK_STATE_STARTING and not container.pid:
+        return ClusterContainer.STATE_CREATED
     return ClusterContainer.STATE_PAUSED if container.paused else ClusterContainer.STATE_RUNNING
 
 

@@ -1,5 +1,6 @@
 """`docker build`: clients speak the classic builder's protocol, and a node builds with BuildKit."""
 
+import tarfile
 from collections.abc import AsyncGenerator, AsyncIterator
 
 from swarm_api.builds_pb2 import BuildImageRequest, BuildOptions, BuildStart
@@ -18,6 +19,7 @@ routes = Routes()
 
 _UNTAGGED = "untagged"  # a build needs a name
 _PART_BYTES = 256 * 1024
+_TAR_TYPE, _TAR_MAGIC = slice(156, 157), slice(257, 262)
 _WITHOUT_EFFECT = (
     "memory", "memswap", "cpushares", "cpusetcpus", "cpusetmems", "cpuperiod", "cpuquota", "cgroupparent", "squash",
     "ulimits", "isolation", "securityopt", "outputs",
@@ -40,7 +42,7 @@ async def build_image(call: Call) -> Response:
 
     async def requests() -> AsyncIterator[BuildImageRequest]:
         yield BuildImageRequest(start=start)
-        async for chunk in call.chunks():
+        async for chunk in _recognizable(call.chunks()):
             for offset in range(0, len(chunk), _PART_BYTES):
                 yield BuildImageRequest(context=chunk[offset : offset + _PART_BYTES])
         yield BuildImageRequest(context=b"")
@@ -65,6 +67,22 @@ async def build_image(call: Call) -> Response:
             yield {"stream": f"Successfully tagged {tag}\n"}
 
     return await progress_answer(call, progress())
+
+
+async def _recognizable(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    """Put a plain entry before an archive that begins with a PAX header, which BuildKit takes for a Dockerfile."""
+    head = b""
+    async for chunk in chunks:
+        head += chunk
+        if len(head) >= tarfile.BLOCKSIZE:
+            break
+    if head[_TAR_TYPE] in (tarfile.XHDTYPE, tarfile.XGLTYPE) and head[_TAR_MAGIC] == b"ustar":
+        root = tarfile.TarInfo(".")
+        root.type, root.mode = tarfile.DIRTYPE, 0o755
+        yield root.tobuf()
+    yield head
+    async for chunk in chunks:
+        yield chunk
 
 
 def _build_start(call: Call, image: str) -> BuildStart:

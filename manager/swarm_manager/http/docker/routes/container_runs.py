@@ -1,5 +1,6 @@
 """Containers: start, stop, restart, kill, pause, wait."""
 
+import asyncio
 from collections.abc import AsyncGenerator
 from http import HTTPStatus
 
@@ -19,6 +20,7 @@ from swarm_manager.rpc.status import StatusError
 routes = Routes()
 
 _NOT_FOR_TASKS = "Not for the tasks of services."
+_PAUSE_POLLS, _PAUSE_POLL_S = 100, 0.05
 _CONDITIONS = {
     "not-running": WaitContainerRequest.UNTIL_NOT_RUNNING,
     "next-exit": WaitContainerRequest.UNTIL_NEXT_EXIT,
@@ -78,6 +80,10 @@ async def pause_container(call: Call) -> Response:
         task_id=(await named_container(call)).task.id, paused=call.request.path.endswith("/pause")
     )
     await call.ask(CONTAINERS.PauseTask, request)
+    for _ in range(_PAUSE_POLLS):  # clients inspect next, and the node's report is still on its way
+        if (await named_container(call)).task.status.container.paused == request.paused:
+            break
+        await asyncio.sleep(_PAUSE_POLL_S)
     return empty_answer()
 
 
