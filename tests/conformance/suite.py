@@ -70,7 +70,9 @@ def run_suite(host: Host, side: str, folder: Path, arguments: Sequence[str] = ()
     source = clients.docker_py()
     results, log = folder / f"{side}.jsonl", folder / f"{side}.log"
     results.write_text("")
+    (host.folder / "config.json").write_text("{}")  # without one, tests keep contexts in the source tree
     environment = (
+        f"DOCKER_CONFIG={host.folder}",
         f"DOCKER_HOST=unix://{SOCKETS[side]}",
         f"DOCKER_TEST_API_VERSION={_API_VERSION}",
         f"PYTHONPATH={source}/packages:{Path(__file__).parent}",
