@@ -97,6 +97,7 @@ def test_all_certificates_are_renewed_on_live_links_without_a_failed_write(hasty
     hasty.wait_ready()
 
 
+@pytest.mark.soak
 def test_a_cluster_that_was_off_until_all_certificates_ended_is_recovered_by_commands(
     hasty: Swarm, testbed: Testbed
 ) -> None:
@@ -127,6 +128,7 @@ def test_a_cluster_that_was_off_until_all_certificates_ended_is_recovered_by_com
     assert set(names) <= found
 
 
+@pytest.mark.soak
 def test_a_manager_that_missed_the_end_of_its_ca_comes_back_with_a_token(hasty: Swarm, testbed: Testbed) -> None:
     """Its data have no key that the others trust, so it gets the state again."""
     leader = hasty.leader()

@@ -88,6 +88,7 @@ def test_plain_containers_need_no_flag_where_the_engine_has_name_servers(swarm: 
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.soak
 def test_answers_follow_the_faults_in_which_the_engine_has_a_part(testbed: Testbed, swarm: Swarm) -> None:
     if stacks := swarm.cli("stack", "ls", "-q").stdout.split():  # of the tests before
         swarm.cli("stack", "rm", *stacks)

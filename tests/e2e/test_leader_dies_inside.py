@@ -114,6 +114,7 @@ def test_inside_a_drain_and_a_rebalance(web: Swarm) -> None:
         web.wait(lambda: len(tasks(web)) == REPLICAS == len(running(web)), "each task once", 60)
 
 
+@pytest.mark.soak
 def test_inside_a_job(web: Swarm) -> None:
     def completed() -> int:
         return [task["status"]["state"] for task in tasks(web, "batch")].count("complete")
