@@ -27,7 +27,7 @@ from swarm_api.types_pb2 import ConfigReference, Mount
 _MAX_NESTED = 1000  # mounts of one project
 _ONE_NODE = (
     "mounts Docker's socket: through it a task sees the containers of one node only, its own. To route requests to "
-    "all nodes, use 'x-routes'."
+    "all nodes, use 'x-routes'; the label swarm.docker.socket=true gives a socket with the cluster's view."
 )
 _TMPFS_DEFAULTS = frozenset({"rw", "noexec", "nosuid", "nodev"})
 
