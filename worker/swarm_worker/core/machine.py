@@ -9,9 +9,8 @@ from dataclasses import replace
 from typing import Any
 
 from swarm_api.objects_pb2 import Task, TaskStatus
-from swarm_api.spec.standalone import is_standalone
 from swarm_api.spec.written_data import written_data
-from swarm_api.states import TERMINAL
+from swarm_api.states import TERMINAL, is_standalone
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core import events, standalone
@@ -105,6 +104,7 @@ class Machine:
             record.unexpected_data = ()
         if task.run != record.task.run and record.follows_runs:
             record.stop = Stop.NOT_REQUESTED  # such as a kill during the grace period of a stop
+            record.run.update_error = ""
         record.task, record.assigned = task, True
         record.writes = record.writes or written_data(task.spec)
         if grace_s is not None and task.HasField("stop_grace_period") and record.grace_s != grace_s:

@@ -9,6 +9,7 @@ from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec.host_paths import folder_of, forbidden_source
 from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import Hook
+from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import Mount, RegistrySource
 
 from swarm_worker.core.events import Container, Phase
@@ -117,7 +118,9 @@ class DockerRuntime:
     def inspect(self, container_id: str) -> Container:
         """See `Runtime.inspect`."""
         with self._api.call(LONG_TIMEOUT_S) as client:
-            return parse.container(client.inspect_container(container_id))
+            inspected = client.inspect_container(container_id)
+        container = parse.container(inspected)
+        return self._watch.volumes.add(container, inspected) if self._watch else container
 
     def reconfigure(self, order: CreateOrder, container_id: str) -> Container:
         """See `Runtime.reconfigure`."""
@@ -126,7 +129,7 @@ class DockerRuntime:
             inspected = client.inspect_container(container_id)
             container = parse.container(inspected)
             is_new = container.phase is Phase.CREATED and any(in_place.network_changes(inspected, order, names))
-            is_untouched = is_new and not client.diff(container_id)
+            is_untouched = is_new and not client.diff(container_id) and not split_by_data(inspected)[0]
         if is_untouched:  # only a new container gets the nodes' resolvers, and its MAC addresses on every engine
             self.remove(container_id)
             return self.create(order)
@@ -193,7 +196,7 @@ class DockerRuntime:
             return ""
         label = f"{naming.TASK_ID_LABEL}={task.shares_network_of}"
         with self._api.call(SHORT_TIMEOUT_S) as client:
-            found = client.containers(filters={"label": label})
+            found = client.containers(all=is_standalone(task), filters={"label": label})
         if not found:
             raise UnavailableError("The container whose network it shares is not running.")
         return str(found[0]["Id"])

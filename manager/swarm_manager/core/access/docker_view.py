@@ -25,7 +25,9 @@ _WITHHELD = {
         "configs",
     ),
     "TaskSpec": ("log_driver",),
+    "Standalone": ("client_data",),
     "ServiceSpec": ("routes", "backups"),
+    "ClusterEvent": ("reason", "message"),
     "TaskStatus": ("err",),
     "UpdateStatus": ("message",),
 }
