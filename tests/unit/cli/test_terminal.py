@@ -78,7 +78,7 @@ def poisoned(cluster: ServedCluster) -> ServedCluster:
             if reference in obj.DESCRIPTOR.fields_by_name:
                 obj.ClearField(reference)
         if isinstance(obj, Cluster):
-            obj.id = known.id
+            obj.id, obj.version = known.id, known.version
             obj.root_ca.CopyFrom(known.root_ca)
             obj.ClearField("restoration")
         if isinstance(obj, Task):
@@ -117,7 +117,7 @@ def reads() -> Iterator[list[str]]:
         group = cli.get_command(context, name)
         for reading in {"ls", "inspect"} & set(getattr(group, "commands", ())):
             takes_name = reading == "inspect" and name != "cluster"
-            yield [name, reading, *([f"{name}x1"] if takes_name else [])]
+            yield [name, reading, *([f"{name}x1".replace("-", "_")] if takes_name else [])]
     yield from SPECIAL
 
 
