@@ -34,7 +34,6 @@ NEW_FEATURES: dict[str, str] = {
     "ResizeTerminalRequest": "Resizing a container's terminal",
     "ChangeServicesRequest": "Changing several services at once",
     "ClusterSpec.backup": "A backup to a target",
-    "ListBackupsRequest": "A backup to a target",
     "RunBackupsRequest": "A backup to a target",
     "ServiceSpec.backups": "A backup to a target",
     "ObjectKind.OBJECT_KIND_BACKUP_SERIES": "A backup to a target",

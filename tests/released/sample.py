@@ -81,6 +81,7 @@ LISTINGS = (
     "audit ls",
     "auth can-i get node",
     "auth whoami",
+    "backups ls",
     "ca status",
     "cluster versions",
     "config ls",

@@ -54,7 +54,7 @@ class BackupsRpcs(ServicerBase):
             for covered in _chosen(view, set(request.volumes)):
                 series = current_series(view, covered, new_id(), now_s)
                 require(view, ["update"], VOLUME.noun, series.spec.owner)
-                # Without a policy nobody has said which backups may go.
+                # Without a policy no one has said which backups may go.
                 policy = copy_of(
                     covered.policy or with_defaults(view, BackupPolicy(keep=BackupRetention(last=MAX_KEPT)))
                 )
