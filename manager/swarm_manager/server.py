@@ -37,6 +37,7 @@ from swarm_manager.config import Settings, check_listen_address, metrics_endpoin
 from swarm_manager.control.alerts import AlertRpcs
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.backup_restores import BackupRestoresRpcs
 from swarm_manager.control.backup_targets import BackupTargetRpcs
 from swarm_manager.control.backups import BackupsRpcs
 from swarm_manager.control.floating_addresses import FloatingAddressRpcs
@@ -71,6 +72,7 @@ from swarm_manager.leader.image_keeper import ImageKeeper
 from swarm_manager.leader.loops import LeaderLoops
 from swarm_manager.leader.node_monitor import NodeMonitor
 from swarm_manager.leader.planner_loop import PlannerLoop
+from swarm_manager.leader.restore_runner import RestoreRunner
 from swarm_manager.leader.state_copier import StateCopier
 from swarm_manager.leader.volume_mover import VolumeMover
 from swarm_manager.membership.admission import Admission
@@ -288,6 +290,7 @@ class Manager:
             "Dispatcher": DispatcherRpcs(self._store, self._leadership, self._sessions, self._reports, self._tunnels),
             "Volumes": VolumeDataRpcs(self._store, self._tunnels, self._record_calls, self._ask_for_caller),
             "Backups": BackupsRpcs(self._store),
+            "BackupRestores": BackupRestoresRpcs(self._store),
             "FloatingAddresses": FloatingAddressRpcs(self._store),
             "StandaloneContainers": StandaloneRpcs(self._store, [PinImages(self._store, self._tunnels)]),
             "Ca": CaRpcs(self._store),
@@ -373,6 +376,7 @@ class Manager:
                 "volumes": VolumeMover(store, self._tunnels).run,
                 "data": DataFinder(store, self._tunnels).run,
                 "backups": BackupRunner(store, self._tunnels).run,
+                "restores": RestoreRunner(store, self._tunnels).run,
                 "images": self._image_keeper.run,
                 "state backups": StateCopier(store).run,
                 "ca": CaRotator(store).run,

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$swarm_api/backup_restore_state.proto\x12\x08swarm.v1\"\xbf\x02\n\rBackupRestore\x12\n\n\x02id\x18\x01 \x01(\t\x12,\n\x05phase\x18\x02 \x01(\x0e\x32\x1d.swarm.v1.BackupRestore.Phase\x12\x13\n\x0bsnapshot_id\x18\x03 \x01(\t\x12\x0e\n\x06volume\x18\x04 \x01(\t\x12\x0f\n\x07node_id\x18\x05 \x01(\t\x12\x11\n\tstarted_s\x18\x06 \x01(\x03\x12\x0f\n\x07\x65nded_s\x18\x07 \x01(\x03\x12\x0f\n\x07message\x18\x08 \x01(\t\x12\x14\n\x0cis_automatic\x18\t \x01(\x08\"s\n\x05Phase\x12\x0e\n\nPHASE_NONE\x10\x00\x12\x12\n\x0ePHASE_STOPPING\x10\x01\x12\x11\n\rPHASE_COPYING\x10\x02\x12\x11\n\rPHASE_LOADING\x10\x03\x12\x0e\n\nPHASE_DONE\x10\x04\x12\x10\n\x0cPHASE_FAILED\x10\x05\"M\n\nBackupTest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x0f\n\x07\x65nded_s\x18\x03 \x01(\x03\x12\r\n\x05\x65rror\x18\x04 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$swarm_api/backup_restore_state.proto\x12\x08swarm.v1\"\xda\x03\n\rBackupRestore\x12\n\n\x02id\x18\x01 \x01(\t\x12,\n\x05phase\x18\x02 \x01(\x0e\x32\x1d.swarm.v1.BackupRestore.Phase\x12\x13\n\x0bsnapshot_id\x18\x03 \x01(\t\x12\x0e\n\x06volume\x18\x04 \x01(\t\x12\x0f\n\x07node_id\x18\x05 \x01(\t\x12\x11\n\tstarted_s\x18\x06 \x01(\x03\x12\x0f\n\x07\x65nded_s\x18\x07 \x01(\x03\x12\x0f\n\x07message\x18\x08 \x01(\t\x12\x14\n\x0cis_automatic\x18\t \x01(\x08\x12\x16\n\x0esource_node_id\x18\n \x01(\t\x12\x18\n\x10source_node_name\x18\x0b \x01(\t\x12\x0f\n\x07replace\x18\x0c \x01(\x08\x12\x12\n\nprivileged\x18\r \x01(\x08\x12\r\n\x05loads\x18\x0e \x01(\x08\x12\x12\n\nis_written\x18\x0f \x01(\x08\x12\x10\n\x08was_lost\x18\x10 \x01(\x08\x12\r\n\x05\x65poch\x18\x11 \x01(\x04\"s\n\x05Phase\x12\x0e\n\nPHASE_NONE\x10\x00\x12\x12\n\x0ePHASE_STOPPING\x10\x01\x12\x11\n\rPHASE_COPYING\x10\x02\x12\x11\n\rPHASE_LOADING\x10\x03\x12\x0e\n\nPHASE_DONE\x10\x04\x12\x10\n\x0cPHASE_FAILED\x10\x05\"M\n\nBackupTest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x0f\n\x07\x65nded_s\x18\x03 \x01(\x03\x12\r\n\x05\x65rror\x18\x04 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,9 +32,9 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.backup_restore_st
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_BACKUPRESTORE']._serialized_start=51
-  _globals['_BACKUPRESTORE']._serialized_end=370
-  _globals['_BACKUPRESTORE_PHASE']._serialized_start=255
-  _globals['_BACKUPRESTORE_PHASE']._serialized_end=370
-  _globals['_BACKUPTEST']._serialized_start=372
-  _globals['_BACKUPTEST']._serialized_end=449
+  _globals['_BACKUPRESTORE']._serialized_end=525
+  _globals['_BACKUPRESTORE_PHASE']._serialized_start=410
+  _globals['_BACKUPRESTORE_PHASE']._serialized_end=525
+  _globals['_BACKUPTEST']._serialized_start=527
+  _globals['_BACKUPTEST']._serialized_end=604
 # @@protoc_insertion_point(module_scope)

@@ -59,8 +59,16 @@ class BackupRestore(_message.Message):
     ENDED_S_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     IS_AUTOMATIC_FIELD_NUMBER: _builtins.int
+    SOURCE_NODE_ID_FIELD_NUMBER: _builtins.int
+    SOURCE_NODE_NAME_FIELD_NUMBER: _builtins.int
+    REPLACE_FIELD_NUMBER: _builtins.int
+    PRIVILEGED_FIELD_NUMBER: _builtins.int
+    LOADS_FIELD_NUMBER: _builtins.int
+    IS_WRITTEN_FIELD_NUMBER: _builtins.int
+    WAS_LOST_FIELD_NUMBER: _builtins.int
+    EPOCH_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """the same for those of one request"""
+    """the same for data that tasks mount together"""
     phase: Global___BackupRestore.Phase.ValueType
     """it is under way until DONE or FAILED"""
     snapshot_id: _builtins.str
@@ -77,6 +85,22 @@ class BackupRestore(_message.Message):
     """what holds it up, or why it failed"""
     is_automatic: _builtins.bool
     """the policy asked for it"""
+    source_node_id: _builtins.str
+    """has or had the copy that is replaced; empty: there is none"""
+    source_node_name: _builtins.str
+    """of that node"""
+    replace: _builtins.bool
+    """what the node has under that name may be overwritten"""
+    privileged: _builtins.bool
+    """see RestoreSnapshotRequest"""
+    loads: _builtins.bool
+    """a command reads the dump"""
+    is_written: _builtins.bool
+    """the node has the files, or the task was cleared to get the dump"""
+    was_lost: _builtins.bool
+    """the copy that is replaced was out of reach"""
+    epoch: _builtins.int
+    """see Restoration; it does not go on in another one"""
     def __init__(
         self,
         *,
@@ -89,10 +113,18 @@ class BackupRestore(_message.Message):
         ended_s: _builtins.int = ...,
         message: _builtins.str = ...,
         is_automatic: _builtins.bool = ...,
+        source_node_id: _builtins.str = ...,
+        source_node_name: _builtins.str = ...,
+        replace: _builtins.bool = ...,
+        privileged: _builtins.bool = ...,
+        loads: _builtins.bool = ...,
+        is_written: _builtins.bool = ...,
+        was_lost: _builtins.bool = ...,
+        epoch: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_s", b"ended_s", "id", b"id", "is_automatic", b"is_automatic", "message", b"message", "node_id", b"node_id", "phase", b"phase", "snapshot_id", b"snapshot_id", "started_s", b"started_s", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_s", b"ended_s", "epoch", b"epoch", "id", b"id", "is_automatic", b"is_automatic", "is_written", b"is_written", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "was_lost", b"was_lost"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -33,6 +33,8 @@ class RestoreBackupsRequest(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
+    CONFIRMED_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name, or the path of a folder"""
     from_node: _builtins.str
@@ -49,6 +51,12 @@ class RestoreBackupsRequest(_message.Message):
     """only say what would happen"""
     request_id: _builtins.str
     """a repeated request starts nothing"""
+    force: _builtins.bool
+    """overwrite files that the cluster does not know"""
+    @_builtins.property
+    def confirmed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the snapshots of a dry run; if there are any, others are refused"""
+
     def __init__(
         self,
         *,
@@ -60,10 +68,12 @@ class RestoreBackupsRequest(_message.Message):
         node: _builtins.str = ...,
         dry_run: _builtins.bool = ...,
         request_id: _builtins.str = ...,
+        force: _builtins.bool = ...,
+        confirmed: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "as_name", b"as_name", "at_s", b"at_s", "dry_run", b"dry_run", "from_node", b"from_node", "node", b"node", "request_id", b"request_id", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "node", b"node", "request_id", b"request_id", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -75,11 +85,13 @@ class RestoreBackupsResponse(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    RESTORE_ID_FIELD_NUMBER: _builtins.int
+    REFUSALS_FIELD_NUMBER: _builtins.int
     RESTORES_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
-    restore_id: _builtins.str
-    """see BackupRestore.id"""
+    @_builtins.property
+    def refusals(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """why some data that have a backup are left out"""
+
     @_builtins.property
     def restores(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlannedRestore]:
         """one for each copy"""
@@ -91,13 +103,13 @@ class RestoreBackupsResponse(_message.Message):
     def __init__(
         self,
         *,
-        restore_id: _builtins.str = ...,
+        refusals: _abc.Iterable[_builtins.str] | None = ...,
         restores: _abc.Iterable[Global___PlannedRestore] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["restore_id", b"restore_id", "restores", b"restores", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["refusals", b"refusals", "restores", b"restores", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -113,12 +125,18 @@ class PlannedRestore(_message.Message):
     VOLUME_FIELD_NUMBER: _builtins.int
     RECORD_FIELD_NUMBER: _builtins.int
     NODE_NAME_FIELD_NUMBER: _builtins.int
+    RESTORE_ID_FIELD_NUMBER: _builtins.int
+    OVERWRITES_FIELD_NUMBER: _builtins.int
     series_id: _builtins.str
     """shows how it goes"""
     volume: _builtins.str
     """gets the files"""
     node_name: _builtins.str
     """where they go"""
+    restore_id: _builtins.str
+    """see BackupRestore.id"""
+    overwrites: _builtins.bool
+    """what that node has now is lost"""
     @_builtins.property
     def record(self) -> _backup_state_pb2.BackupRecord:
         """says how old they are"""
@@ -130,10 +148,12 @@ class PlannedRestore(_message.Message):
         volume: _builtins.str = ...,
         record: _backup_state_pb2.BackupRecord | None = ...,
         node_name: _builtins.str = ...,
+        restore_id: _builtins.str = ...,
+        overwrites: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_name", b"node_name", "record", b"record", "series_id", b"series_id", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_name", b"node_name", "overwrites", b"overwrites", "record", b"record", "restore_id", b"restore_id", "series_id", b"series_id", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

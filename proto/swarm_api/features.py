@@ -35,6 +35,8 @@ NEW_FEATURES: dict[str, str] = {
     "ChangeServicesRequest": "Changing several services at once",
     "ClusterSpec.backup": "A backup to a target",
     "RunBackupsRequest": "A backup to a target",
+    "RestoreBackupsRequest": "A backup to a target",
+    "TestBackupsRequest": "A backup to a target",
     "ServiceSpec.backups": "A backup to a target",
     "ObjectKind.OBJECT_KIND_BACKUP_SERIES": "A backup to a target",
     "ObjectKind.OBJECT_KIND_BACKUP_TARGET": "A backup to a target",

@@ -20,6 +20,7 @@ from swarm_api.objects_pb2 import Volume
 
 from swarm_manager.control import backup_repositories
 from swarm_manager.core.backups.policies import Covered, covered_copies, is_restoring
+from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.runs import begin, current_series, obstacles
 from swarm_manager.core.backups.timing import due_s
 from swarm_manager.core.state.objects import copy_of
@@ -103,7 +104,7 @@ class BackupRunner:
             if covered.policy is None and covered.series is None:
                 continue
             series = current_series(view, covered, new_id(), now_s)
-            is_ready = not series.HasField("run") and not any(obstacles(view, covered))
+            is_ready = not series.HasField("run") and not any(obstacles(view, covered)) and not lacks_dump(series)
             if is_ready and covered.policy and due_s(series, covered.policy, zone_of) <= now_s:
                 begin(series, covered.policy, covered.service, new_id(), now_s)
             if series != covered.series:

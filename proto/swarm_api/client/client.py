@@ -88,6 +88,7 @@ if TYPE_CHECKING:
     from swarm_api.client.log_merge import LogOptions
     from swarm_api.client.log_stream import LogStream
     from swarm_api.client.registries import Registries
+    from swarm_api.client.restores import Restores
     from swarm_api.client.routes import Routes
     from swarm_api.client.upgrade import Upgrade
     from swarm_api.client.volumes import Volumes
@@ -179,6 +180,13 @@ class Client:
         from swarm_api.client.backups import Backups
 
         return Backups(self.connection)
+
+    @cached_property
+    def restores(self) -> "Restores":
+        """Requests about restores from backup targets."""
+        from swarm_api.client.restores import Restores
+
+        return Restores(self.connection)
 
     @cached_property
     def backup_targets(self) -> "BackupTargets":

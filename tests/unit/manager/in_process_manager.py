@@ -18,6 +18,7 @@ from swarm_manager.ca import pki
 from swarm_manager.control.alerts import AlertRpcs
 from swarm_manager.control.all_rpcs import CaRpcs, ControlRpcs
 from swarm_manager.control.audit import AuditRpcs
+from swarm_manager.control.backup_restores import BackupRestoresRpcs
 from swarm_manager.control.backup_targets import BackupTargetRpcs
 from swarm_manager.control.backups import BackupsRpcs
 from swarm_manager.control.floating_addresses import FloatingAddressRpcs
@@ -142,6 +143,7 @@ def handlers_of(
         "Images": ImageRpcs(store, nodes or tunnels, record),
         "Dispatcher": DispatcherRpcs(store, Leads(), sessions, reports, tunnels),
         "Backups": BackupsRpcs(store),
+        "BackupRestores": BackupRestoresRpcs(store),
         "FloatingAddresses": FloatingAddressRpcs(store),
         "StandaloneContainers": StandaloneRpcs(store),
         "Certificates": CertificateRpcs(store),

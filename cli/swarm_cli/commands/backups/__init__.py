@@ -2,6 +2,7 @@
 
 import click
 
+from swarm_cli.commands.backups.restore import restore, verify
 from swarm_cli.commands.backups.show import ls
 from swarm_cli.commands.backups.take import default, run
 
@@ -13,4 +14,6 @@ def backups() -> None:
 
 backups.add_command(default)
 backups.add_command(ls)
+backups.add_command(restore)
 backups.add_command(run)
+backups.add_command(verify)

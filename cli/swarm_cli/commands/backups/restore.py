@@ -1,0 +1,86 @@
+"""`swarm-cli backups restore` and `test`."""
+
+from datetime import datetime
+from typing import Any
+
+import click
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.backup_restores_pb2 import PlannedRestore, RestoreBackupsRequest
+from swarm_api.kinds import name_of
+from swarm_api.text.sizes import size
+
+from swarm_cli.errors import CliError
+from swarm_cli.flags.param_type import MOMENT
+from swarm_cli.local.consent import ask, yes_option
+from swarm_cli.render.output import echo, warn
+from swarm_cli.render.units import ago, minute
+from swarm_cli.session import current
+
+
+@click.command()
+@click.argument("volume", required=False)
+@click.option("--from-node", metavar="NODE", help="Restore all data of a lost node; with VOLUME, that node's copy.")
+@click.option("--all", is_flag=True, help="Restore all data that are out of reach.")
+@click.option("--at", type=MOMENT, help="Use the latest backup up to a time (2026-12-17T09:00, UTC) or age (1d).")
+@click.option("--as", "as_name", metavar="NAME", help="Restore into a new volume, and keep the old one.")
+@click.option("--node", metavar="NODE", help="Node that gets the data (default: one that suits their services).")
+@click.option("--force", is_flag=True, help="Overwrite files on that node that the cluster does not know.")
+@click.option("--dry-run", is_flag=True, help="Only show what would be restored.")
+@click.option("-d", "--detach", is_flag=True, help="Do not wait for the restores.")
+@yes_option
+def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chosen: Any) -> None:
+    """Restore a volume or folder, or all data of lost nodes.
+
+    It first says how old the backups are. The restores go on if you interrupt the command.
+    """
+    restores = current().client.restores
+    request = RestoreBackupsRequest(at_s=max(int(at.timestamp()), 1) if at else 0, **chosen)
+    if request.all == bool(request.volume or request.from_node):
+        raise click.UsageError("Give a volume, --from-node NODE, or only --all.")
+    plan = restores.plan(request)
+    for planned in plan.restores:
+        echo(_describe(planned))
+    for warning in (*plan.refusals, *plan.warnings):
+        warn(warning)
+    if dry_run:
+        return
+    is_harmless = bool(request.as_name) and not request.force
+    ask("The services will lack what they wrote after these backups.", yes=yes or is_harmless)
+    request.confirmed.extend(planned.record.snapshot_id for planned in plan.restores)
+    started = restores.start(request)
+    errors = list(started.refusals)
+    if detach:
+        echo("Started; 'swarm-cli backups ls' shows how it goes.")
+    else:
+        for planned, ended in restores.wait(started.restores):
+            if ended.phase == ended.PHASE_DONE:
+                echo(f"Restored {planned.volume} on {planned.node_name}.")
+            else:
+                errors.append(f"The restore of {planned.volume} failed. {ended.message}")
+    if errors:
+        raise CliError("\n".join(errors))
+
+
+def _describe(planned: PlannedRestore) -> str:
+    record, taken = planned.record, Timestamp(seconds=planned.record.taken_s)
+    kind, how = "dump" if record.is_dump else "backup", "replaces the data on" if planned.overwrites else "goes to"
+    details = f"{ago(taken)}, {size(record.size_bytes)}"
+    return f"{planned.volume}: the {kind} of {minute(taken)} ({details}) {how} {planned.node_name}."
+
+
+@click.command("test")
+@click.argument("volumes", nargs=-1, metavar="[VOLUME]...")
+def verify(volumes: tuple[str, ...]) -> None:
+    """Check that the latest backups can be restored.
+
+    A node reads each one whole, as for a restore, and writes nothing.
+    """
+    errors = []
+    for series in current().client.restores.test(volumes):
+        subject = f"Snapshot {series.test.snapshot_id} of {name_of(series)}"
+        if series.test.error:
+            errors.append(f"{subject} failed its test. {series.test.error}")
+        else:
+            echo(f"{subject} is whole.")
+    if errors:
+        raise CliError("\n".join(errors))

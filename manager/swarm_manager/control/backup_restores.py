@@ -1,0 +1,208 @@
+"""Decides what a request restores from targets, and where (`core/backups/restores.py`)."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from swarm_api.backup_restore_state_pb2 import BackupRestore
+from swarm_api.backup_restores_pb2 import (
+    RestoreBackupsRequest,
+    RestoreBackupsResponse,
+    TestBackupsRequest,
+    TestBackupsResponse,
+)
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.ids import new_id
+from swarm_api.kinds import NODE, VOLUME, name_of
+from swarm_api.objects_pb2 import Volume
+from swarm_api.specs_pb2 import VolumeSpec
+from swarm_api.states import is_folder
+from swarm_api.types_pb2 import Annotations, Remedy
+
+from swarm_manager.control.permitted import find, may_be_privileged, require, sees
+from swarm_manager.control.volume_checks import target_node
+from swarm_manager.control.writes import check_spec, rehearse, write
+from swarm_manager.core.backups.policies import Covered, covered_copies, series_named
+from swarm_manager.core.backups.restore_places import (
+    RestoreError,
+    choose_node,
+    destinations,
+    is_away,
+    is_up,
+    misfits,
+    mounted_together,
+)
+from swarm_manager.core.backups.restores import begin, lacks_dump, record_at, refuse_second
+from swarm_manager.core.backups.runs import current_series
+from swarm_manager.core.backups.unattended import has_backup, with_test
+from swarm_manager.core.schedule.copies import Copy, place_of
+from swarm_manager.core.state.snapshot import Snapshot, View
+from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.errors import AlreadyExistsError, BadRequestError, NotFoundError, RefusedError
+from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.servicers import ServicerBase
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.lookup import first_few
+
+_LIST_THEM = Remedy(action="Choose data that have one.", cli="'swarm-cli backups ls' lists them", rpc="ListBackups")
+
+
+class BackupRestoresRpcs(ServicerBase):
+    """Every RPC of backup_restores.proto."""
+
+    async def RestoreBackups(self, request: RestoreBackupsRequest) -> RestoreBackupsResponse:
+        """Ask the leader's loop for restores."""
+        if request.all == bool(request.volume or request.from_node):
+            raise BadRequestError("Choose what to restore: a volume, the data of a node, or all lost data.")
+        if request.as_name and not request.volume:
+            raise BadRequestError("Only one volume can be restored under a new name; name that volume.")
+
+        def decide(view: Snapshot, changes: ChangeSetBuilder) -> RestoreBackupsResponse:
+            return _Plan(view, changes, request).decide()
+
+        if request.dry_run:
+            return await rehearse(self._store, decide)
+        return await write(self._store, request, RestoreBackupsResponse, decide)
+
+    async def TestBackups(self, request: TestBackupsRequest) -> TestBackupsResponse:
+        """Ask the leader's loop for test restores."""
+
+        def decide(view: Snapshot, changes: ChangeSetBuilder) -> TestBackupsResponse:
+            reply, names = TestBackupsResponse(), set(request.volumes)
+            chosen = [series for series in filter(sees(view), view.backup_series.values()) if has_backup(view, series)]
+            if missing := names - set(map(name_of, chosen)):
+                raise NotFoundError(f"There is no backup of {min(missing)[:200]!r}", _LIST_THEM)
+            for series in chosen:
+                if name_of(series) in names or (not names and _may_update(view, series)):
+                    require(view, ["update"], VOLUME.noun, series.spec.owner)
+                    reply.test_ids[series.id] = series.test.id or new_id()
+                    if not series.test.id:
+                        changes.update(with_test(view, series, reply.test_ids[series.id]))
+            if not reply.test_ids:
+                raise RefusedError("There is no backup to test; take one first.")
+            return reply
+
+        return await write(self._store, request, TestBackupsResponse, decide)
+
+
+def _may_update(view: View, series: BackupSeries) -> bool:
+    return grants(view).may("update", VOLUME.noun, series.spec.owner)
+
+
+class _Plan:
+    """Collects the restores of one request."""
+
+    def __init__(self, view: View, changes: ChangeSetBuilder, request: RestoreBackupsRequest) -> None:
+        self._view, self._changes, self._request = view, changes, request
+        self._reply, self._taken = RestoreBackupsResponse(), destinations(view)
+
+    def decide(self) -> RestoreBackupsResponse:
+        """Begin all that can be restored; raise RefusedError if that is nothing."""
+        request, reply = self._request, self._reply
+        for group in mounted_together([self._named()] if request.volume else self._lost()):
+            try:
+                self._add(group)
+            except RestoreError as error:
+                reply.refusals.append(str(error))
+        if not reply.restores:
+            raise RefusedError(" ".join([*reply.refusals, *reply.warnings][:5]))
+        if request.confirmed and set(request.confirmed) != {planned.record.snapshot_id for planned in reply.restores}:
+            raise RefusedError("The backups or the nodes have changed since you confirmed the restore; ask again.")
+        return reply
+
+    def _named(self) -> Covered:
+        view, request, series = self._view, self._request, self._named_series()
+        require(view, ["update"], VOLUME.noun, series.spec.owner)
+        if not request.as_name:
+            for covered in covered_copies(view):
+                if covered.series and covered.series.id == series.id:
+                    return covered
+            if request.volume.startswith("/"):
+                remedy = Remedy(action="Restore it as a volume.", cli="restore it into a new volume with --as NAME")
+                raise RefusedError(f"Service {series.spec.owner} no longer has the folder {request.volume}", remedy)
+        name = request.as_name or request.volume
+        check_spec(spec := VolumeSpec(annotations=Annotations(name=name)))
+        require(view, ["create"], VOLUME.noun, name)
+        is_taken = view.named(VOLUME, name) is not None or any(name == other for other, _ in self._taken)
+        if request.as_name and is_taken:
+            raise AlreadyExistsError(f"A volume named {name} exists already; choose another name.")
+        return Covered(view.named(VOLUME, name) or Volume(spec=spec), Copy(), None, "", series)
+
+    def _named_series(self) -> BackupSeries:
+        name, node = self._request.volume, self._request.from_node
+        named = [series for series in filter(sees(self._view), series_named(self._view, name)) if series.records]
+        chosen = [series for series in named if node in ("", series.spec.node_id, series.spec.node_name)]
+        if not chosen:
+            where = f" on {node[:200]!r}" if named else ""
+            raise NotFoundError(f"There is no backup of {name[:200]!r}{where}", _LIST_THEM)
+        if len({series.spec.node_id for series in chosen}) > 1:
+            nodes = first_few([series.spec.node_id if node else series.spec.node_name for series in chosen])
+            remedy = Remedy(action="Name one of these nodes.", cli="name one of these with --from-node")
+            raise RefusedError(f"There are backups of {name} on {nodes}", remedy)
+        return max(chosen, key=lambda series: series.since_s)
+
+    def _lost(self) -> list[Covered]:
+        view, node = self._view, self._request.from_node
+        lost = []
+        for covered in filter(self._is_lost, covered_copies(view)):
+            series, place = current_series(view, covered, "", 0), place_of(view, covered.copy)
+            if not _may_update(view, series):
+                continue
+            if has_backup(view, series):
+                lost.append(replace(covered, series=series))
+            else:
+                self._reply.warnings.append(
+                    f"{name_of(series)} on {place} has no backup. Its tasks wait until it is back, or until you give "
+                    f"it up with 'swarm-cli volume rm --force --node {place} {name_of(series)}'."
+                )
+        if lost or self._reply.warnings:
+            return lost
+        if node and is_up(view, find(view, NODE, node).id):
+            raise RefusedError(f"Node {node} is up and has lost no data; name a volume to restore it there.")
+        raise RefusedError("No data are out of reach there, so there is nothing to restore.")
+
+    def _is_lost(self, covered: Covered) -> bool:
+        node, copy, series = self._request.from_node, covered.copy, covered.series
+        if is_away(self._view, copy):
+            return node in ("", copy.node_id, place_of(self._view, copy))
+        if series is None or not lacks_dump(series):
+            return False
+        return node in ("", copy.node_id, series.spec.node_name, series.records[-1].node_name)
+
+    def _add(self, group: Sequence[Covered]) -> None:
+        view, request = self._view, self._request
+        refuse_second(group)
+        asked = BackupRestore(id=new_id(), started_s=self._changes.wall_ns // SECOND_NS, replace=request.force)
+        asked.node_id = self._node_for(group)
+        node, begun = view.name_of_node(asked.node_id), []
+        warnings = [f"Node {node} {why}; change the service." for why in misfits(view, group, asked.node_id)]
+        for covered in group:
+            owner = current_series(view, covered, "", 0).spec.owner
+            asked.privileged = may_be_privileged(view, request.as_name or owner)
+            if (
+                warnings and is_folder(covered.volume) and not asked.privileged
+            ):  # no task of the caller could write there
+                raise RestoreError(warnings[0])
+            begun.append(begin(view, covered, asked, request.at_s))
+        for series in begun:
+            restore = series.restore
+            self._changes.update(series)
+            self._taken.add((restore.volume, restore.node_id))
+            self._reply.restores.add(
+                series_id=series.id,
+                volume=restore.volume,
+                record=record_at(view, series, request.at_s),
+                node_name=node,
+                restore_id=restore.id,
+                overwrites=restore.replace,
+            )
+            if restore.source_node_id not in ("", restore.node_id):
+                old = f"the old copy of {restore.volume}"
+                warnings.append(f"If {restore.source_node_name} returns later, {old} stays there, unused.")
+        self._reply.warnings.extend(dict.fromkeys(warnings))
+
+    def _node_for(self, group: Sequence[Covered]) -> str:
+        view, first = self._view, group[0]
+        wanted = target_node(view, self._request.node) if self._request.node else ""
+        if not first.copy.node_id and first.series and is_up(view, first.series.spec.node_id):
+            wanted = wanted or first.series.spec.node_id
+        return choose_node(view, group, self._taken, wanted)

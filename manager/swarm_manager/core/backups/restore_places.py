@@ -1,0 +1,131 @@
+"""Which lost data have to be restored together, and the node that gets them."""
+
+from collections.abc import Iterator, Sequence
+
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.objects_pb2 import Node, Task
+from swarm_api.spec.modes import is_on_every_node
+from swarm_api.states import is_folder
+from swarm_api.types_pb2 import NODE_STATE_READY
+
+from swarm_manager.core.backups.policies import Covered, is_restoring, services_of
+from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
+from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
+from swarm_manager.core.schedule.copies import Copy, copy_on, place_of
+from swarm_manager.core.schedule.ways_out import nodes_with_other_data
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+
+class RestoreError(Exception):
+    """A backup cannot be restored; the text says why."""
+
+
+def is_up(view: View, node_id: str) -> bool:
+    """Say whether the node is connected."""
+    return node_id in view.nodes and view.nodes[node_id].status.state == NODE_STATE_READY
+
+
+def is_away(view: View, copy: Copy) -> bool:
+    """Say whether the copy is out of reach, or will be unless its node connects again."""
+    return is_out_of_reach(view, copy) or not is_up(view, copy.node_id)
+
+
+def mounted_together(copies: Sequence[Covered]) -> list[list[Covered]]:
+    """Group the copies of each node that a service mounts together, also by way of other services."""
+    keys = [[(covered.copy.node_id, service) for service in services_of(covered.copy)] for covered in copies]
+    mounted: dict[tuple[str, str], list[int]] = {}
+    for index, own in enumerate(keys):
+        for key in own:
+            mounted.setdefault(key, []).append(index)
+    groups, seen = [], set()
+    for first in range(len(copies)):
+        group, waiting = [], [first]
+        while waiting:
+            if (index := waiting.pop()) not in seen:
+                seen.add(index)
+                group.append(copies[index])
+                waiting += (other for key in keys[index] for other in mounted.pop(key, ()))
+        if group:
+            groups.append(group)
+    return groups
+
+
+def destinations(view: View) -> set[tuple[str, str]]:
+    """Return the name and the node of all data that restores are writing."""
+    restores = (series.restore for series in view.backup_series.values() if is_restoring(series))
+    return {(restore.volume, restore.node_id) for restore in restores}
+
+
+def choose_node(view: View, group: Sequence[Covered], taken: set[tuple[str, str]], wanted: str = "") -> str:
+    """Return the node for copies of one node, given the `destinations` of other restores, or raise RestoreError."""
+    old = group[0].copy
+    if is_up(view, old.node_id) and not wanted:
+        wanted = old.node_id
+    if wanted:
+        if why := next(_conflicts(view, group, taken, wanted), ""):
+            raise RestoreError(f"Node {view.name_of_node(wanted)} {why}; choose another node.")
+        return wanted
+    tried = {covered.series.restore.node_id for covered in group if covered.series and left_files(covered)}
+
+    def rank(node_id: str) -> tuple[bool, bool, bool, int, str]:
+        has_old_files = any(node_id in covered.volume.given_up_node_ids for covered in group)
+        load = view.load_of(node_id).tasks + sum(node_id == other for _, other in taken)
+        return has_old_files, node_id not in tried, view.name_of_node(node_id) != place_of(view, old), load, node_id
+
+    reasons = []
+    for node_id in sorted((node_id for node_id in view.nodes if not view.facts[node_id].refusal), key=rank):
+        why = next(_conflicts(view, group, taken, node_id), "") or next(misfits(view, group, node_id), "")
+        if not why:
+            return node_id
+        reasons.append(f"{view.name_of_node(node_id)} {why}")
+    why = "; ".join(reasons[:3]) or "none takes tasks"
+    raise RestoreError(f"No node can take {name_of(group[0].volume)} ({why}); add one, or name one.")
+
+
+def left_files(covered: Covered) -> bool:
+    """Say whether the latest restore of this lost copy wrote its files, and then failed because of other data."""
+    if covered.series is None:
+        return False
+    restore = covered.series.restore
+    is_same = restore.was_lost and restore.source_node_id == covered.copy.node_id
+    return is_same and restore.phase == restore.PHASE_FAILED and restore.is_written and not restore.loads
+
+
+def misfits(view: View, group: Sequence[Covered], node_id: str) -> Iterator[str]:
+    """Yield the rest of a sentence about the node for each service of the data that could not use them there."""
+    for covered in (covered for covered in group if covered.copy.node_id != node_id):
+        is_successor = view.name_of_node(node_id) == place_of(view, covered.copy)
+        for task in _tasks(view, covered):
+            service, bare = view.services[task.service_id], copy_of(task)
+            del bare.spec.container.mounts[:]
+            is_named_by_node = any(".Node." in mount.source for mount in task.spec.container.mounts)
+            is_maker = covered.copy.users[0].startswith(f"{name_of(service)}/")
+            if is_maker and not is_successor and (is_named_by_node or is_on_every_node(service.spec)):
+                yield f"is not named {place_of(view, covered.copy)}, and {name_of(service)} has data for each node"
+            elif not is_on_every_node(service.spec) and (why := why_unfit(view, bare, view.nodes[node_id])):
+                yield f"{why}, so {name_of(service)} cannot run there"
+
+
+def _conflicts(view: View, group: Sequence[Covered], taken: set[tuple[str, str]], node_id: str) -> Iterator[str]:
+    for covered in group:
+        volume, name = covered.volume, name_of(covered.volume)
+        if (name, node_id) in taken:
+            yield f"gets {name} from another restore"
+        if node_id == covered.copy.node_id:
+            continue
+        if copy_on(volume, node_id) or any(leftover.node_id == node_id for leftover in volume.leftovers):
+            yield f"has other data of {name}"
+        others = {other for other in nodes_with_other_data(view, volume, _tasks(view, covered)) if is_up(view, other)}
+        if others and node_id not in others:
+            yield f"lacks the data that are mounted with {name}, which are on {min(map(view.name_of_node, others))}"
+
+
+def _tasks(view: View, covered: Covered) -> list[Task]:
+    if not is_folder(covered.volume):
+        node = view.nodes.get(covered.copy.node_id, Node(id=covered.copy.node_id))
+        return [task for _, task in next_tasks(view, [covered.volume], node)]
+    return [
+        Task(service_id=service.id, service_annotations=service.spec.annotations, spec=service.spec.task, slot=1)
+        for service in filter(None, (view.named(SERVICE, name) for name in services_of(covered.copy)))
+    ]

@@ -1,0 +1,173 @@
+"""A restore from a target as changes to the state. `leader/restore_job.py` does the work in between.
+
+Theory of operation
+    STOPPING -> COPYING -> (LOADING ->) DONE, or from any of these to FAILED.
+
+    Data that tasks mount together share one restore. One commit makes them all the volumes' copies, after the node has
+    all files and has read each dump. Until then the tasks wait for the old copies, which win if they come back: they
+    are newer than any backup. From then on these are given up, and stay on their disk.
+
+    A dump needs its service running. So its copy begins empty, and the dump is loaded once the task is healthy.
+"""
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.backup_restore_state_pb2 import BackupRestore
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
+from swarm_api.kinds import SERVICE, VOLUME, is_removed, name_of
+from swarm_api.objects_pb2 import Node, Volume
+from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
+from swarm_api.states import has_options, is_folder, is_moving
+from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN
+
+from swarm_manager.core.backups.policies import Covered, is_restoring
+from swarm_manager.core.backups.restore_places import RestoreError, is_away, left_files
+from swarm_manager.core.cluster.reset import NOT_RETURNED
+from swarm_manager.core.orchestrate.lost_copies import restored
+from swarm_manager.core.schedule.copies import Copy, copy_on, note_given_up, place_of
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+STOP_REASON = "restore"
+
+
+def record_at(view: View, series: BackupSeries, at_s: int = 0) -> BackupRecord:
+    """Return the latest backup up to a time, or of all; else raise RestoreError."""
+    records = [record for record in series.records if record.target_id in view.backup_targets]
+    if not records:
+        raise RestoreError(f"No target of this cluster has a complete backup of {name_of(series)}.")
+    if early := [record for record in records if not at_s or record.taken_s <= at_s]:
+        return early[-1]
+    oldest = datetime.fromtimestamp(records[0].taken_s, UTC)
+    raise RestoreError(f"The oldest backup of {name_of(series)} is of {oldest:%Y-%m-%dT%H:%M:%SZ}; give a later time.")
+
+
+def begin(view: View, covered: Covered, asked: BackupRestore, at_s: int = 0) -> BackupSeries:
+    """Return the series with a restore over this copy, which has no node if it is new; else raise RestoreError."""
+    series, copy, name = copy_of(covered.series or BackupSeries()), covered.copy, name_of(covered.volume)
+    record, was_lost = record_at(view, series, at_s), bool(copy.node_id) and is_away(view, copy)
+    if series.HasField("run") and not was_lost:
+        raise RestoreError(f"A backup of {name_of(series)} is under way; wait for its end.")
+    if copy.node_id not in ("", asked.node_id) and not was_lost:
+        raise RestoreError(f"{name} is on {place_of(view, copy)}; restore it there, or under a new name.")
+    restore = series.restore
+    has_own_files = left_files(covered) and restore.node_id == asked.node_id
+    restore.CopyFrom(asked)
+    restore.epoch = view.cluster.restoration.epoch if view.cluster else 0
+    restore.phase, restore.snapshot_id, restore.volume = BackupRestore.PHASE_STOPPING, record.snapshot_id, name
+    restore.source_node_id, restore.source_node_name, restore.was_lost = copy.node_id, place_of(view, copy), was_lost
+    restore.replace |= has_own_files or (copy.node_id == asked.node_id and not was_lost)
+    restore.loads = record.is_dump and name == name_of(series)
+    restore.is_written = has_own_files and not restore.loads
+    if restore.loads:
+        _require_loader(view, covered)
+    check(view, restore)
+    return series
+
+
+def refuse_second(group: Sequence[Covered]) -> None:
+    """Raise RestoreError if one of the copies is being restored."""
+    for covered in group:
+        if covered.series and is_restoring(covered.series):
+            raise RestoreError(f"A restore of {name_of(covered.series)} is under way; wait for its end.")
+
+
+def _require_loader(view: View, covered: Covered) -> None:
+    subject, service = f"The backup of {name_of(covered.volume)} is a dump", view.named(SERVICE, covered.service)
+    if service is None or covered.policy is None or not covered.policy.load.command:
+        raise RestoreError(
+            f"{subject}; deploy its service with 'load' in x-backup, or restore it under a new name to get the file."
+        )
+    if is_stopped(service.spec) or is_scaled_to_zero(service.spec):
+        raise RestoreError(f"{subject}, which a running task has to load; start the service {covered.service}.")
+
+
+def check(view: View, restore: BackupRestore) -> None:
+    """Raise RestoreError if the restore must not go on."""
+    name, volume = restore.volume, view.named(VOLUME, restore.volume) or Volume()
+    if view.cluster and restore.epoch != view.cluster.restoration.epoch:  # it may have ended long ago
+        raise RestoreError("The cluster's state was restored meanwhile; look at the data before you restore again.")
+    if view.node_is_gone(restore.node_id):
+        raise RestoreError(f"Node {view.name_of_node(restore.node_id)} went down during the restore; restore again.")
+    if is_moving(volume) or is_removed(volume):
+        raise RestoreError(f"Volume {name} is being moved or deleted; restore it after that.")
+    if has_options(volume):
+        raise RestoreError(f"Volume {name} has a driver or options; restore it under a new name.")
+    if restore.phase == BackupRestore.PHASE_LOADING or restore.source_node_id == restore.node_id:
+        return
+    old = copy_on(volume, restore.source_node_id)
+    if old is not None and not is_away(view, old):
+        raise RestoreError(f"Node {place_of(view, old)} is back with the newer data of {name}, which stay in use.")
+    if copy_on(volume, restore.node_id) or (old is None and (restore.source_node_id or volume.data)):
+        raise RestoreError(f"{name} has other data by now; look at them, or restore it under a new name.")
+
+
+def placed(view: View, series: BackupSeries, fresh_id: str, now: Timestamp) -> Volume | None:
+    """Return the volume with what the restore wrote as its copy; None if its record does not change."""
+    restore, is_own = series.restore, series.restore.volume == name_of(series)
+    volume = view.named(VOLUME, restore.volume)
+    if volume is None:
+        volume = Volume(id=fresh_id)
+        volume.spec.annotations.name = restore.volume
+        volume.spec.annotations.labels.update(series.spec.annotations.labels if is_own else {})
+    old = copy_on(volume, restore.source_node_id)
+    if (is_folder(volume) and old is None) or (restore.loads and not restore.was_lost):
+        return None
+    changed = restored(volume, restore.node_id, restore.source_node_id, now)
+    note_given_up(view, changed, old)
+    if changed.stopped_for.get(restore.node_id) == STOP_REASON:
+        del changed.stopped_for[restore.node_id]
+    copy = next(copy for copy in changed.data if copy.node_id == restore.node_id)
+    if is_own and old is None:
+        copy.users.extend(series.spec.users)
+    if restore.loads:
+        copy.state = Copy.STATE_PLANNED
+    return changed
+
+
+def end(restore: BackupRestore, now_s: int, why: str = "") -> None:
+    """End the restore; with a reason, as failed."""
+    restore.phase = BackupRestore.PHASE_FAILED if why else BackupRestore.PHASE_DONE
+    restore.message, restore.ended_s = why[:MAX_PROBLEM_LENGTH], now_s
+
+
+def lacks_dump(series: BackupSeries) -> bool:
+    """Say whether a load failed since the latest backup, so that the service may have a part of its data or none."""
+    restore = series.restore
+    is_latest = all(record.taken_s < restore.ended_s for record in series.records[-1:])
+    return restore.loads and restore.is_written and restore.phase == BackupRestore.PHASE_FAILED and is_latest
+
+
+def stops_tasks(restore: BackupRestore) -> bool:
+    """Say whether no task may have the data on the restore's node."""
+    return not restore.loads and restore.phase in (BackupRestore.PHASE_STOPPING, BackupRestore.PHASE_COPYING)
+
+
+def nodes_given_up(view: View, now: Timestamp) -> Iterator[Node]:
+    """Yield the nodes that a restored cluster still waits for although their data are being restored, as down."""
+    restores = (series.restore for series in view.backup_series.values() if is_restoring(series))
+    epoch = view.cluster.restoration.epoch if view.cluster else 0
+    node_ids = {restore.source_node_id for restore in restores if restore.epoch == epoch}
+    for node in (copy_of(view.nodes[node_id]) for node_id in sorted(node_ids) if node_id in view.nodes):
+        if node.status.state == NODE_STATE_DISCONNECTED and node.status.message == NOT_RETURNED:
+            node.status.state = NODE_STATE_DOWN
+            node.status.since.CopyFrom(now)
+            yield node
+
+
+def with_stops(view: View) -> Iterator[Volume]:
+    """Yield the volumes that change so that just the data which restores write are closed to tasks."""
+    stopped: dict[str, dict[str, str]] = {}
+    for restore in filter(stops_tasks, (series.restore for series in view.backup_series.values())):
+        stopped.setdefault(restore.volume, {})[restore.node_id] = STOP_REASON
+    for volume in view.volumes.values():
+        wanted = {node_id: reason for node_id, reason in volume.stopped_for.items() if reason != STOP_REASON}
+        wanted |= stopped.get(name_of(volume), {})
+        if wanted != dict(volume.stopped_for):
+            changed = copy_of(volume)
+            changed.stopped_for.clear()
+            changed.stopped_for.update(wanted)
+            yield changed

@@ -1,0 +1,97 @@
+"""The restores and test restores that policies ask for."""
+
+from collections.abc import Iterator, Sequence
+
+from swarm_api.backup_restore_state_pb2 import BackupRestore
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.kinds import name_of
+from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED
+
+from swarm_manager.core.access.policies import policy_of
+from swarm_manager.core.backups.policies import Covered, is_restoring
+from swarm_manager.core.backups.restore_places import (
+    RestoreError,
+    choose_node,
+    destinations,
+    left_files,
+    mounted_together,
+)
+from swarm_manager.core.backups.restores import begin, end, record_at
+from swarm_manager.core.backups.timing import next_time_s
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import Zones, ns
+
+_RETRY_S = 300
+
+
+def due_restore(view: View, copies: Sequence[Covered], fresh_id: str, now_s: int, now_ns: int) -> list[BackupSeries]:
+    """Return the series of one restore that begins now, or that say why it cannot. `now_ns` is the cluster's clock."""
+    lost = [covered for covered in copies if covered.service and view.node_is_gone(covered.copy.node_id)]
+    asked = BackupRestore(id=fresh_id, started_s=now_s, is_automatic=True)
+    for group in mounted_together(lost):
+        asking = list(filter(_asks, group))
+        if not asking or not all(_is_due(view, covered, now_s, now_ns) for covered in asking):
+            continue
+        try:
+            return list(_begun(view, group, copy_of(asked)))
+        except RestoreError as error:
+            if refused := list(_refused(asking, asked, str(error))):
+                return refused
+    return []
+
+
+def _asks(covered: Covered) -> bool:
+    return covered.policy is not None and covered.policy.HasField("restore_after")
+
+
+def _is_due(view: View, covered: Covered, now_s: int, now_ns: int) -> bool:
+    node, series = view.nodes.get(covered.copy.node_id), covered.series
+    if node is None or series is None or covered.policy is None or is_restoring(series):
+        return False
+    if series.restore.node_id and series.restore.message and now_s < series.restore.ended_s + _RETRY_S:
+        return False
+    missed_since_ns = max(ns(node.status.since), ns(node.status.expected_by))
+    return now_ns >= missed_since_ns + covered.policy.restore_after.ToNanoseconds()
+
+
+def _begun(view: View, group: Sequence[Covered], asked: BackupRestore) -> Iterator[BackupSeries]:
+    if others := [name_of(covered.volume) for covered in group if not _asks(covered)]:
+        raise RestoreError(f"It is mounted with {others[0]}, which has no 'restore_after'; restore them yourself.")
+    asked.node_id = choose_node(view, group, destinations(view))
+    for covered in group:
+        asked.privileged = policy_of(view.cluster, covered.service)[0] == PRIVILEGE_POLICY_PRIVILEGED
+        yield begin(view, covered, asked)
+
+
+def _refused(group: Sequence[Covered], asked: BackupRestore, why: str) -> Iterator[BackupSeries]:
+    for covered in group:
+        if covered.series and not left_files(covered):
+            series = copy_of(covered.series)
+            series.restore.CopyFrom(asked)
+            series.restore.volume = name_of(series)
+            end(series.restore, asked.started_s, why)
+            if series.restore.message != covered.series.restore.message:
+                yield series
+
+
+def due_test(view: View, copies: Sequence[Covered], fresh_id: str, now_s: int, zones: Zones) -> list[BackupSeries]:
+    """Return one series whose test begins now, or none."""
+    for series, policy in ((covered.series, covered.policy) for covered in copies):
+        if series and policy and policy.test_schedule and not series.test.id and has_backup(view, series):
+            last_s = series.test.ended_s or series.since_s
+            if next_time_s(policy.test_schedule, policy.time_zone, last_s, zones) <= now_s:
+                return [with_test(view, series, fresh_id)]
+    return []
+
+
+def has_backup(view: View, series: BackupSeries) -> bool:
+    """Say whether a target of the cluster has a backup of the series."""
+    return any(record.target_id in view.backup_targets for record in series.records)
+
+
+def with_test(view: View, series: BackupSeries, test_id: str) -> BackupSeries:
+    """Return the series with a test of its latest backup."""
+    changed = copy_of(series)
+    changed.test.id, changed.test.snapshot_id = test_id, record_at(view, series).snapshot_id
+    return changed

@@ -1,0 +1,257 @@
+"""One restore from a target (`core/backups/restores.py`), or one test restore.
+
+Each step reads the state, asks the node for something that may be repeated, and commits the outcome. So a new leader
+continues where the last one stopped.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import dataclass
+from functools import partial
+
+import grpc
+from google.protobuf.message import DecodeError, Message
+from swarm_api.backup_restore_state_pb2 import BackupRestore
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
+from swarm_api.ids import new_id
+from swarm_api.kinds import VOLUME, name_of
+from swarm_api.node_backups_pb2 import RestoreSnapshotRequest, SnapshotProgress, TaskCommand, VerifySnapshotRequest
+from swarm_api.restic.errors import ResticError
+
+from swarm_manager.core.backups.policies import covered_copies, is_restoring
+from swarm_manager.core.backups.restore_places import RestoreError, is_up
+from swarm_manager.core.backups.restores import check, end, placed, stops_tasks
+from swarm_manager.core.backups.runs import tasks_with
+from swarm_manager.core.backups.store_request import takes_commands
+from swarm_manager.core.orchestrate.lost_copies import tasks_given_up
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
+from swarm_manager.errors import ManagerError, NotLeaderError, OutcomeUnknownError, UnavailableError
+from swarm_manager.leader.backup_job import Repositories
+from swarm_manager.relay.mount_survey import data_on_node
+from swarm_manager.rpc.status import StatusError
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Committed, Store
+
+_SILENCE_S = 60.0  # a node answers every second
+_TASK_TIMEOUT_S = 900.0  # for tasks to stop, or to get their image and start
+_POLL_INTERVAL_S = 0.1
+_ATTEMPTS = 30  # one a second: a node takes a moment to restart, or to find a new leader
+
+
+@dataclass(frozen=True)
+class RestoreJobs:
+    """Does the restores and tests of one term."""
+
+    store: Store
+    nodes: NodeCalls
+    repositories: Repositories
+    wall_s: Callable[[], float]
+    term: int
+
+    async def restore(self, restore_id: str) -> None:
+        """Work until the restore has ended."""
+        attempts = 0
+        while group := self._group(restore_id):
+            try:
+                await self._step(group)
+            except (NotLeaderError, OutcomeUnknownError):
+                raise
+            except (RestoreError, ManagerError, ResticError) as error:
+                attempts += 1
+                if isinstance(error, UnavailableError) and attempts < _ATTEMPTS:
+                    await asyncio.sleep(1)
+                else:
+                    await self._change(group, partial(self._fail, str(error)))
+
+    async def test(self, series: BackupSeries) -> None:
+        """Have a node read the backup: the one with the data if it is up, as it may know them anyway."""
+        for _ in range(_ATTEMPTS):
+            view, why = self.store.snapshot, ""
+            node_id = series.spec.node_id
+            if view.node_is_gone(node_id):
+                node_id = self.store.raft.node_id
+            try:
+                request = self._reading(series, series.test.id, series.test.snapshot_id)
+                await self._call(node_id, "VerifySnapshot", request)
+            except (RestoreError, ManagerError, ResticError) as error:
+                why = str(error)[:MAX_PROBLEM_LENGTH]
+                if isinstance(error, UnavailableError):
+                    await asyncio.sleep(1)
+                    continue
+            break
+
+        def note(current: BackupSeries) -> None:
+            current.test.id, current.test.ended_s, current.test.error = "", int(self.wall_s()), why
+
+        await self._change([series], note)
+
+    def _group(self, restore_id: str) -> list[BackupSeries]:
+        restoring = filter(is_restoring, self.store.snapshot.backup_series.values())
+        return sorted((series for series in restoring if series.restore.id == restore_id), key=name_of)
+
+    async def _step(self, group: list[BackupSeries]) -> None:
+        self._check(group)
+        phase = group[0].restore.phase
+        if phase == BackupRestore.PHASE_STOPPING:
+            for series in group:
+                why = f"The tasks that have {series.restore.volume} do not stop; check their node."
+                await self._until(group, partial(_is_released, series.restore), why)
+            await self._change(group, _note_copying)
+        elif phase == BackupRestore.PHASE_COPYING:
+            for series in group:
+                await (self._prove_dump if series.restore.loads else self._copy)(series)
+            while not await self._place(self._group(group[0].restore.id)):  # noqa: ASYNC110 - it retries a commit
+                await asyncio.sleep(_POLL_INTERVAL_S)
+        else:
+            await self._load(group[0])
+
+    def _check(self, group: list[BackupSeries]) -> None:
+        for series in group:
+            check(self.store.snapshot, series.restore)
+
+    async def _until(self, group: list[BackupSeries], is_met: Callable[[View], object], why_not: str) -> None:
+        deadline, seen = time.monotonic() + _TASK_TIMEOUT_S, None
+        while (view := self.store.snapshot) is seen or not is_met(view):
+            seen = view
+            self._check(group)
+            if time.monotonic() > deadline:
+                raise RestoreError(why_not)
+            await asyncio.sleep(_POLL_INTERVAL_S)
+
+    async def _copy(self, series: BackupSeries) -> None:
+        await self._call(series.restore.node_id, "RestoreSnapshot", self._writing(series), series)
+        await self._change([series], _note_written)
+
+    async def _prove_dump(self, series: BackupSeries) -> None:
+        """Raise unless the dump is whole, and its service would not start with files that nobody has asked for."""
+        restore, view = series.restore, self.store.snapshot
+        if not restore.replace:
+            found = await data_on_node(view, self.nodes, restore.node_id, [restore.volume], _SILENCE_S)
+            if any(data.id and not data.is_empty for data in found):
+                node = view.name_of_node(restore.node_id)
+                raise RestoreError(
+                    f"Node {node} has other files in {restore.volume}; delete them, or choose another node."
+                )
+        request = self._reading(series, restore.id + series.id, restore.snapshot_id)
+        await self._call(restore.node_id, "VerifySnapshot", request, series)
+
+    async def _place(self, group: list[BackupSeries]) -> bool:
+        self._check(group)
+        view, changes = self.store.snapshot, ChangeSetBuilder(now=self.store.clock.read().now)
+        for series in map(copy_of, group):
+            restore = series.restore
+            if volume := placed(view, series, new_id(), changes.now):
+                changes.update(volume)
+                for task in tasks_given_up(view, volume, [restore.source_node_id]):
+                    if task.id not in changes.followers:
+                        changes.follow(task)
+            if restore.volume == name_of(series):
+                series.spec.node_id, series.spec.node_name = restore.node_id, view.name_of_node(restore.node_id)
+            if restore.loads:
+                restore.phase, restore.is_written = BackupRestore.PHASE_LOADING, True
+            else:
+                end(restore, int(self.wall_s()))
+            changes.update(series)
+        return await self._commit(changes)
+
+    async def _load(self, series: BackupSeries) -> None:
+        why = f"No task became ready to load the dump of {name_of(series)}; check its service."
+        await self._until([series], partial(_load_command, series), why)
+        if command := _load_command(series, self.store.snapshot):
+            request = self._writing(series)
+            request.load.CopyFrom(command)
+            await self._call(series.restore.node_id, "RestoreSnapshot", request, series)
+            await self._change([series], lambda current: end(current.restore, int(self.wall_s())))
+
+    def _fail(self, why: str, series: BackupSeries) -> None:
+        restore, sequel = series.restore, ""
+        if restore.phase == BackupRestore.PHASE_LOADING:
+            sequel = " The service may lack data until you restore again."
+        elif restore.is_written:
+            sequel = f" The restored files stay on {self.store.snapshot.name_of_node(restore.node_id)}."
+        end(restore, int(self.wall_s()), why[: MAX_PROBLEM_LENGTH - len(sequel)] + sequel)
+
+    # Nodes and the state
+
+    def _reading(self, series: BackupSeries, call_id: str, snapshot_id: str) -> VerifySnapshotRequest:
+        for record in series.records:
+            if record.snapshot_id == snapshot_id and (
+                target := self.store.snapshot.backup_targets.get(record.target_id)
+            ):
+                repository = self.repositories.node_repository(target, series.spec.repository)
+                request = VerifySnapshotRequest(id=call_id, repository=repository)
+                snapshot = request.snapshot
+                snapshot.id, snapshot.size_bytes, snapshot.is_dump = snapshot_id, record.size_bytes, record.is_dump
+                return request
+        raise RestoreError("The target of the backup was removed; choose another backup.")
+
+    def _writing(self, series: BackupSeries) -> RestoreSnapshotRequest:
+        restore = series.restore
+        read = self._reading(series, restore.id + series.id, restore.snapshot_id)
+        request = RestoreSnapshotRequest(id=read.id, repository=read.repository, snapshot=read.snapshot)
+        request.volume, request.replace, request.privileged = restore.volume, restore.replace, restore.privileged
+        return request
+
+    async def _call(self, node_id: str, method: str, request: Message, *restoring: BackupSeries) -> None:
+        """Return when the node has done it. UnavailableError means that it is worth asking again."""
+        node = self.store.snapshot.name_of_node(node_id)
+        try:
+            async with aclosing(self.nodes.call(node_id, method, serialized(request))) as answers:
+                while True:
+                    async with asyncio.timeout(_SILENCE_S):
+                        if SnapshotProgress.FromString(await anext(answers)).is_complete:
+                            return
+                    self._check(list(restoring))
+        except StatusError as error:
+            kind = UnavailableError if error.code == grpc.StatusCode.UNAVAILABLE else RestoreError
+            raise kind(f"Node {node}: {error}") from error
+        except (TimeoutError, DecodeError, StopAsyncIteration) as error:
+            raise RestoreError(f"Node {node} stopped answering before it had the whole backup; check it.") from error
+
+    async def _change(self, group: list[BackupSeries], change: Callable[[BackupSeries], None]) -> None:
+        while True:
+            changes, stored = ChangeSetBuilder(), self.store.snapshot.backup_series
+            for current in (copy_of(stored[series.id]) for series in group if series.id in stored):
+                change(current)
+                changes.update(current)
+            if await self._commit(changes):
+                return
+            await asyncio.sleep(_POLL_INTERVAL_S)
+
+    async def _commit(self, changes: ChangeSetBuilder) -> bool:
+        return changes.is_empty or isinstance(await self.store.propose(changes.change_set, self.term), Committed)
+
+
+def _note_copying(series: BackupSeries) -> None:
+    series.restore.phase = BackupRestore.PHASE_COPYING
+
+
+def _note_written(series: BackupSeries) -> None:
+    series.restore.is_written = True
+
+
+def _is_released(restore: BackupRestore, view: View) -> bool:
+    """Say whether no task has the data. Without a record none can be stopped, and the node refuses while one runs."""
+    if not view.node_is_gone(restore.source_node_id) and not is_up(view, restore.source_node_id):
+        return False
+    volume = view.named(VOLUME, restore.volume)
+    if volume is None or not stops_tasks(restore):
+        return True
+    return restore.node_id in volume.stopped_for and not tasks_with(view, restore.volume, restore.node_id)
+
+
+def _load_command(series: BackupSeries, view: View) -> TaskCommand | None:
+    ready = [task for task in tasks_with(view, name_of(series), series.restore.node_id) if takes_commands(view, task)]
+    if not ready:
+        return None
+    for covered in covered_copies(view):
+        if covered.series and covered.series.id == series.id and covered.policy and covered.policy.load.command:
+            for task in (task for task in ready if task.service_annotations.name == covered.service):
+                command, timeout_s = covered.policy.load.command, covered.policy.timeout.seconds
+                return TaskCommand(task_id=task.id, command=command, timeout_seconds=min(timeout_s, 2**31))
+    return None

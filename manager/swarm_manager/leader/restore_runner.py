@@ -1,0 +1,88 @@
+"""Runs the restores and test restores that the state has, and begins those that policies ask for."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from swarm_api.backup_restore_state_pb2 import BackupRestore
+from swarm_api.ids import new_id
+
+from swarm_manager.control import backup_repositories
+from swarm_manager.core.backups.policies import covered_copies, is_restoring
+from swarm_manager.core.backups.restores import nodes_given_up, with_stops
+from swarm_manager.core.backups.unattended import due_restore, due_test
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+from swarm_manager.dispatcher.tunnels import NodeCalls
+from swarm_manager.leader.backup_job import Repositories
+from swarm_manager.leader.restore_job import RestoreJobs
+from swarm_manager.leader.state_changes import StateChanges
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Store
+from swarm_manager.time_zones import zone_of
+
+_COPIES_FOR_EACH_NODE = 2
+_INTERVAL_S = 5.0
+_BATCH_WINDOW_S = 0.05
+_TEST = "test"  # the key of its job: one runs at a time
+
+
+@dataclass(slots=True)
+class RestoreRunner:
+    """Has a job for each restore. Tasks are stopped only while the state has a restore of their data."""
+
+    store: Store
+    nodes: NodeCalls
+    repositories: Repositories = backup_repositories
+    wall_s: Callable[[], float] = time.time
+
+    async def run(self, term: int) -> None:
+        """Work until cancelled."""
+        changes = StateChanges(self.store, _watched)
+        jobs = RestoreJobs(self.store, self.nodes, self.repositories, self.wall_s, term)
+        running: dict[str, asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as group:
+            group.create_task(changes.follow())
+            while True:
+                began, view = time.thread_time(), self.store.snapshot
+                running = {key: task for key, task in running.items() if not task.done()}
+                work = {key: jobs.restore(key) for key in _next_restores(view, set(running))}
+                tested = next((series for series in view.backup_series.values() if series.test.id), None)
+                if tested and _TEST not in running:
+                    work[_TEST] = jobs.test(tested)
+                for key, job in work.items():
+                    running[key] = group.create_task(job)
+                    running[key].add_done_callback(lambda _: changes.wake())
+                decided = self._decide(view)
+                rest_s = max(_BATCH_WINDOW_S, 10 * (time.thread_time() - began))  # a pass reads all volumes
+                if not decided.is_empty:
+                    await self.store.propose(decided.change_set, term)
+                    changes.wake()
+                await asyncio.sleep(rest_s)
+                await changes.wait(_INTERVAL_S)
+
+    def _decide(self, view: View) -> ChangeSetBuilder:
+        changes, now_s = ChangeSetBuilder(now=self.store.clock.read().now), int(self.wall_s())
+        copies = covered_copies(view) if view.backup_series else []
+        due = due_restore(view, copies, new_id(), now_s, ns(changes.now))
+        due = due or due_test(view, copies, new_id(), now_s, zone_of)
+        for changed in (*with_stops(view), *nodes_given_up(view, changes.now), *due):
+            changes.update(changed)
+        return changes
+
+
+def _watched(view: View) -> tuple[object, ...]:
+    return (view.backup_series, view.nodes if view.backup_series else None)
+
+
+def _next_restores(view: View, running: set[str]) -> set[str]:
+    """Return the restores that get a job. One that waits for its task holds up none: the task may depend on those."""
+    restores = [series.restore for series in view.backup_series.values() if is_restoring(series)]
+    chosen = {restore.id for restore in restores if restore.phase == BackupRestore.PHASE_LOADING}
+    copying: dict[str, set[str]] = {}
+    for restore in sorted(restores, key=lambda restore: (restore.id not in running, restore.started_s)):
+        on_node = copying.setdefault(restore.node_id, set())
+        if restore.id not in chosen and len(on_node) < _COPIES_FOR_EACH_NODE:
+            on_node.add(restore.id)
+    return chosen.union(*copying.values()) - running

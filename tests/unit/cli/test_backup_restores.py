@@ -1,0 +1,197 @@
+"""Restores from a target: the CLI, the manager and the leader's loop, with fake nodes."""
+
+import asyncio
+import time
+
+import grpc
+import pytest
+from swarm_api.backup_target_state_pb2 import BackupTarget
+from swarm_api.kinds import VOLUME, name_of
+from swarm_api.node_backups_pb2 import ResticRepository, RestoreSnapshotRequest, SnapshotProgress
+from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED
+from swarm_manager.core.backups.policies import covered_copies
+from swarm_manager.core.backups.restores import lacks_dump
+from swarm_manager.core.backups.runs import current_series
+from swarm_manager.core.cluster.reset import NOT_RETURNED
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.leader.restore_runner import RestoreRunner
+from swarm_manager.rpc.status import StatusError
+
+from tests.unit.cli.test_scheduled_backups import until
+from tests.unit.served_cluster import in_background, on_loop
+
+FILE = """
+services:
+  db: {image: db, volumes: ['data:/data', 'logs:/logs'], deploy: {placement: {constraints: [node.role==worker]}}}
+volumes: {data: {x-backup: %s}, logs: {x-backup: %s}}
+"""
+DUMP = "{dump: [dump], load: [load]}"
+
+
+class Shop:
+    """A service on n2 with two volumes, each with two backups. It also plays the nodes."""
+
+    def __init__(self, cluster, swarm, path):
+        self.core, self.cluster, self.swarm, self.path = cluster.core, cluster, swarm, path
+        self.writes, self.running, self.hangs = [], [], False
+        self.fails = lambda request: False
+        self.lead()
+
+    def lead(self):
+        self.leader = in_background(RestoreRunner(self.cluster, self, self).run(self.cluster.term))
+
+    def start(self, data="true", logs="true"):
+        self.cluster.put(BackupTarget(id="t1", spec={"annotations": {"name": "offsite"}}))
+        self.old = self.cluster.add_node("n2").id
+        self.path.write_text(FILE % (data, logs))
+        assert self.swarm("stack", "deploy", "-d", "-c", str(self.path), "shop").code == 0
+        self.new = self.cluster.add_node("n3").id
+        on_loop(self._back_up)
+
+    def _back_up(self):
+        now_s = int(time.time())
+        for covered in covered_copies(self.core.snapshot):
+            series = current_series(self.core.snapshot, covered, name_of(covered.volume), now_s - 9000)
+            for snapshot_id, age_s in (("older", 7300), ("newer", 3700)):
+                record = series.records.add(snapshot_id=snapshot_id, target_id="t1", taken_s=now_s - age_s)
+                record.is_dump, record.node_name = covered.policy.HasField("dump"), "n2"
+            self.core.put(series)
+
+    def restore(self, *arguments):
+        return self.swarm("backups", "restore", "--yes", *arguments)
+
+    def runs_on(self, node_id):
+        until(lambda: [task.node_id for task in self.cluster.running("shop_db")] == [node_id])
+
+    def places(self):
+        return {copy.node_id for volume in self.core.snapshot.volumes.values() for copy in volume.data}
+
+    @property
+    def series(self):
+        return self.core.snapshot.backup_series["shop_data"]
+
+    def node_repository(self, target, path):
+        return ResticRepository(path=path)
+
+    async def call(self, node_id, method, requests):
+        if method == "IdentifyData":
+            yield b""
+            return
+        request = RestoreSnapshotRequest.FromString(await anext(requests))
+        if method == "RestoreSnapshot":
+            self.writes.append(request)
+            self.running.append(len(self.cluster.running("shop_db")))
+        while self.hangs:
+            yield b""
+            await asyncio.sleep(0.01)
+        if self.fails(request):
+            raise StatusError(grpc.StatusCode.FAILED_PRECONDITION, "A pack is damaged.")
+        yield SnapshotProgress(is_complete=True).SerializeToString()
+
+
+@pytest.fixture
+def shop(cluster, swarm, tmp_path):
+    made = Shop(cluster, swarm, tmp_path / "compose.yaml")
+    yield made
+    assert made.leader.cancel(), made.leader.exception()
+
+
+def test_the_volumes_of_a_lost_node_move_together_or_not_at_all(shop, cluster, swarm):
+    shop.start()
+    assert "n2 is up" in shop.restore("--from-node", "n2").err
+    cluster.lose_node("n2")
+    unconfirmed = swarm("backups", "restore", "--from-node", "n2")
+    assert (unconfirmed.code, shop.series.restore.id) == (1, "")
+    assert "hour ago" in unconfirmed.out
+    shop.fails = lambda request: request.volume == "shop_logs"
+    assert "damaged" in shop.restore("--from-node", "n2").err
+    assert shop.places() == {shop.old}
+    shop.fails = lambda request: False
+    assert shop.restore("--from-node", "n2").code == 0
+    assert [write.replace for write in shop.writes] == [False, False, True, False]  # only its own files
+    shop.runs_on(shop.new)
+    assert cluster.get(VOLUME, "shop_data").given_up_node_ids == [shop.old]
+
+
+def test_a_point_in_time_goes_over_the_volume_or_next_to_it(shop):
+    shop.start()
+    assert "The oldest backup" in shop.restore("shop_data", "--at", "1d").err
+    assert "exists already" in shop.restore("shop_data", "--as", "shop_logs").err
+    assert "on n2" in shop.restore("shop_data", "--node", "n3").err
+    assert shop.restore("shop_data", "--as", "shop_look").code == 0
+    assert shop.restore("shop_data", "--at", "90m").code == 0
+    written = [(write.volume, write.snapshot.id, write.replace) for write in shop.writes]
+    assert (written, shop.running) == ([("shop_look", "newer", False), ("shop_data", "older", True)], [1, 0])
+    shop.runs_on(shop.old)
+
+
+def test_a_new_leader_carries_on_and_a_failure_starts_the_service_again(shop):
+    shop.start()
+    shop.hangs, shop.fails = True, lambda request: True
+    shop.restore("shop_data", "-d")
+    until(lambda: shop.writes)
+    assert "is under way" in shop.restore("shop_data").err
+    shop.leader.cancel()
+    shop.lead()
+    until(lambda: len(shop.writes) == 2)
+    shop.hangs = False
+    shop.runs_on(shop.old)
+    assert shop.writes[0].id == shop.writes[1].id
+    assert "damaged" in shop.series.restore.message
+
+
+def test_a_node_that_returns_in_the_middle_keeps_its_newer_data(shop, cluster):
+    shop.start()
+    cluster.lose_node("n2")
+    shop.hangs = True
+    shop.restore("--all", "-d")
+    until(lambda: shop.writes)
+    on_loop(shop.core.connect, shop.old)
+    until(lambda: "n2 is back" in shop.series.restore.message)
+    assert shop.places() == {shop.old}
+
+
+def test_a_dump_is_proved_first_and_a_failed_load_can_be_repeated(shop, cluster):
+    shop.start(DUMP)
+    cluster.lose_node("n2")
+    shop.fails = lambda request: request.snapshot.is_dump
+    assert (shop.restore("--all").code, shop.places()) == (1, {shop.old})
+    shop.fails = lambda request: request.HasField("load")
+    assert "may lack data" in shop.restore("--from-node", "n2").err
+    assert lacks_dump(shop.series)
+    shop.fails = lambda request: False
+    assert shop.restore("--from-node", "n2").code == 0
+    (task,), load = cluster.running("shop_db"), shop.writes[-1].load
+    assert (task.node_id, load.task_id, load.command) == (shop.new, task.id, ["load"])
+
+
+def test_a_restored_cluster_does_not_wait_for_the_nodes_whose_data_it_restores(shop, cluster):
+    shop.start()
+    cluster.freeze_node("n2")
+    node = copy_of(cluster.node("n2"))
+    node.status.state, node.status.message = NODE_STATE_DISCONNECTED, NOT_RETURNED
+    cluster.put(node)
+    assert shop.restore("--all").code == 0
+    shop.runs_on(shop.new)
+
+
+@pytest.mark.parametrize("logs", ["true", "{restore_after: 10m}"])
+def test_a_restore_is_automatic_only_if_all_its_data_ask(shop, cluster, logs):
+    shop.start("{restore_after: 10m}", logs)
+    cluster.lose_node("n2")
+    node = copy_of(cluster.node("n2"))
+    node.status.since.seconds -= 601
+    cluster.put(node)
+    until(lambda: shop.series.restore.ended_s)
+    assert shop.places() == {shop.old if logs == "true" else shop.new}
+    assert ("mounted with shop_logs" in shop.series.restore.message) == (logs == "true")
+
+
+def test_backups_are_tested_on_schedule_and_on_request(shop, swarm):
+    shop.fails = lambda request: True
+    shop.start("{test: '@hourly'}")
+    until(lambda: "damaged" in shop.series.test.error)
+    assert "damaged" in swarm("backups", "test", "shop_logs").err
+    shop.fails = lambda request: False
+    assert "newer of shop_logs is whole" in swarm("backups", "test", "shop_logs").out
+    assert not shop.writes
