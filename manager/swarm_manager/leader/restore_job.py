@@ -128,7 +128,7 @@ class RestoreJobs:
         await self._change([series], _note_written)
 
     async def _prove_dump(self, series: BackupSeries) -> None:
-        """Raise unless the dump is whole, and its service would not start with files that nobody has asked for."""
+        """Raise unless the dump is whole, and its service would not start with files that no one has asked for."""
         restore, view = series.restore, self.store.snapshot
         if not restore.replace:
             found = await data_on_node(view, self.nodes, restore.node_id, [restore.volume], _SILENCE_S)

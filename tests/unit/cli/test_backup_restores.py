@@ -12,7 +12,6 @@ from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.runs import current_series
-from swarm_manager.core.cluster.reset import NOT_RETURNED
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader.restore_runner import RestoreRunner
 from swarm_manager.rpc.status import StatusError
@@ -169,7 +168,7 @@ def test_a_restored_cluster_does_not_wait_for_the_nodes_whose_data_it_restores(s
     shop.start()
     cluster.freeze_node("n2")
     node = copy_of(cluster.node("n2"))
-    node.status.state, node.status.message = NODE_STATE_DISCONNECTED, NOT_RETURNED
+    node.status.state = NODE_STATE_DISCONNECTED
     cluster.put(node)
     assert shop.restore("--all").code == 0
     shop.runs_on(shop.new)

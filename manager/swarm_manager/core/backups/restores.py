@@ -25,7 +25,6 @@ from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN
 
 from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_away, left_files
-from swarm_manager.core.cluster.reset import NOT_RETURNED
 from swarm_manager.core.orchestrate.lost_copies import restored
 from swarm_manager.core.schedule.copies import Copy, copy_on, note_given_up, place_of
 from swarm_manager.core.state.objects import copy_of
@@ -152,7 +151,7 @@ def nodes_given_up(view: View, now: Timestamp) -> Iterator[Node]:
     epoch = view.cluster.restoration.epoch if view.cluster else 0
     node_ids = {restore.source_node_id for restore in restores if restore.epoch == epoch}
     for node in (copy_of(view.nodes[node_id]) for node_id in sorted(node_ids) if node_id in view.nodes):
-        if node.status.state == NODE_STATE_DISCONNECTED and node.status.message == NOT_RETURNED:
+        if node.status.state == NODE_STATE_DISCONNECTED:
             node.status.state = NODE_STATE_DOWN
             node.status.since.CopyFrom(now)
             yield node
