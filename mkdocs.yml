@@ -45,6 +45,7 @@ nav:
       - operate/backup.md
       - operate/alerts.md
       - operate/backup-targets.md
+      - operate/restore-volumes.md
       - operate/monitoring.md
       - operate/web.md
       - operate/floating-address.md
