@@ -15,6 +15,7 @@ class Cause(enum.Enum):
     FULL = "The target or the machine's temporary folder is full", "make room, or keep fewer backups"
     UNREACHABLE = "The target cannot be reached", "check its address, and that it runs"
     DENIED = "The target refuses access", "check its credentials and their permissions"
+    BAD_REQUEST = "The S3 server rejects the request", "check the target's region and address"
     WRONG_PASSWORD = "The passphrase does not open the repository", "give the one that the target was added with"
     LOCKED = "The repository is locked by another run of restic", "try again when that has ended"
     EXISTS = "The repository exists already", "choose another place"
@@ -32,6 +33,7 @@ _SIGNS = {
     Cause.FULL: r"no space left|quota (is )?(exceeded|reached)|insufficient storage|minimum free (disk|drive)",
     Cause.UNREACHABLE: r"dial tcp|ssh: connect to|could not resolve|i/o timeout|connection (re|closed|lost|timed)",
     Cause.DENIED: r"access denied|permission denied|forbidden|signature|access key|read-only file system",
+    Cause.BAD_REQUEST: r"400 bad request",
     Cause.WRONG_PASSWORD: r"wrong password",
     Cause.LOCKED: r"already locked",
     Cause.EXISTS: r"already (exists|initialized)",
