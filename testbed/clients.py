@@ -57,6 +57,10 @@ def traefik() -> Path:
     return _from_conda_forge("traefik", "3.7.1", "traefik")
 
 
+def garage() -> Path:
+    return _from_conda_forge("garage", "2.2.0", "garage")
+
+
 def compose(major: int) -> Path:
     """Return the program of compose 1, 2 or 5."""
     if major == 1:

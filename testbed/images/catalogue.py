@@ -4,7 +4,7 @@
     busybox:local                          2 MB: for tests that only need something to run
     tools:local                            dig, curl, ping, iperf3, wrk, ab: for tests and measurements of networks
     prometheus:local                       Prometheus and promtool; large, so only who names it gets it
-    postgres:local                         PostgreSQL and psql, for `scripts/soak machines`; large too
+    postgres:local                         PostgreSQL and psql, for tests of data and backups; large too
 
 The cache (/var/cache/raftswarm, or $RAFTSWARM_CACHE) holds packages, layers and built images. A recipe is rebuilt
 when its text, one of its files or this builder changes, not when Debian publishes a new version: remove the cache
