@@ -27,6 +27,7 @@ nav:
       - use/web-deploy.md
       - use/images.md
       - use/volumes.md
+      - use/backups.md
       - use/secrets.md
       - use/placement.md
       - use/updates.md

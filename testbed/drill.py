@@ -44,10 +44,12 @@ volumes:
 """
 
 
-def cluster_with_target(testbed: Testbed, nodes: int, images: Sequence[str]) -> tuple[Swarm, S3Server]:
-    """Make a new cluster with one manager, and its target `offsite` on one more host."""
+def cluster_with_target(
+    testbed: Testbed, nodes: int, images: Sequence[str], managers: int = 1
+) -> tuple[Swarm, S3Server]:
+    """Make a new cluster, and its target `offsite` on one more host."""
     *hosts, outside = testbed.renew(nodes + 1, images)
-    swarm, server = Swarm(hosts, managers=1), S3Server(outside)
+    swarm, server = Swarm(hosts, managers), S3Server(outside)
     server.create()
     swarm.form()
     swarm.cli("backup-target", "add", "offsite", server.url, *server.flags())

@@ -65,6 +65,9 @@ class S3Server:
     def set_full(self, is_full: bool) -> None:
         self._admin("bucket", "set-quotas", _BUCKET, "--max-size", "1" if is_full else "none")
 
+    def stored_bytes(self) -> int:
+        return int(self.host.run(["du", "-sb", self._folder / "data"], check=False).stdout.split()[0])
+
     def flags(self) -> list[str]:
         """Return the flags with which `swarm-cli` opens the bucket."""
         keys = [f"--access-key={_ACCESS_KEY}", f"--secret-key-file={self._secret_key}"]

@@ -1,0 +1,187 @@
+"""Faults during backups and restores: `scripts/soak backups`.
+
+n1 to n3 are managers, n4 has the data, and n5 the S3 server. The service is paused for each backup.
+"""
+
+import signal
+from pathlib import Path
+
+import pytest
+
+from testbed.cluster import Testbed
+from testbed.drill import DEADLINE_S, cluster_with_target
+from testbed.process import send_signal, wait_until
+from testbed.s3 import S3Server
+from testbed.swarm import Document, Swarm
+
+pytestmark = pytest.mark.timeout(900)
+
+VOLUME = "app_data"
+VICTIMS = ("restic", "worker", "leader")
+_FILE = """\
+services:
+  files:
+    image: busybox:local
+    command: sleep 1d
+    init: true
+    volumes: ["data:/data"]
+    deploy: {placement: {constraints: [node.role == worker]}}
+volumes:
+  data: {x-backup: {keep: 20, POLICY}}
+"""
+
+
+@pytest.fixture(scope="module")
+def swarm(testbed: Testbed) -> Swarm:
+    return cluster_with_target(testbed, 4, ["busybox:local"], managers=3)[0]
+
+
+@pytest.fixture
+def saved(swarm: Swarm) -> str:
+    """Deploy the service, and back it up. Return the checksum of its data."""
+    deploy(swarm, "consistency: pause")
+    written = rewrite(swarm)
+    swarm.cli("backups", "run", VOLUME)
+    return written
+
+
+def deploy(swarm: Swarm, policy: str) -> None:
+    file = swarm.hosts[0].folder / "compose.yaml"
+    file.write_text(_FILE.replace("POLICY", policy))
+    swarm.cli("-p", "app", "-f", file, "up")
+
+
+def checksum(swarm: Swarm, first: str = "true") -> str:
+    """Wait until the service runs and is not paused, and return the checksum of its data."""
+    command = f"docker exec $(docker ps -qf name=app_files) sh -c '{first} && md5sum /data/file'"
+    answers = []
+
+    def ask() -> bool:
+        answers.append(swarm.hosts[3].run(["sh", "-c", command]).stdout)
+        return True
+
+    swarm.wait(ask, "the service to run", DEADLINE_S)
+    return answers[0]
+
+
+def rewrite(swarm: Swarm) -> str:
+    return checksum(swarm, "head -c 8000000 /dev/urandom >/data/file")
+
+
+def series(swarm: Swarm) -> Document:
+    found: Document = swarm.ask("backups", "ls", VOLUME)[0]["series"]
+    return found
+
+
+def restored(swarm: Swarm) -> str:
+    swarm.cli("backups", "restore", VOLUME, "--yes")
+    return checksum(swarm)
+
+
+def refusal(swarm: Swarm, *words: str) -> str:
+    done = swarm.cli(*words, check=False, timeout_s=600)
+    assert done.returncode == 1, done.stdout + done.stderr
+    return done.stderr
+
+
+def hold_restic(swarm: Swarm) -> int:
+    """Stop the node's restic as soon as it runs, and return its process id."""
+    held = []
+
+    def hold() -> bool:
+        running = (process.pid for process in swarm.hosts[3].processes() if process.name == "restic")
+        held.extend(pid for pid in running if send_signal(pid, signal.SIGSTOP))
+        return bool(held)
+
+    wait_until(hold, "restic's start", DEADLINE_S, 0.05)
+    return held[0]
+
+
+def kill_during_restic(testbed: Testbed, swarm: Swarm, victim: str) -> None:
+    restic = hold_restic(swarm)
+    if victim == "worker":
+        swarm.hosts[3].kill("swarm-worker")
+        swarm.start_daemon(swarm.hosts[3])
+    elif victim == "leader":
+        leader = swarm.leader()
+        leader.power_off()
+        testbed.power_on(leader)
+    send_signal(restic, signal.SIGKILL if victim == "restic" else signal.SIGCONT)
+    swarm.wait_ready(timeout_s=DEADLINE_S)
+
+
+@pytest.mark.parametrize("victim", VICTIMS)
+def test_an_interrupted_backup_is_whole_or_does_not_count(testbed: Testbed, swarm: Swarm, saved: str, victim: str):
+    newer = rewrite(swarm)
+    swarm.cli("backups", "run", "--detach", VOLUME)
+    kill_during_restic(testbed, swarm, victim)
+    swarm.wait(lambda: not series(swarm).get("run"), "the backup's end", DEADLINE_S)
+
+    error = series(swarm)["last"].get("error")
+    print(error)
+    assert checksum(swarm) == newer
+    rewrite(swarm)
+    assert restored(swarm) == (saved if error else newer)
+
+
+@pytest.mark.parametrize("victim", VICTIMS)
+def test_an_interrupted_restore_is_whole_or_changes_nothing(testbed: Testbed, swarm: Swarm, saved: str, victim: str):
+    newer = rewrite(swarm)
+    swarm.cli("backups", "restore", VOLUME, "--yes", "--detach")
+    kill_during_restic(testbed, swarm, victim)
+    swarm.wait(lambda: int(series(swarm)["restore"].get("ended_s", 0)) > 0, "the restore's end", DEADLINE_S)
+
+    restore = series(swarm)["restore"]
+    print(restore.get("message"))
+    assert checksum(swarm) == (saved if restore["phase"].lower().endswith("done") else newer)
+
+
+def test_a_second_restore_is_refused(swarm: Swarm, saved: str):
+    rewrite(swarm)
+    swarm.cli("backups", "restore", VOLUME, "--yes", "--detach")
+    restic = hold_restic(swarm)
+    try:
+        assert "restore" in refusal(swarm, "backups", "restore", VOLUME, "--yes")
+    finally:
+        send_signal(restic, signal.SIGCONT)
+    assert checksum(swarm) == saved
+
+
+def test_a_cut_dump_is_never_restored(swarm: Swarm, saved: str):
+    deploy(swarm, 'dump: "head -c 100000 /data/file; echo out of luck >&2; exit 3", load: "cat >/data/file"')
+    rewrite(swarm)
+    assert "out of luck" in refusal(swarm, "backups", "run", VOLUME)
+    assert restored(swarm) == saved
+
+
+@pytest.mark.usefixtures("saved")
+def test_a_damaged_pack_is_found_and_replaces_nothing(swarm: Swarm, testbed: Testbed, tmp_path: Path):
+    swarm.cli("backup-target", "add", "folder", tmp_path, S3Server(testbed.host("n5")).flags()[-1])
+    swarm.cli("backups", "run", VOLUME, "--target=folder")
+    pack = max(tmp_path.glob("volumes/*/data/*/*"), key=lambda file: file.stat().st_size)
+    pack.write_bytes(bytes(1000) + pack.read_bytes()[1000:])
+    newer = rewrite(swarm)
+
+    assert "damaged" in refusal(swarm, "backups", "test", VOLUME)
+    assert "damaged" in refusal(swarm, "backups", "restore", VOLUME, "--yes")
+    assert checksum(swarm) == newer
+
+
+def test_a_full_target_is_named(swarm: Swarm, testbed: Testbed, saved: str):
+    server = S3Server(testbed.host("n5"))
+    server.set_full(True)
+    try:
+        assert "is full" in refusal(swarm, "backups", "run", VOLUME)
+    finally:
+        server.set_full(False)
+    assert checksum(swarm) == saved
+
+
+def test_a_target_that_is_down_is_named(swarm: Swarm, testbed: Testbed, saved: str):
+    server = S3Server(testbed.host("n5"))
+    server.stop()
+    try:
+        assert "cannot be reached" in refusal(swarm, "backups", "run", VOLUME)
+    finally:
+        server.start()
+    assert checksum(swarm) == saved
