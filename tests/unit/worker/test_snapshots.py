@@ -1,0 +1,156 @@
+"""A node's backups with the real restic and real files."""
+
+import asyncio
+import os
+import shutil
+import signal
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from swarm_api.node_backups_pb2 import (
+    ResticRepository,
+    RestoreSnapshotRequest,
+    StoredSnapshot,
+    StoreSnapshotRequest,
+    VerifySnapshotRequest,
+)
+from swarm_api.restic.errors import ResticError
+from swarm_api.restic.repository import Restic, commit
+from swarm_worker.tasks.runtime import EngineError
+
+from tests.snapshots import completed, needs_restic, new_repository
+from tests.unit.nodes_with_volumes import Node
+from tests.volume_files import described, fill
+
+pytestmark = [pytest.mark.long, needs_restic]
+
+
+@pytest.fixture(scope="module")
+def empty(tmp_path_factory: pytest.TempPathFactory) -> ResticRepository:
+    return new_repository(tmp_path_factory.mktemp("target"))
+
+
+class Backups:
+    """A node with the volume `data`, and a repository."""
+
+    def __init__(self, folder: Path, empty: ResticRepository) -> None:
+        self.node = Node("n1", folder / "n")
+        self.data = self.node.create("data")
+        fill(self.data)
+        self.target = Path(shutil.copytree(empty.folder, folder / "target"))
+        self.repository = ResticRepository(folder=str(self.target), password=empty.password)
+        self.restic = Restic(self.repository)
+
+    async def store(self, volume: object = "data", **fields: Any) -> StoredSnapshot:
+        request = StoreSnapshotRequest(id="run", repository=self.repository, volume=str(volume), **fields)
+        return await completed(self.node.service.StoreSnapshot(request))
+
+    async def restore(self, snapshot: StoredSnapshot, volume: object, **fields: Any) -> None:
+        request = RestoreSnapshotRequest(repository=self.repository, snapshot=snapshot, volume=str(volume), **fields)
+        await completed(self.node.service.RestoreSnapshot(request))
+
+    async def verify(self, snapshot: StoredSnapshot) -> None:
+        request = VerifySnapshotRequest(repository=self.repository, snapshot=snapshot)
+        await completed(self.node.service.VerifySnapshot(request))
+
+
+@pytest.fixture
+async def backups(tmp_path_factory: pytest.TempPathFactory, empty: ResticRepository) -> AsyncIterator[Backups]:
+    made = Backups(tmp_path_factory.mktemp("b"), empty)
+    await made.node.start()
+    yield made
+    await made.node.stop()
+
+
+async def test_every_kind_of_file_comes_back_and_only_once(backups: Backups) -> None:
+    snapshot, copy = await backups.store(), backups.node.data("copy")
+    await backups.restore(snapshot, "copy", id="first")
+    assert described(copy) == described(backups.data)
+    (copy / "newer").touch()
+    await backups.restore(snapshot, "copy", id="first", replace=True)
+    with pytest.raises(EngineError, match="not empty"):
+        await backups.restore(snapshot, "copy", id="second")
+    snapshot.size_bytes += 512
+    with pytest.raises(EngineError, match="damaged"):
+        await backups.restore(snapshot, "copy", id="third", replace=True)
+    assert (copy / "newer").exists()
+    assert list(copy.parent.iterdir()) == [copy]
+
+
+async def test_other_data_than_the_clusters_are_refused(backups: Backups, tmp_path: Path) -> None:
+    for replaced in ("data", tmp_path / "missing"):
+        with pytest.raises(EngineError, match="deleted or replaced"):
+            await backups.store(replaced, data_id="another", cluster_id="c")
+    (tmp_path / "link").symlink_to(tmp_path)
+    (tmp_path / "file").touch()
+    refused = {backups.node.folder: "own keys", tmp_path / "link": "symbolic link", tmp_path / "file": "not a folder"}
+    for path, why in refused.items():
+        with pytest.raises(EngineError, match=why):
+            await backups.restore(StoredSnapshot(), path, replace=True)
+
+
+@pytest.mark.soak
+async def test_a_data_folder_comes_back(backups: Backups, tmp_path: Path) -> None:
+    old, new = backups.data.rename(tmp_path / "old"), tmp_path / "srv" / "new"
+    snapshot, before = await backups.store(old), described(old)
+    (old / "program").unlink()
+    await backups.restore(snapshot, new)
+    await backups.restore(snapshot, old, replace=True)
+    assert described(old) == described(new) == before
+
+
+@pytest.mark.soak
+async def test_a_failure_names_its_cause_and_restores_nothing(backups: Backups) -> None:
+    snapshot = await backups.store()
+    await backups.verify(snapshot)
+    with pytest.raises(EngineError, match="no longer in the target"):
+        await backups.verify(StoredSnapshot(id="12345678"))
+    pack = max(backups.target.glob("data/*/*"), key=lambda file: file.stat().st_size)
+    pack.chmod(0o600)
+    with pack.open("r+b") as file:
+        file.seek(2**20)
+        file.write(b"damage")
+    with pytest.raises(EngineError, match="damaged"):
+        await backups.restore(snapshot, "copy")
+    assert "copy" not in backups.node.volumes
+    backups.repository.password = "wrong"
+    with pytest.raises(EngineError, match="passphrase does not open"):
+        await backups.store()
+    backups.repository.path = "elsewhere"
+    with pytest.raises(EngineError, match="no such repository"):
+        await backups.store()
+
+
+@pytest.mark.soak
+async def test_a_cut_stream_or_a_killed_restic_leaves_no_snapshot(backups: Backups) -> None:
+    async with backups.restic.storing("dump") as process:
+        await process.on_thread(process.write, os.urandom(2**22))
+    async with backups.restic.storing("dump") as process:
+        await process.on_thread(process.write, os.urandom(2**22))
+        process._child.send_signal(signal.SIGKILL)
+        with pytest.raises(ResticError, match="was killed"):
+            await commit(process)
+    assert await backups.restic.snapshots() == []
+    with pytest.raises(ResticError, match="locked"):
+        await backups.restic.prune()
+    await backups.restic.unlock(remove_all=True)
+    await backups.restic.prune()
+
+
+@pytest.mark.soak
+async def test_a_restic_that_hangs_is_ended(backups: Backups) -> None:
+    async with Restic(backups.repository, patience_s=0.2).storing("dump") as process:
+        process._child.send_signal(signal.SIGSTOP)
+        with pytest.raises(ResticError, match="no answer"):
+            await process.on_thread(process.write, bytes(2**22))
+    assert process._child.returncode == -signal.SIGKILL
+
+
+@pytest.mark.soak
+async def test_a_second_call_takes_over(backups: Backups) -> None:
+    first, second = await asyncio.gather(backups.store(), backups.store(), return_exceptions=True)
+    assert "taken over" in str(first)
+    assert isinstance(second, StoredSnapshot)
+    assert [snapshot.id for snapshot in await backups.restic.snapshots()] == [second.id]
