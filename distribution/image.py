@@ -29,7 +29,7 @@ _LEFT_OUT = re.compile(
     r"""\./(
         dev/ | var/(run|cache|lib/apt) | etc/(apt|hostname|resolv\.conf)
         | usr/share/(man|info|locale|perl5|doc/[^/]+/(?!copyright))
-        | usr/lib/[^/]+/(gconv|perl|pydoc_data|libdb-|libsqlite3) | usr/bin/(dpkg|perl|debconf)
+        | usr/lib/[^/]+/(gconv|perl|pydoc_data|libdb-|libsqlite3) | usr/bin/(dpkg|perl|debconf|ssh-|scp|sftp)
         | lib/[^/]+/libmvec | bin/tar$ | sbin/(tc|devlink)$
     )""",
     re.VERBOSE,
@@ -40,7 +40,8 @@ _ENTRYPOINT = "usr/lib/raftswarm/bin/entrypoint"
 def build(wheel: Wheel, architecture: str, work: Path) -> Path:
     """Build the image in the new folder `work`, and return its archive. Its tags are the version and `latest`."""
     work.mkdir()
-    files = [_debian_layer(architecture, work), _own_layer(wheel, architecture, work)]
+    debian = _debian_layer(architecture, work)
+    files = [debian, _own_layer(wheel, architecture, work, _authorities(debian))]
     layers = {archive.file_digest(file): file for file in files}
     config = {
         "Entrypoint": [f"/{_ENTRYPOINT}"],
@@ -65,7 +66,14 @@ def _debian_layer(architecture: str, work: Path) -> Path:
     return file
 
 
-def _own_layer(wheel: Wheel, architecture: str, work: Path) -> Path:
+def _authorities(debian_layer: Path) -> str:
+    """Return the certificates of the public authorities, by which restic checks an S3 server."""
+    with tarfile.open(debian_layer) as layer:
+        files = [layer.extractfile(member) for member in layer if "/share/ca-certificates/" in member.name]
+        return "".join(file.read().decode() for file in files if file)
+
+
+def _own_layer(wheel: Wheel, architecture: str, work: Path, authorities: str) -> Path:
     root, file = work / "root", work / "raftswarm.tar"
     environment.install(wheel, architecture, [_PYTHON], root)
     write(root / _ENTRYPOINT, Path(__file__).with_name("entrypoint").read_text(), 0o755)
@@ -77,6 +85,7 @@ def _own_layer(wheel: Wheel, architecture: str, work: Path) -> Path:
     write(root / "etc/passwd", "root:x:0:0:root:/root:/bin/sh\n")
     write(root / "etc/group", "root:x:0:\n")
     write(root / "etc/nsswitch.conf", "hosts: files dns\n")
+    write(root / "etc/ssl/certs/ca-certificates.crt", authorities)
     link(root / "usr/bin/python3", f"python{_PYTHON}")
     for program in ("iptables", "ip6tables"):
         link(root / "usr/sbin" / program, f"{program}-nft")

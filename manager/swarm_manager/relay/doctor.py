@@ -201,6 +201,7 @@ class DoctorRpcs:
             uses_wireguard_port=cluster.spec.encrypted_overlays or any(is_encrypted(cluster, one) for one in overlays),
             subnets=sorted(subnet for one in overlays for subnet in (one.subnet, one.ipv6_subnet) if subnet),
             data_path_address=own.status.address,
+            has_backup_targets=bool(view.backup_targets),
         )
 
 

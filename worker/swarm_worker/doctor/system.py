@@ -64,6 +64,8 @@ def programs(machine: Machine) -> Findings:
         yield failure(f"This build of Python lacks {listed(calls)}: install Raftswarm with the system's Python.")
     if machine.proxy_ports and not is_installed("haproxy"):
         yield failure("This machine should serve routes, and lacks haproxy.", install("haproxy"))
+    if machine.cluster.has_backup_targets and not is_installed("restic"):
+        yield warning("This machine lacks restic, so its backups fail.", install("restic", "openssh-client"))
     yield ok(f"{listed(_PROGRAMS)} are installed.")
 
 
