@@ -93,7 +93,7 @@ async def test_after_any_failure_the_task_runs_and_nothing_is_stored(db: Databas
 
 
 async def test_a_pause_ends_with_its_call_or_by_the_next_worker(db: Database) -> None:
-    with pytest.raises(TimeoutError):  # noqa: PT012 - the block is what is cancelled
+    with pytest.raises(TimeoutError):
         async with asyncio.timeout(None) as call, db.service._at_rest(db.request(pause_task_ids=[db.task.id])):
             assert await db.is_paused()
             (note,) = db.paths.backup_notes_dir.iterdir()
