@@ -31,7 +31,7 @@ from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.allocate.allocator import allocated_ports
 from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.orchestrate.standalone import is_drained, is_over, task_of
-from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import AlreadyExistsError, BadRequestError, RefusedError
 from swarm_manager.rpc.auth import caller_name
@@ -158,6 +158,11 @@ def _set_run(view: View, service: Service, request: SetContainerRunRequest) -> N
         ports = allocated_ports(view, service)  # in this commit, so that only one of two starts gets a port
         del service.endpoint.ports[:]
         service.endpoint.ports.extend(ports)
+    elif (task := task_of(view, service)) is not None and is_assigned(task) and view.node_is_gone(task.node_id):
+        raise RefusedError(
+            f"Container {name_of(service)} is on the node {view.name_of_node(task.node_id)}, which is down; wait for "
+            "the node, or remove the container by force and create it again."
+        )
 
 
 def _refuse_unfit_place(view: View, service: Service) -> None:
