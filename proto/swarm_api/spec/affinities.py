@@ -104,11 +104,6 @@ def _image_names(task: Task) -> tuple[str, ...]:
     return (image, f"{folder}{slash}{name.partition(':')[0]}")
 
 
-def _container_names(task: Task) -> tuple[str, ...]:
-    names = (stable_task_name(task), task.id, container_name(task))
-    return (*names, task.service_annotations.name) if task.spec.HasField("standalone") else names
-
-
 _NAMES_OF: dict[str, Callable[[Task], tuple[str, ...]]] = {
     "service": lambda task: (task.service_annotations.name, task.service_id),
     "container": _container_names,
