@@ -1,5 +1,6 @@
 """Changes of a container in place: its name, its limits, its networks."""
 
+from contextlib import suppress
 from http import HTTPStatus
 
 from swarm_api.standalone_pb2 import UpdateContainerRequest
@@ -14,13 +15,21 @@ from swarm_manager.http.docker.rpcs import STANDALONE
 from swarm_manager.http.docker.translate.container_config import read_resources, read_restart
 from swarm_manager.http.docker.translate.container_networks import attachment
 from swarm_manager.http.docker.translate.containers import spec_of
+from swarm_manager.rpc.status import StatusError
 
 routes = Routes()
 
 
-async def _update(call: Call, request: UpdateContainerRequest) -> list[str]:
+async def _update(call: Call, request: UpdateContainerRequest, undo: UpdateContainerRequest | None = None) -> list[str]:
+    """Make a change, and undo it if the node refuses: left in the spec, it would fail all later changes."""
     change = await call.ask(STANDALONE.UpdateContainer, request)
-    await settled(call, change.id)
+    try:
+        await settled(call, change.id)
+    except StatusError:
+        if undo is not None:
+            with suppress(StatusError):
+                await _update(call, undo)
+        raise
     return list(change.warnings)
 
 
@@ -37,17 +46,25 @@ async def rename_container(call: Call) -> Response:
 async def update_container(call: Call) -> Response:
     """Change a container's limits or its restart policy."""
     body, container = await call.body(), await named_container(call)
-    restart = body.child("RestartPolicy")
+    restart, before = body.child("RestartPolicy"), spec_of(container)
     request = UpdateContainerRequest(
         container=container.id,
-        resources=spec_of(container).resources,
+        resources=before.resources,
         restart=read_restart(restart) if restart.text("Name") else None,
         cpu_shares=body.integer("CpuShares") or None,
         cpuset_cpus=body.text("CpusetCpus") or None,
         memory_swap_bytes=body.integer("MemorySwap", -1) or None,
     )
     read_resources(body, request.resources)
-    return json_answer({"Warnings": [*body.warnings(), *await _update(call, request)]})
+    undo = UpdateContainerRequest(
+        container=container.id,
+        resources=before.resources,
+        restart=before.restart,
+        cpu_shares=before.container.cpu_shares,
+        cpuset_cpus=before.container.cpuset_cpus,
+        memory_swap_bytes=before.container.memory_swap_bytes,
+    )
+    return json_answer({"Warnings": [*body.warnings(), *await _update(call, request, undo)]})
 
 
 @routes.post("/networks/{id}/connect", differs="Only the cluster's networks. Links are those of the creation.")
@@ -59,7 +76,8 @@ async def connect_container(call: Call) -> Response:
     if spec_of(container).container.dns_config.aliases:  # compose repeats them for each network
         endpoint.ignore("Links")
     body.refuse_unread()
-    await _update(call, UpdateContainerRequest(container=container.id, connect=joined))
+    undo = UpdateContainerRequest(container=container.id, disconnect=joined.target)
+    await _update(call, UpdateContainerRequest(container=container.id, connect=joined), undo)
     return empty_answer(HTTPStatus.OK)
 
 

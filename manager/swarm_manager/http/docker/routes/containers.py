@@ -2,9 +2,11 @@
 
 import asyncio
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from http import HTTPStatus
 
+import grpc
 from swarm_api.control_pb2 import ListRequest
 from swarm_api.objects_pb2 import Network
 from swarm_api.standalone_pb2 import CreateContainerRequest, ListContainersRequest, RemoveContainerRequest
@@ -14,7 +16,7 @@ from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
 from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.containers import find_container, named_container, settled, unless_missing
-from swarm_manager.http.docker.errors import not_served
+from swarm_manager.http.docker.errors import DockerError, not_served
 from swarm_manager.http.docker.images import find_image
 from swarm_manager.http.docker.pruning import PRUNE_FILTERS, is_chosen, unless_in_use
 from swarm_manager.http.docker.routing import Routes
@@ -64,6 +66,21 @@ async def inspect_container(call: Call) -> Response:
     return json_answer(container_json(await named_container(call), await _networks(call)))
 
 
+@contextmanager
+def _missing_as_bad_request() -> Iterator[None]:
+    """Keep the status 404 for a missing image: clients answer it with a pull, and do not show its message."""
+    try:
+        yield
+    except DockerError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        raise BadRequestError(str(error)) from error
+    except StatusError as error:
+        if error.code is not grpc.StatusCode.NOT_FOUND:
+            raise
+        raise BadRequestError(str(error)) from error
+
+
 @routes.post(
     "/containers/create",
     differs="The scheduler chooses the node. Published ports answer on every node; of a range for one port, the first "
@@ -73,7 +90,8 @@ async def create_container(call: Call) -> Response:
     """Create a container on a node, or nothing."""
     body = await call.body()
     image = await find_image(call, body.text("Image"))
-    others = {name: await find_container(call, name) for name in referenced_containers(body)}
+    with _missing_as_bad_request():
+        others = {name: await find_container(call, name) for name in referenced_containers(body)}
     spec, warnings = container_spec(body, image, others)
     spec.annotations.name = call.text("name").removeprefix("/")
     if platform := call.text("platform"):
@@ -81,7 +99,8 @@ async def create_container(call: Call) -> Response:
             spec.task.placement.platforms.append(parse_platform(platform))
         except ValueError as error:
             raise BadRequestError(str(error)) from error
-    created = await call.ask(STANDALONE.CreateContainer, CreateContainerRequest(spec=spec))
+    with _missing_as_bad_request():
+        created = await call.ask(STANDALONE.CreateContainer, CreateContainerRequest(spec=spec))
     try:
         await settled(call, created.id)
     except StatusError:

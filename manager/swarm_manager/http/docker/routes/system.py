@@ -9,6 +9,7 @@ from swarm_api.releases import VERSION
 
 from swarm_manager.http.docker.answers import Response, json_answer
 from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.errors import no_such
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL
 from swarm_manager.http.docker.swarm_lookups import unless_denied
@@ -64,3 +65,9 @@ async def info(call: Call) -> Response:
     with unless_denied():
         cluster = cluster_json((await call.ask(CONTROL.GetCluster, GetClusterRequest(stale=True))).cluster)
     return json_answer(info_json(found, nodes, cluster) | machine)
+
+
+@routes.get("/plugins/{name:.+}/json", differs="Finds none: plugins belong to the engine of each node.")
+async def inspect_plugin(call: Call) -> Response:
+    """Find no plugin. `docker inspect` tries each kind of object, and stops at any other error."""
+    raise no_such("plugin", call.path("name"))
