@@ -14,10 +14,11 @@ from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.runs import current_series
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader.restore_runner import RestoreRunner
+from swarm_manager.rpc.auth import USER, Caller
 from swarm_manager.rpc.status import StatusError
 
 from tests.unit.cli.test_scheduled_backups import until
-from tests.unit.served_cluster import in_background, on_loop
+from tests.unit.served_cluster import Server, in_background, on_loop
 
 FILE = """
 services:
@@ -194,3 +195,29 @@ def test_backups_are_tested_on_schedule_and_on_request(shop, swarm):
     shop.fails = lambda request: False
     assert "newer of shop_logs is whole" in swarm("backups", "test", "shop_logs").out
     assert not shop.writes
+
+
+def test_a_user_restores_only_within_the_namespace(shop, cluster, swarm, tmp_path):
+    shop.start()
+    cluster.lose_node("n2")
+
+    def restore_as(user, *arguments):
+        async def authenticate(peer):
+            return Caller(USER, user)
+
+        (tmp_path / user).mkdir(exist_ok=True)
+        server = Server(cluster, f"unix:{tmp_path}/{user}/manager.sock", authenticate=authenticate)
+        try:
+            return swarm("--run-dir", str(tmp_path / user), "backups", "restore", "--yes", *arguments)
+        finally:
+            server.stop()
+
+    for user, namespace in (("ann", "shop"), ("bob", "blog")):
+        made = swarm("user", "create", user, "--role", "deployer", "--namespace", namespace)
+        assert made.code == 0, made.err
+    assert "no backup of" in restore_as("bob", "shop_data", "--as", "blog_data").err
+    assert "nothing to restore" in restore_as("bob", "--all").err
+    assert "may not create" in restore_as("ann", "shop_data", "--as", "blog_data").err
+    assert not shop.writes
+    assert restore_as("ann", "--all").code == 0
+    assert [write.privileged for write in shop.writes] == [False, False]
