@@ -26,12 +26,12 @@ from swarm_cli.commands.cluster import (
     with_port,
 )
 from swarm_cli.errors import CliError, InputError
-from swarm_cli.flags.backup_target import read_target, target_options
 from swarm_cli.flags.common import format_option
 from swarm_cli.flags.param_type import ParamType
 from swarm_cli.local.daemon import Daemon, local_node_id
 from swarm_cli.local.new_file import new_file
 from swarm_cli.local.password import passphrase_option, passphrases_to_try, read_passphrase
+from swarm_cli.local.target_access import read_target, target_options
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.runs import moment

@@ -8,9 +8,9 @@ from swarm_api.backup_target_state_pb2 import BackupTarget, BackupTargetSpec
 from swarm_api.kinds import name_of
 
 from swarm_cli.errors import CliError, InputError
-from swarm_cli.flags.backup_target import read_target, target_options
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
 from swarm_cli.local.password import passphrase_option, read_passphrase
+from swarm_cli.local.target_access import read_target, target_options
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
