@@ -52,7 +52,7 @@ class ListAlertsResponse(_message.Message):
     SILENCES_FIELD_NUMBER: _builtins.int
     HAS_CHANNEL_FIELD_NUMBER: _builtins.int
     has_channel: _builtins.bool
-    """false: no one is told"""
+    """false: they are sent nowhere"""
     @_builtins.property
     def open(self) -> _containers.RepeatedCompositeFieldContainer[_alert_state_pb2.Alert]:
         """newest first"""

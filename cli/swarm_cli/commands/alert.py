@@ -1,4 +1,4 @@
-"""`swarm-cli alert`: what is wrong, and who is told."""
+"""`swarm-cli alert`: what is wrong, and who learns of it."""
 
 import math
 

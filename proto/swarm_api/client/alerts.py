@@ -10,7 +10,7 @@ from swarm_api.ids import new_id
 
 
 class Alerts:
-    """What is wrong, and who is told."""
+    """What is wrong, and who learns of it."""
 
     def __init__(self, connection: ManagerConnection) -> None:
         self._call = connection.call_on

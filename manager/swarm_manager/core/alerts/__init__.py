@@ -1,1 +1,1 @@
-"""Which problems are alerts, when they begin and end, and what the channels are told."""
+"""Which problems are alerts, when they begin and end, and what the channels receive."""

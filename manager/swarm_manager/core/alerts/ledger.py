@@ -89,7 +89,7 @@ def _add_notice(alerting: Alerting, alert: Alert) -> None:
 
 
 def takes_notices(channel: AlertChannel) -> bool:
-    """Return whether the channel is told of alerts."""
+    """Return whether the channel receives alerts."""
     return channel.kind != AlertChannel.KIND_HEARTBEAT
 
 
