@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/doctor.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\"\xb8\x05\n\x05\x43heck\x12\x0c\n\x04node\x18\x01 \x01(\t\x12(\n\x07subject\x18\x02 \x01(\x0e\x32\x17.swarm.v1.Check.Subject\x12&\n\x06result\x18\x03 \x01(\x0e\x32\x16.swarm.v1.Check.Result\x12\x0f\n\x07\x66inding\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t\"\xd4\x03\n\x07Subject\x12\x17\n\x13SUBJECT_UNSPECIFIED\x10\x00\x12\x10\n\x0cSUBJECT_NODE\x10\x01\x12\x13\n\x0fSUBJECT_VERSION\x10\x02\x12\x17\n\x13SUBJECT_CERTIFICATE\x10\x03\x12\x14\n\x10SUBJECT_PROGRAMS\x10\x04\x12\x13\n\x0fSUBJECT_MODULES\x10\x05\x12\x13\n\x0fSUBJECT_SYSCTLS\x10\x06\x12\x13\n\x0fSUBJECT_CGROUPS\x10\x07\x12\x12\n\x0eSUBJECT_MEMORY\x10\x08\x12\x10\n\x0cSUBJECT_DISK\x10\t\x12\x11\n\rSUBJECT_FSYNC\x10\n\x12\x11\n\rSUBJECT_CLOCK\x10\x0b\x12\x12\n\x0eSUBJECT_ENGINE\x10\x0c\x12\x19\n\x15SUBJECT_ORCHESTRATORS\x10\r\x12\x0f\n\x0bSUBJECT_DNS\x10\x0e\x12\x13\n\x0fSUBJECT_ADDRESS\x10\x0f\x12\x13\n\x0fSUBJECT_SUBNETS\x10\x10\x12\x11\n\rSUBJECT_PORTS\x10\x11\x12\x14\n\x10SUBJECT_FIREWALL\x10\x12\x12\x14\n\x10SUBJECT_MANAGERS\x10\x13\x12\x15\n\x11SUBJECT_REACHABLE\x10\x14\x12\x0f\n\x0bSUBJECT_MTU\x10\x15\"W\n\x06Result\x12\x16\n\x12RESULT_UNSPECIFIED\x10\x00\x12\r\n\tRESULT_OK\x10\x01\x12\x12\n\x0eRESULT_WARNING\x10\x02\x12\x12\n\x0eRESULT_FAILURE\x10\x03\",\n\tCheckList\x12\x1f\n\x06\x63hecks\x18\x01 \x03(\x0b\x32\x0f.swarm.v1.Check\"\"\n\x11\x43heckNodesRequest\x12\r\n\x05nodes\x18\x01 \x03(\t\"\xf4\x01\n\x0c\x43lusterFacts\x12\x0f\n\x07version\x18\x01 \x01(\t\x12\x12\n\nvxlan_port\x18\x02 \x01(\r\x12\x17\n\x0fuses_vxlan_port\x18\x03 \x01(\x08\x12\x1b\n\x13uses_wireguard_port\x18\x04 \x01(\x08\x12\x0f\n\x07subnets\x18\x05 \x03(\t\x12\x19\n\x11\x64\x61ta_path_address\x18\x06 \x01(\t\x12\x17\n\x0f\x63luster_version\x18\x07 \x01(\t\x12\x11\n\x08web_port\x18\xc8\x01 \x01(\r\x12\x14\n\x0bproxy_ports\x18\xe8\x02 \x03(\r\x12\x1b\n\x12has_backup_targets\x18\x92\x04 \x01(\x08\"Y\n\x12PrepareJoinRequest\x12\x19\n\x11\x64\x61ta_path_address\x18\x01 \x01(\t\x12\x19\n\x11\x61\x64vertise_address\x18\x02 \x01(\t\x12\r\n\x05nonce\x18\x03 \x01(\x07\"{\n\x13PrepareJoinResponse\x12\'\n\x07\x63luster\x18\x01 \x01(\x0b\x32\x16.swarm.v1.ClusterFacts\x12\'\n\x03now\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x12\n\nas_manager\x18\x03 \x01(\x08\x32\xd1\x01\n\x06\x44octor\x12Y\n\nCheckNodes\x12\x1b.swarm.v1.CheckNodesRequest\x1a\x13.swarm.v1.CheckList\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node0\x01\x12l\n\x0bPrepareJoin\x12\x1c.swarm.v1.PrepareJoinRequest\x1a\x1d.swarm.v1.PrepareJoinResponse\" \xa2\xbb\x18\x1cjoiner-worker,joiner-managerb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/doctor.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\"\xce\x05\n\x05\x43heck\x12\x0c\n\x04node\x18\x01 \x01(\t\x12(\n\x07subject\x18\x02 \x01(\x0e\x32\x17.swarm.v1.Check.Subject\x12&\n\x06result\x18\x03 \x01(\x0e\x32\x16.swarm.v1.Check.Result\x12\x0f\n\x07\x66inding\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t\"\xea\x03\n\x07Subject\x12\x17\n\x13SUBJECT_UNSPECIFIED\x10\x00\x12\x10\n\x0cSUBJECT_NODE\x10\x01\x12\x13\n\x0fSUBJECT_VERSION\x10\x02\x12\x17\n\x13SUBJECT_CERTIFICATE\x10\x03\x12\x14\n\x10SUBJECT_PROGRAMS\x10\x04\x12\x13\n\x0fSUBJECT_MODULES\x10\x05\x12\x13\n\x0fSUBJECT_SYSCTLS\x10\x06\x12\x13\n\x0fSUBJECT_CGROUPS\x10\x07\x12\x12\n\x0eSUBJECT_MEMORY\x10\x08\x12\x10\n\x0cSUBJECT_DISK\x10\t\x12\x11\n\rSUBJECT_FSYNC\x10\n\x12\x11\n\rSUBJECT_CLOCK\x10\x0b\x12\x12\n\x0eSUBJECT_ENGINE\x10\x0c\x12\x19\n\x15SUBJECT_ORCHESTRATORS\x10\r\x12\x0f\n\x0bSUBJECT_DNS\x10\x0e\x12\x13\n\x0fSUBJECT_ADDRESS\x10\x0f\x12\x13\n\x0fSUBJECT_SUBNETS\x10\x10\x12\x11\n\rSUBJECT_PORTS\x10\x11\x12\x14\n\x10SUBJECT_FIREWALL\x10\x12\x12\x14\n\x10SUBJECT_MANAGERS\x10\x13\x12\x15\n\x11SUBJECT_REACHABLE\x10\x14\x12\x0f\n\x0bSUBJECT_MTU\x10\x15\x12\x14\n\x0fSUBJECT_BACKUPS\x10\xb5\x04\"W\n\x06Result\x12\x16\n\x12RESULT_UNSPECIFIED\x10\x00\x12\r\n\tRESULT_OK\x10\x01\x12\x12\n\x0eRESULT_WARNING\x10\x02\x12\x12\n\x0eRESULT_FAILURE\x10\x03\",\n\tCheckList\x12\x1f\n\x06\x63hecks\x18\x01 \x03(\x0b\x32\x0f.swarm.v1.Check\"\"\n\x11\x43heckNodesRequest\x12\r\n\x05nodes\x18\x01 \x03(\t\"\xf4\x01\n\x0c\x43lusterFacts\x12\x0f\n\x07version\x18\x01 \x01(\t\x12\x12\n\nvxlan_port\x18\x02 \x01(\r\x12\x17\n\x0fuses_vxlan_port\x18\x03 \x01(\x08\x12\x1b\n\x13uses_wireguard_port\x18\x04 \x01(\x08\x12\x0f\n\x07subnets\x18\x05 \x03(\t\x12\x19\n\x11\x64\x61ta_path_address\x18\x06 \x01(\t\x12\x17\n\x0f\x63luster_version\x18\x07 \x01(\t\x12\x11\n\x08web_port\x18\xc8\x01 \x01(\r\x12\x14\n\x0bproxy_ports\x18\xe8\x02 \x03(\r\x12\x1b\n\x12has_backup_targets\x18\x92\x04 \x01(\x08\"Y\n\x12PrepareJoinRequest\x12\x19\n\x11\x64\x61ta_path_address\x18\x01 \x01(\t\x12\x19\n\x11\x61\x64vertise_address\x18\x02 \x01(\t\x12\r\n\x05nonce\x18\x03 \x01(\x07\"{\n\x13PrepareJoinResponse\x12\'\n\x07\x63luster\x18\x01 \x01(\x0b\x32\x16.swarm.v1.ClusterFacts\x12\'\n\x03now\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x12\n\nas_manager\x18\x03 \x01(\x08\x32\xd1\x01\n\x06\x44octor\x12Y\n\nCheckNodes\x12\x1b.swarm.v1.CheckNodesRequest\x1a\x13.swarm.v1.CheckList\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bupdate node0\x01\x12l\n\x0bPrepareJoin\x12\x1c.swarm.v1.PrepareJoinRequest\x1a\x1d.swarm.v1.PrepareJoinResponse\" \xa2\xbb\x18\x1cjoiner-worker,joiner-managerb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,21 +38,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DOCTOR'].methods_by_name['PrepareJoin']._loaded_options = None
   _globals['_DOCTOR'].methods_by_name['PrepareJoin']._serialized_options = b'\242\273\030\034joiner-worker,joiner-manager'
   _globals['_CHECK']._serialized_start=92
-  _globals['_CHECK']._serialized_end=788
+  _globals['_CHECK']._serialized_end=810
   _globals['_CHECK_SUBJECT']._serialized_start=231
-  _globals['_CHECK_SUBJECT']._serialized_end=699
-  _globals['_CHECK_RESULT']._serialized_start=701
-  _globals['_CHECK_RESULT']._serialized_end=788
-  _globals['_CHECKLIST']._serialized_start=790
-  _globals['_CHECKLIST']._serialized_end=834
-  _globals['_CHECKNODESREQUEST']._serialized_start=836
-  _globals['_CHECKNODESREQUEST']._serialized_end=870
-  _globals['_CLUSTERFACTS']._serialized_start=873
-  _globals['_CLUSTERFACTS']._serialized_end=1117
-  _globals['_PREPAREJOINREQUEST']._serialized_start=1119
-  _globals['_PREPAREJOINREQUEST']._serialized_end=1208
-  _globals['_PREPAREJOINRESPONSE']._serialized_start=1210
-  _globals['_PREPAREJOINRESPONSE']._serialized_end=1333
-  _globals['_DOCTOR']._serialized_start=1336
-  _globals['_DOCTOR']._serialized_end=1545
+  _globals['_CHECK_SUBJECT']._serialized_end=721
+  _globals['_CHECK_RESULT']._serialized_start=723
+  _globals['_CHECK_RESULT']._serialized_end=810
+  _globals['_CHECKLIST']._serialized_start=812
+  _globals['_CHECKLIST']._serialized_end=856
+  _globals['_CHECKNODESREQUEST']._serialized_start=858
+  _globals['_CHECKNODESREQUEST']._serialized_end=892
+  _globals['_CLUSTERFACTS']._serialized_start=895
+  _globals['_CLUSTERFACTS']._serialized_end=1139
+  _globals['_PREPAREJOINREQUEST']._serialized_start=1141
+  _globals['_PREPAREJOINREQUEST']._serialized_end=1230
+  _globals['_PREPAREJOINRESPONSE']._serialized_start=1232
+  _globals['_PREPAREJOINRESPONSE']._serialized_end=1355
+  _globals['_DOCTOR']._serialized_start=1358
+  _globals['_DOCTOR']._serialized_end=1567
 # @@protoc_insertion_point(module_scope)

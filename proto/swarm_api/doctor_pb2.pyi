@@ -52,6 +52,7 @@ class Check(_message.Message):
         SUBJECT_MANAGERS: Check._Subject.ValueType  # 19
         SUBJECT_REACHABLE: Check._Subject.ValueType  # 20
         SUBJECT_MTU: Check._Subject.ValueType  # 21
+        SUBJECT_BACKUPS: Check._Subject.ValueType  # 565
 
     class Subject(_Subject, metaclass=_SubjectEnumTypeWrapper): ...
     SUBJECT_UNSPECIFIED: Check.Subject.ValueType  # 0
@@ -76,6 +77,7 @@ class Check(_message.Message):
     SUBJECT_MANAGERS: Check.Subject.ValueType  # 19
     SUBJECT_REACHABLE: Check.Subject.ValueType  # 20
     SUBJECT_MTU: Check.Subject.ValueType  # 21
+    SUBJECT_BACKUPS: Check.Subject.ValueType  # 565
 
     class _Result:
         ValueType = _typing.NewType("ValueType", _builtins.int)

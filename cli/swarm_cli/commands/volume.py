@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import IO
 
 import click
-from swarm_api.client.errors import DeniedError, StreamBrokenError
+from swarm_api.backups_pb2 import BackupStatus
+from swarm_api.client.errors import DeniedError, RequestError, StreamBrokenError
 from swarm_api.control_pb2 import ListVolumesResponse
 from swarm_api.kinds import name_of
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS, node_name
@@ -76,7 +77,7 @@ def create(name: str, driver: str, opt: _Pairs, label: _Pairs) -> None:
 def list_(filters: dict[str, list[str]], size: bool) -> None:
     """List volumes, with the nodes that have their data.
 
-    A volume is dangling if no service references it.
+    A volume is dangling if no service references it. If the cluster takes backups, the last good one is shown.
     """
     client = current().client
     volumes = list(client.volumes.list(object_filter(filters)))
@@ -95,8 +96,16 @@ def list_(filters: dict[str, list[str]], size: bool) -> None:
         current().show(sizes, lambda: size_table(sizes, nodes()))
     else:
         current().show(
-            ListVolumesResponse(volumes=volumes), lambda: volume_table(volumes, nodes(), absences(listed_nodes()))
+            ListVolumesResponse(volumes=volumes),
+            lambda: volume_table(volumes, nodes(), absences(listed_nodes()), _backups()),
         )
+
+
+def _backups() -> list[BackupStatus]:
+    if not current().stale:  # only a leader lists them
+        with suppress(RequestError):  # managers of an earlier release have none
+            return list(current().client.backups.list().backups)
+    return []
 
 
 @volume.command("inspect")

@@ -3,6 +3,8 @@
 import re
 from collections.abc import Iterable, Mapping, Sequence
 
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.backups_pb2 import BackupStatus
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Node, Volume, VolumeMove
 from swarm_api.states import has_left, is_moving
@@ -25,15 +27,27 @@ def absences(nodes: Iterable[Node]) -> dict[str, str]:
     return {node.id: "node left" if has_left(node) else "node down" for node in down}
 
 
-def volume_table(volumes: Iterable[Volume], nodes: Mapping[str, str], absent: Mapping[str, str] | None = None) -> Table:
+def volume_table(
+    volumes: Iterable[Volume],
+    nodes: Mapping[str, str],
+    absent: Mapping[str, str] | None = None,
+    backups: Sequence[BackupStatus] = (),
+) -> Table:
     """One row for each volume; `nodes` are names by id, and `absent` their `absences`."""
-    table = Table(_COLUMNS)
+    table = Table([*_COLUMNS, Column("LAST BACKUP")] if backups else _COLUMNS)
+    recorded = sorted((one.series for one in backups if one.series.records), key=lambda one: one.records[-1].taken_s)
+    taken_s = {(name_of(series), series.spec.node_id): series.records[-1].taken_s for series in recorded}
     for one in volumes:
         users = ", ".join(sorted(volume_users(one)))
         if one.HasField("anonymous"):
             users += f" at {one.anonymous.target}{'' if one.anonymous.heir else ', formerly'}"
         driver = f"{one.spec.driver or 'local'} {one.spec.driver_opts.get('type', '')}".strip()
-        table.add(name_of(one), _places(one, nodes, absent or {}), users, driver, ago(one.meta.created_at), of=one)
+        cells = [name_of(one), _places(one, nodes, absent or {}), users, driver, ago(one.meta.created_at)]
+        if backups:  # of several copies, the one that would lose the most counts
+            copies = (copy for copy in one.data if copy.state != copy.STATE_OCCUPIED)
+            oldest_s = min((taken_s.get((name_of(one), copy.node_id), 0) for copy in copies), default=0)
+            cells.append(ago(Timestamp(seconds=oldest_s)) or "never")
+        table.add(*cells, of=one)
     return table
 
 

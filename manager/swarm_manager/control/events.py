@@ -15,7 +15,7 @@ from itertools import islice
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.events_pb2 import ClusterEvent, EventFilter, ReadEventsRequest, ReadEventsResponse
-from swarm_api.kinds import KINDS, NODE, SERVICE, TASK
+from swarm_api.kinds import KINDS, NODE, SERVICE, TASK, permission_noun
 from swarm_api.text.event_text import describe, task_name_in
 
 from swarm_manager.control.log_tail import tail
@@ -135,7 +135,7 @@ def _shown(position: int, line: bytes, allowed: Grants) -> ClusterEvent | None:
     event = ClusterEvent.FromString(line)
     if not allowed.is_admin:
         kind = KINDS.get(event.kind)
-        if kind is None or not allowed.may("get", kind.noun, event.name):
+        if kind is None or not allowed.may("get", permission_noun(kind), event.name):
             return None
         if not allowed.may("get", NODE.noun, event.node):
             event.node = ""

@@ -19,6 +19,7 @@ from swarm_manager.errors import TooOldError
 from swarm_manager.store.cluster_clock import STEP_NS
 from swarm_manager.store.interface import Store
 from swarm_manager.store.managers import health
+from swarm_manager.time_zones import zone_of
 
 STALE_AFTER_NS = 5 * SECOND_NS  # without a leader; an election takes less
 _BATCH_WINDOW_S = 0.03
@@ -118,7 +119,7 @@ class OverviewFeed:
         if abs(reading.wall_ahead_ns - wall_ahead_ns) >= STEP_NS:
             wall_ahead_ns = reading.wall_ahead_ns
         # Without a leader the time stands still: a task does not prove itself because its crash goes unreported.
-        return Moment(self._store.snapshot, managers, since_ns or reading.now_ns, wall_ahead_ns)
+        return Moment(self._store.snapshot, managers, since_ns or reading.now_ns, wall_ahead_ns, zone_of)
 
     def _wake_all(self) -> None:
         self._wake.set()

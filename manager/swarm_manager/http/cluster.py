@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from prometheus_client.core import GaugeMetricFamily, Metric
+from swarm_api.kinds import name_of
 from swarm_api.metrics.exposition import gauge, gauges
 from swarm_api.objects_pb2 import TaskStatus, UpdateStatus
 from swarm_api.spec.modes import is_job
@@ -13,6 +14,7 @@ from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.core.alerts.ledger import alerting_of
+from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.certificates.needs import host_of, needs_of, shown_key
 from swarm_manager.core.cluster.image_copies import reported_shortages
 from swarm_manager.core.cluster.warnings import problems
@@ -39,6 +41,7 @@ class ClusterCollector:
         yield from _task_metrics(view)
         yield from _service_metrics(view)
         yield _certificate_metric(view)
+        yield from _backup_metrics(view)
         alerting = alerting_of(view)
         yield gauges("raftswarm_alerts", "Open alerts by kind", "kind", Counter(alert.kind for alert in alerting.open))
         yield gauge("raftswarm_alert_notices_waiting", "Notices that a channel has yet to get", len(alerting.notices))
@@ -55,6 +58,24 @@ def _certificate_metric(view: View) -> Metric:
         if certificate.shown and host_of(certificate) in routed:
             family.add_metric([host_of(certificate), certificate.shown], shown_key(certificate).ends_s)
     return family
+
+
+def _backup_metrics(view: View) -> Iterator[Metric]:
+    def family(name: str, text: str) -> GaugeMetricFamily:
+        return GaugeMetricFamily(name, text, labels=["volume", "node_id"])
+
+    taken = family("raftswarm_backup_timestamp_seconds", "When the last good backup began; 0: there is none")
+    size = family("raftswarm_backup_size_bytes", "Size of the last good backup")
+    failures = family("raftswarm_backup_failures", "Backups that failed since the last good one")
+    for covered in covered_copies(view) if view.backup_series else ():
+        if series := covered.series:
+            labels = [name_of(series), covered.copy.node_id]
+            taken.add_metric(labels, series.records[-1].taken_s if series.records else 0)
+            size.add_metric(labels, series.records[-1].size_bytes if series.records else 0)
+            failures.add_metric(labels, series.last.failures)
+    yield from (taken, size, failures)
+    states = {name_of(target): target.state.taken_s for target in view.backup_targets.values()}
+    yield gauges("raftswarm_state_backup_timestamp_seconds", "When the state was last backed up", "target", states)
 
 
 def _task_metrics(view: View) -> Iterator[Metric | None]:

@@ -38,11 +38,13 @@ from swarm_api.types_pb2 import NodeState
 
 from swarm_manager.acme_client.name_check import resolve_name
 from swarm_manager.ca import limited_tokens
-from swarm_manager.control.permitted import find, may_change, require, visible
+from swarm_manager.control.permitted import find, may_change, require, sees, visible
 from swarm_manager.control.routes import sees_route
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.allocate.port_ledger import vxlan_port
+from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.cluster.warnings import Problem, problems
+from swarm_manager.core.overview.backups import backup_check
 from swarm_manager.core.overview.route_checks import (
     dns_checks,
     names_to_resolve,
@@ -91,6 +93,8 @@ class DoctorRpcs:
             require(view, ["update"], "node", permission_name(node))
         facts, known = self._facts(view), list(problems(view, (), time.time_ns()))
         calls: FanOut[CheckList] = FanOut(self._store, self._nodes)
+        is_visible = sees(view)
+        copies = [covered for covered in covered_copies(view) if is_visible(covered.volume)]
 
         async def check(node: Node) -> None:
             expected = ClusterFacts(proxy_ports=proxy_ports(view, node.id))
@@ -99,6 +103,7 @@ class DoctorRpcs:
                 async with self._turns, asyncio.timeout(_NODE_TIMEOUT_S):
                     found = await self._examine(calls, node, _probers(everyone, node), expected)
                 found += proxy_checks(view, node.id)
+                found.append(backup_check(view, (one for one in copies if one.copy.node_id == node.id)))
             except _NO_ANSWER as error:
                 finding = f"It cannot be checked from here. {str(error) or 'It does not answer in time.'}"
                 found = [

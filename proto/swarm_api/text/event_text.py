@@ -80,7 +80,15 @@ _OF_CLUSTER = {
     "restore": Action("was restored", _WARNING),
 }
 _OF_ALERTS = {"alert": Action("began", _WARNING), "resolve": Action("ended")}
-ACTIONS: dict[str, Action] = {**_OF_ANY, **_OF_TASK, **_OF_NODE, **_OF_SERVICE, **_OF_CLUSTER, **_OF_ALERTS}
+_OF_BACKUPS = {
+    "backup": Action("was backed up"),
+    "backup-fail": Action("was not backed up", _ERROR),
+    "restore-start": Action("is being restored"),
+    "restore-fail": Action("was not restored", _ERROR),
+    "test": Action("passed a test restore"),
+    "test-fail": Action("failed a test restore", _ERROR),
+}
+ACTIONS: dict[str, Action] = _OF_ANY | _OF_TASK | _OF_NODE | _OF_SERVICE | _OF_CLUSTER | _OF_ALERTS | _OF_BACKUPS
 
 
 def describe(event: ClusterEvent) -> None:
@@ -100,6 +108,8 @@ def _subject(event: ClusterEvent) -> str:
     noun = KINDS[event.kind].noun if event.kind in KINDS else "object"
     if noun == "alerting":
         return "an alert"
+    if noun == "backup_series":
+        return event.name + (event.node and f" on {event.node}")
     if noun != "task":
         return f"{noun} {event.name or short_id(event.id)}"
     place = event.node or event.node_id

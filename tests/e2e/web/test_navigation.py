@@ -13,7 +13,7 @@ from tests.e2e.web.conftest import Visit
 SERVICE = "tour_service-with-a-name-that-is-wider-than-a-phone"
 FOR_VIEWERS = {
     "Cluster", "Nodes", "Events", "Stacks", "Services", "Jobs", "Volumes", "Networks", "Images", "Secrets", "Configs",
-    "Routes",
+    "Routes", "Alerts", "Backups",
 }  # fmt: skip
 FOR_ADMINS = FOR_VIEWERS | {"Deploy", "Users", "Audit"}
 MOST_FIRST_PAGE_BYTES = 200_000

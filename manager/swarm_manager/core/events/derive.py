@@ -12,8 +12,9 @@ Theory of operation
 from collections.abc import Callable, Iterator
 from typing import Any, cast
 
+from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.events_pb2 import ClusterEvent
-from swarm_api.kinds import CERTIFICATE, KINDS, Kind, Stored, is_leaving
+from swarm_api.kinds import BACKUP_SERIES, CERTIFICATE, KINDS, Kind, Stored, is_leaving
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import (
     OBJECT_KIND_ALERTING,
@@ -31,6 +32,7 @@ from swarm_api.store_pb2 import ChangeSet
 
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.events.alerts import events_of_alerting
+from swarm_manager.core.events.backups import events_of_series
 from swarm_manager.core.events.certificates import events_of_certificate
 from swarm_manager.core.events.clusters import events_of_cluster
 from swarm_manager.core.events.nodes import events_of_node
@@ -73,6 +75,9 @@ def events_of(view: View, change_set: ChangeSet) -> Iterator[ClusterEvent]:
 def _of_object(view: View, kind: Kind[Any], old: Stored | None, new: Stored | None) -> Iterator[ClusterEvent]:
     if kind is CERTIFICATE:
         yield from events_of_certificate(old, new)
+    elif kind is BACKUP_SERIES:
+        if isinstance(old, BackupSeries) and isinstance(new, BackupSeries):
+            yield from events_of_series(old, new)
     elif new is None or is_leaving(new):
         if old is not None and not is_leaving(old) and not _is_old_version(old):
             yield ClusterEvent(action="remove")

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from swarm_api.kinds import CLUSTER, KINDS, TASK
+from swarm_api.kinds import CLUSTER, KINDS, TASK, permission_noun
 from swarm_api.overview_pb2 import OverviewChange
 
 from swarm_manager.core.access.changes import permission_name
@@ -49,13 +49,13 @@ def shown_changes(changed: Difference, allowed: Grants) -> Iterator[bytes]:
         if scope.admits(allowed):
             yield from rows
     if nouns := {scope.kind for scope in changed.touched if scope.admits(allowed)}:
-        kinds = [kind.number for kind in KINDS.values() if kind.noun in nouns]
+        kinds = [kind.number for kind in KINDS.values() if permission_noun(kind) in nouns]
         yield OverviewChange(changed_kinds=kinds).SerializeToString()
 
 
 def shown_whole(picture: Picture, allowed: Grants) -> Iterator[bytes]:
     """Yield all that the user may see, as serialized changes that replace whatever came before."""
-    kinds = [kind.number for kind in KINDS.values() if allowed.may_some("get", kind.noun)]
+    kinds = [kind.number for kind in KINDS.values() if allowed.may_some("get", permission_noun(kind))]
     problems = shown_problems(picture.findings, allowed)
     yield picture.moment.encoded(OverviewChange(reset=True, problems=problems, changed_kinds=kinds)) + picture.cluster
     for part in (*picture.nodes.values(), *picture.services.values()):
@@ -74,7 +74,8 @@ def _changed_rows(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> list[by
 
 
 def _touched(old: View, new: View) -> Iterator[Scope]:
-    if new.cluster is not None and new.cluster is not old.cluster:
+    # Whoever may get the cluster may list alerts.
+    if new.cluster is not None and (new.cluster is not old.cluster or any(changed_ids(old.alertings, new.alertings))):
         yield Scope(CLUSTER.noun, permission_name(new.cluster))
     for service_id in changed_ids(old.tasks_by_service, new.tasks_by_service):
         if tasks := new.tasks_of_service(service_id) or old.tasks_of_service(service_id):
@@ -83,4 +84,4 @@ def _touched(old: View, new: View) -> Iterator[Scope]:
         if kind is not CLUSTER and kind is not TASK:
             for object_id in changed_ids(getattr(old, kind.plural), getattr(new, kind.plural)):
                 changed = new.get(kind.number, object_id) or old.get(kind.number, object_id)
-                yield Scope(kind.noun, permission_name(changed))
+                yield Scope(permission_noun(kind), permission_name(changed))

@@ -19,6 +19,7 @@ from swarm_api.overview_pb2 import SEVERITY_OK, OverviewChange
 from swarm_api.spec.modes import is_on_every_node
 
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
+from swarm_manager.core.overview.backups import backup_problems
 from swarm_manager.core.overview.floating import floating_problems
 from swarm_manager.core.overview.managers import Managers, cluster_row, manager_problems
 from swarm_manager.core.overview.nodes import node_problems, node_row
@@ -30,7 +31,7 @@ from swarm_manager.core.overview.tasks import TaskJudge
 from swarm_manager.core.overview.warnings import cluster_problems, service_warnings
 from swarm_manager.core.state.shown_times import show
 from swarm_manager.core.state.snapshot import Snapshot, View
-from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.core.state.times import SECOND_NS, Zones, only_utc
 
 #: Warnings depend on the time and on most of the state, and a service that waits may wait for anything in it.
 REVIEW_NS = 5 * SECOND_NS
@@ -44,6 +45,7 @@ class Moment(NamedTuple):
     managers: Managers = Managers()
     now_ns: int = 0  # of the cluster clock
     wall_ahead_ns: int = 0
+    zones: Zones = only_utc
 
     def encoded(self, change: OverviewChange) -> bytes:
         """Serialize a change, with its times as people are shown them."""
@@ -90,7 +92,7 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
     """Return the picture of a later moment."""
     if moment.wall_ahead_ns != before.moment.wall_ahead_ns:
         before = Picture()
-    old, (view, managers, now_ns, wall_ahead_ns) = before.moment.view, moment
+    old, (view, managers, now_ns, wall_ahead_ns, zones) = before.moment.view, moment
     moved = {key for key in changed_ids(old.nodes, view.nodes) if _standing(old, key) != _standing(view, key)}
     affects_nodes = view.cluster is not old.cluster or managers.outline != before.moment.managers.outline
     warnings, review_at_ns = before.warnings, before.review_at_ns
@@ -102,6 +104,7 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
             *cluster_problems(view, managers, now_ns + wall_ahead_ns),
             *service_warnings(view, now_ns),
             *route_problems(view, now_ns),
+            *backup_problems(view, (now_ns + wall_ahead_ns) // SECOND_NS, zones),
         ]
     nodes = _nodes(Picture() if affects_nodes else before, moment, warnings)
     services = _services(before, moment, moved, is_review=is_review)

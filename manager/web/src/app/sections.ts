@@ -2,6 +2,8 @@
 import { computed } from "@preact/signals";
 import {
   Activity,
+  Archive,
+  Bell,
   Box,
   Clock,
   Disc3,
@@ -32,6 +34,7 @@ export interface Section {
 const SECTIONS: Section[] = [
   { group: "", title: "Cluster", href: "/", icon: LayoutGrid, rpc: "WatchOverview" },
   { group: "", title: "Nodes", href: "/nodes", icon: Server, rpc: "ListNodes" },
+  { group: "", title: "Alerts", href: "/alerts", icon: Bell, rpc: "ListAlerts" },
   { group: "", title: "Events", href: "/events", icon: Activity, rpc: "ReadEvents" },
   { group: "Applications", title: "Stacks", href: "/stacks", icon: Layers, rpc: "ListStacks" },
   { group: "Applications", title: "Services", href: "/services", icon: Box, rpc: "ListServices" },
@@ -39,6 +42,7 @@ const SECTIONS: Section[] = [
   { group: "Applications", title: "Routes", href: "/routes", icon: Globe, rpc: "ListRoutes" },
   { group: "Applications", title: "Deploy", href: "/deploy", icon: Rocket, rpc: "DeployStack" },
   { group: "Resources", title: "Volumes", href: "/volumes", icon: HardDrive, rpc: "ListVolumes" },
+  { group: "Resources", title: "Backups", href: "/backups", icon: Archive, rpc: "ListBackups" },
   { group: "Resources", title: "Networks", href: "/networks", icon: Network, rpc: "ListNetworks" },
   { group: "Resources", title: "Images", href: "/images", icon: Disc3, rpc: "ListImages" },
   { group: "Resources", title: "Secrets", href: "/secrets", icon: KeyRound, rpc: "ListSecrets" },

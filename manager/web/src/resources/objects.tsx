@@ -1,4 +1,5 @@
 /** What the pages of volumes, networks, secrets and configs show of every object. */
+import { timestampFromMs } from "@bufbuild/protobuf/wkt";
 import { Control } from "@proto/control_pb";
 import { ObjectKind } from "@proto/objects_pb";
 import type { Annotations, Meta } from "@proto/types_pb";
@@ -67,6 +68,12 @@ export function timeColumn(title: string, time: "createdAt" | "updatedAt"): Colu
     value: ({ meta }) => Number(meta?.[time]?.seconds ?? 0),
     cell: ({ meta }) => <Ago at={meta?.[time]} />,
   };
+}
+
+/** Return the column of a time in seconds since 1970, where 0 is none. */
+export function secondsColumn<Row>(title: string, seconds: (row: Row) => bigint | undefined): Column<Row> {
+  const value = (row: Row) => Number(seconds(row) ?? 0);
+  return { title, value, cell: (row) => <Ago at={value(row) ? timestampFromMs(1000 * value(row)) : undefined} /> };
 }
 
 /** Return the facts that end the details of every object. */

@@ -5,11 +5,19 @@ import { type Column, DialogButton, Empty, formatBytes, Loaded, Page, Table } fr
 import { CreateDialog } from "./dialogs";
 import { CONFIGS, type DataKind, type DataObject, SECRETS, useDataObjects } from "./kinds";
 
+/** Marks the parts of large mounted files, which are listed without their data. */
+const PART_LABEL = "swarm.archive.part";
+
 const SIZE: Column<DataObject> = {
   title: "Size",
   kind: "number",
   value: ({ spec }) => spec?.data.length ?? 0,
-  cell: ({ spec }) => formatBytes(spec?.data.length ?? 0),
+  cell: ({ spec }) =>
+    PART_LABEL in (spec?.annotations?.labels ?? {}) ? (
+      <span class="muted">part of mounted files</span>
+    ) : (
+      formatBytes(spec?.data.length ?? 0)
+    ),
 };
 
 export const SecretsPage = () => <DataListPage kind={SECRETS} />;
