@@ -30,7 +30,7 @@ _UNSET = ("", "0", "null", "[]", "false", "default")
 @routes.post(
     "/build",
     differs="A node builds with BuildKit, and all nodes get a tagged image. The client's logins are not used: pull "
-    "private base images first.",
+    "private base images first. `COPY` sees the Dockerfile and .dockerignore even if they are ignored.",
 )
 async def build_image(call: Call) -> Response:
     """Build an image from the context in the body."""
