@@ -74,7 +74,7 @@ def _changed_rows(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> list[by
 
 
 def _touched(old: View, new: View) -> Iterator[Scope]:
-    # Whoever may get the cluster may list alerts.
+    # Anyone who may get the cluster may list alerts.
     if new.cluster is not None and (new.cluster is not old.cluster or any(changed_ids(old.alertings, new.alertings))):
         yield Scope(CLUSTER.noun, permission_name(new.cluster))
     for service_id in changed_ids(old.tasks_by_service, new.tasks_by_service):

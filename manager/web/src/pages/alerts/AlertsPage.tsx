@@ -54,7 +54,7 @@ export function AlertsPage() {
           <>
             {!hasChannel && (
               <p>
-                No one is told of alerts. An admin adds a channel with <code>swarm-cli alert channel add</code>.
+                No one receives alerts. An admin adds a channel with <code>swarm-cli alert channel add</code>.
               </p>
             )}
             <Table
