@@ -5,6 +5,7 @@ import posixpath
 import re
 import shutil
 from contextlib import ExitStack
+from pathlib import Path
 
 from swarm_api.files.machine_files import on_machine
 from swarm_api.node_backups_pb2 import ResticRepository
@@ -24,7 +25,7 @@ _SSH_OPTIONS = (
 )
 
 
-def invocation(repository: ResticRepository, files: ExitStack) -> tuple[list[str], dict[str, str]]:
+def invocation(repository: ResticRepository, files: ExitStack, messages: Path) -> tuple[list[str], dict[str, str]]:
     """Return the start of restic's command and its environment, which are valid until `files` is closed."""
     command = [program("restic"), "--no-cache"]
     env = {name: value for name, value in os.environ.items() if name.upper() in _INHERITED}
@@ -41,7 +42,7 @@ def invocation(repository: ResticRepository, files: ExitStack) -> tuple[list[str
             command += ["--cacert", memory_file(s3.ca_certificate, files)]
     elif repository.HasField("sftp"):
         target = f"sftp:target:{repository.sftp.folder or '.'}"
-        command += ["--option", f"sftp.command={_ssh_command(repository.sftp, files)}"]
+        command += ["--option", f"sftp.command={_ssh_command(repository.sftp, files, messages)}"]
     elif repository.folder.startswith("/"):
         target = f"local:{on_machine(repository.folder)}"
     else:
@@ -67,10 +68,11 @@ def memory_file(text: str, files: ExitStack) -> str:
     return f"{os.path.realpath('/proc/self')}/fd/{handle}"
 
 
-def _ssh_command(sftp: ResticRepository.Sftp, files: ExitStack) -> str:
+def _ssh_command(sftp: ResticRepository.Sftp, files: ExitStack, messages: Path) -> str:
     if not (_SSH_WORD.fullmatch(sftp.host) and _SSH_WORD.fullmatch(sftp.user)):
         raise ResticError(Cause.UNREACHABLE, "its host or user is not a valid name")
     known_hosts = memory_file("".join(f"target {key}\n" for key in sftp.host_key.splitlines()), files)
     identity = memory_file(sftp.private_key.strip() + "\n", files)
     options = " ".join(f"-o {option}" for option in (*_SSH_OPTIONS, f"UserKnownHostsFile={known_hosts}"))
+    options += f" -E {messages}"  # restic may exit before it has passed on why ssh failed
     return f"{program('ssh')} -F none {options} -i {identity} -p {sftp.port or 22} -l {sftp.user} -s {sftp.host} sftp"

@@ -30,16 +30,16 @@ class Cause(enum.Enum):
 _SIGNS = {
     Cause.HOST_KEY: r"host key verification failed",
     Cause.CERTIFICATE: r"x509:",
-    Cause.FULL: r"no space left|quota (is )?(exceeded|reached)|insufficient storage|minimum free (disk|drive)",
+    Cause.FULL: r"no space left|quota (is )?(exceeded|reached)|insufficient storage|minimum free|write: .*FX_FAILURE",
     Cause.UNREACHABLE: r"dial tcp|ssh: connect to|could not resolve|i/o timeout|connection (re|closed|lost|timed)",
-    Cause.DENIED: r"access denied|permission denied|forbidden|signature|access key|read-only file system",
+    Cause.DENIED: r"access denied|permission denied|forbidden|signature|access key|read-only file|packet too long",
     Cause.BAD_REQUEST: r"400 bad request",
     Cause.WRONG_PASSWORD: r"wrong password",
     Cause.LOCKED: r"already locked",
     Cause.EXISTS: r"already (exists|initialized)",
     Cause.NO_REPOSITORY: r"unable to open config file.*(not exist|no such file)|repository does not exist",
     Cause.NO_SNAPSHOT: r"no matching ID",
-    Cause.DAMAGED: r"verification failed|invalid data|not found in (repo|index)|contains errors|<data/|does not match",
+    Cause.DAMAGED: r"verification failed|invalid data|not found in (repo|index)|contains errors|Load\(<data/|hash does",
 }
 
 

@@ -111,15 +111,15 @@ async def running(repository: ResticRepository, *arguments: str, patience_s: flo
 
 def _start(repository: ResticRepository, arguments: tuple[str, ...], files: ExitStack, patience_s: float) -> Process:
     try:
-        command, env = invocation(repository, files)
         messages = Path(memory_file("", files))
+        command, env = invocation(repository, files, messages)
         child = subprocess.Popen(
             [program("setpriv"), "--pdeathsig=KILL", *command, *arguments],
             env=env,
             cwd=os.sep,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            stderr=files.enter_context(messages.open("wb")),
+            stderr=files.enter_context(messages.open("ab")),
             start_new_session=True,
         )
     except (OSError, ValueError) as error:
