@@ -50,6 +50,7 @@ def test_a_whole_cluster_comes_back_on_new_machines(testbed: Testbed, swarm: Swa
     first.run(["swarm-cli", "restore", "--from", server.url, *server.flags(), "--advertise-addr", first.address])
     new.form()
     new.cli("backups", "restore", "--all", "--yes", timeout_s=DEADLINE_S)
+    new.cli("node", "rm", "n1", "n2", "n3")
 
     drill = Drill(testbed, new)
     assert owed <= drill.rows()
