@@ -85,7 +85,7 @@ function State({ row }: { row: Row }) {
 function Actions({ row }: { row: Row }) {
   const run = () => call(runBackups, { volumes: [nameOf(row)] });
   return (
-    <span class="row">
+    <>
       {row.records.length > 0 && (
         <DialogButton small label={counted(row.records.length, "backup")}>
           {(close) => <Records row={row} onClose={close} />}
@@ -102,7 +102,7 @@ function Actions({ row }: { row: Row }) {
           )}
         </DialogButton>
       )}
-    </span>
+    </>
   );
 }
 
