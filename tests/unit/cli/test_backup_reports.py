@@ -1,6 +1,7 @@
 """Backups in `volume ls`, events, problems, metrics and `doctor`."""
 
 import time
+from dataclasses import replace
 
 from swarm_api.doctor_pb2 import Check
 from swarm_manager.core.alerts.conditions import conditions
@@ -63,3 +64,10 @@ def test_data_without_a_schedule_are_only_a_warning_of_the_doctor(shop):
     assert "scheduled for shop_data" in check(shop).finding
     shop.start("false")
     assert check(shop).result == Check.RESULT_OK
+
+
+def test_the_doctor_suggests_no_schedule_for_a_volume_that_no_service_mounts(shop):
+    shop.start("null")
+    unmounted = [replace(covered, service="") for covered in covered_copies(shop.core.snapshot)]
+    finding = backup_check(shop.core.snapshot, unmounted).finding
+    assert "backups run NAME" in finding and "x-backup" not in finding

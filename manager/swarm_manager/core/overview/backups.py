@@ -38,9 +38,10 @@ def backup_check(view: View, copies: Iterable[Covered]) -> Check:
     unscheduled, waiting = [], []
     for covered in copies:
         has_backup = bool(covered.series and covered.series.records)
-        if covered.policy and not has_backup:
+        # No schedule covers a volume that no service mounts.
+        if (covered.policy or not covered.service) and not has_backup:
             waiting.append(name_of(covered.volume))
-        elif not covered.policy and not covered.opted_out and (covered.service or not has_backup):
+        elif not covered.policy and not covered.opted_out and covered.service:
             unscheduled.append(name_of(covered.volume))
     findings = []
     if unscheduled:
@@ -48,7 +49,8 @@ def backup_check(view: View, copies: Iterable[Covered]) -> Check:
         findings.append(f"No backups are scheduled for {_listed(unscheduled)}.")
         findings.append(f"{first} x-backup or run 'swarm-cli backups default --target NAME'.")
     if waiting:
-        findings.append(f"There is no backup yet of {_listed(waiting)}; take one with 'swarm-cli backups run'.")
+        first = "take" if view.backup_targets else "add a target, then take"
+        findings.append(f"There is no backup yet of {_listed(waiting)}; {first} one with 'swarm-cli backups run NAME'.")
     return Check(
         subject=Check.SUBJECT_BACKUPS,
         result=Check.RESULT_WARNING if findings else Check.RESULT_OK,
