@@ -39,7 +39,8 @@ _SIGNS = {
     Cause.EXISTS: r"already (exists|initialized)",
     Cause.NO_REPOSITORY: r"unable to open config file.*(not exist|no such file)|repository does not exist",
     Cause.NO_SNAPSHOT: r"no matching ID",
-    Cause.DAMAGED: r"verification failed|invalid data|not found in (repo|index)|contains errors|Load\(<data/|hash does",
+    Cause.DAMAGED: r"verification failed|invalid data|not found in (repo|index)|contains errors|Load\(<data/|hash does"
+    r"|decrypting blob",
 }
 
 
