@@ -10,7 +10,7 @@ from swarm_api.kinds import name_of
 from swarm_api.text.sizes import size
 
 from swarm_cli.errors import CliError
-from swarm_cli.flags.common import format_option, wide_option
+from swarm_cli.flags.common import format_option, quiet_option, wide_option
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago, minute
 from swarm_cli.session import current
@@ -19,6 +19,7 @@ from swarm_cli.session import current
 @click.command()
 @click.argument("volumes", nargs=-1, metavar="[VOLUME]...")
 @format_option
+@quiet_option
 @wide_option
 def ls(volumes: tuple[str, ...]) -> None:
     """List what is backed up, or each backup of some volumes."""
