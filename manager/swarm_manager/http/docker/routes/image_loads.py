@@ -13,6 +13,7 @@ from swarm_api.defaults import BUILD_DISK_RESERVE_BYTES
 from swarm_api.images.image_archive import PIECE_BYTES, SavedImage, saved_tags
 from swarm_api.images.image_names import digest_of, pinned_name
 from swarm_api.images_pb2 import ImageOnNode, UploadImageRequest, UploadImageResponse
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.errors import BadRequestError, RefusedError
 from swarm_manager.http.docker.answers import Response, progress_answer
@@ -54,7 +55,10 @@ async def load_images(call: Call) -> Response:
 
 def _append(file: IO[bytes], data: bytes) -> None:
     if shutil.disk_usage(_FOLDER).free < BUILD_DISK_RESERVE_BYTES:
-        raise RefusedError(f"The archive does not fit the manager's {_FOLDER}; use 'swarm-cli image push'")
+        raise RefusedError(
+            f"The archive does not fit the manager's {_FOLDER}",
+            Remedy(action="Make room there.", cli="make room there, or use 'swarm-cli image push'"),
+        )
     file.write(data)
     file.flush()
 
