@@ -362,4 +362,4 @@ def test_a_port_of_the_mesh_does_not_open_an_address_meant_for_one(swarm: Swarm,
     ],
 )
 def test_an_unknown_template_is_refused(swarm: Swarm, flags: list[str], words: str) -> None:
-    assert words in refused(swarm, "service", "create", "--name", "odd", *flags, IMAGE)
+    assert words in refused(swarm, "service", "create", "--name", "odd", *flags, IMAGE, code=2)

@@ -112,7 +112,7 @@ def test_a_narrow_path_and_a_port_that_is_closed_on_the_way(testbed: Testbed, sw
 
     # One packet of the containers' full size: bridges pass the larger ones of TCP whatever their MTU.
     n1, n2 = swarm.hosts
-    address = sh(n2, "docker exec $(docker ps -q) ip -o -4 address | grep -o '10[.0-9]*/24' | cut -d/ -f1")
+    address = sh(n2, "docker exec $(docker ps -q) ip -o -4 address | grep -o '10[.0-9]*/20' | cut -d/ -f1")
     ping = f"docker exec $(docker ps -q) ping -c 1 -W 1 -s 1422 {address}"
     swarm.wait(lambda: bool(sh(n1, ping)), "an answer to a large ping", 60)
     sh(n1, "ip link set eth0 mtu 1400; for one in $(ls /sys/class/net | grep swx); do ip link set $one mtu 1350; done")
