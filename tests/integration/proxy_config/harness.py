@@ -167,7 +167,7 @@ class Proxy:
             self.reload()
         for command in commands or ():
             answer = self.ask(command.text)
-            assert command.succeeded(answer) or command.repeat_later, (command.text, answer)
+            assert command.succeeded(answer), (command.text, answer)
         return commands is None
 
     def reload(self):

@@ -158,8 +158,6 @@ class Driver:
             raise
 
     def _send(self, command: Command) -> bool:
-        if command.repeat_later:
-            return True  # `sweep` deletes servers
         answer = ask(self._admin_socket, command.text)
         if not command.succeeded(answer):
             log.warning("the proxy refused a command", command=command.text.splitlines()[0], answer=answer.strip())

@@ -15,7 +15,6 @@ class Command:
 
     text: str = field(repr=False)  # after its first line there may be a private key
     answers: tuple[str, ...] = ()  # a good answer contains one of these; none: a good answer is empty
-    repeat_later: bool = False  # it is refused for as long as the server has requests
 
     def succeeded(self, answer: str) -> bool:
         """Tell whether HAProxy's answer means that the command's aim is reached."""
@@ -40,9 +39,8 @@ def server_commands(old: Plan, new: Plan) -> list[Command]:
         for name, server in after.items():
             if server != before.get(name):
                 commands += set_server_commands(backend, name, server, is_sticky=backend in old.sticky_backends)
-        for name in sorted(before.keys() - after.keys()):
-            commands.append(Command(f"disable server {backend}/{name}"))
-            commands.append(Command(f"del server {backend}/{name}", ("deleted", "No such"), repeat_later=True))
+        # HAProxy deletes no server that has requests, so `sweep` does that later.
+        commands += (Command(f"disable server {backend}/{name}") for name in sorted(before.keys() - after.keys()))
     return commands
 
 
