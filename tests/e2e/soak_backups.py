@@ -4,12 +4,15 @@ n1 to n3 are managers, n4 has the data, and n5 the S3 server. The service is pau
 """
 
 import signal
+from contextlib import suppress
+from itertools import product
 from pathlib import Path
 
 import pytest
 
 from testbed.cluster import Testbed
 from testbed.drill import DEADLINE_S, cluster_with_target
+from testbed.host import Host
 from testbed.process import send_signal, wait_until
 from testbed.s3 import S3Server
 from testbed.swarm import Document, Swarm
@@ -17,7 +20,9 @@ from testbed.swarm import Document, Swarm
 pytestmark = pytest.mark.timeout(900)
 
 VOLUME = "app_data"
-VICTIMS = ("restic", "worker", "leader")
+SIZE_BYTES = 100_000_000
+#: Who is killed, and how far restic has come. At its end, the leader does not yet know of the result.
+KILLS = [*product(("restic", "worker", "leader"), ("start", "middle")), ("worker", "end"), ("leader", "end")]
 _FILE = """\
 services:
   files:
@@ -65,7 +70,7 @@ def checksum(swarm: Swarm, first: str = "true") -> str:
 
 
 def rewrite(swarm: Swarm) -> str:
-    return checksum(swarm, "head -c 8000000 /dev/urandom >/data/file")
+    return checksum(swarm, f"head -c {SIZE_BYTES} /dev/urandom >/data/file && sync /data/file")
 
 
 def series(swarm: Swarm) -> Document:
@@ -84,37 +89,49 @@ def refusal(swarm: Swarm, *words: str) -> str:
     return done.stderr
 
 
-def hold_restic(swarm: Swarm) -> int:
-    """Stop the node's restic as soon as it runs, and return its process id."""
+def hold_restic(host: Host, read_bytes: int = 0) -> int:
+    """Stop the host's restic as soon as it has read so much, and return its process id."""
     held = []
 
     def hold() -> bool:
-        running = (process.pid for process in swarm.hosts[3].processes() if process.name == "restic")
-        held.extend(pid for pid in running if send_signal(pid, signal.SIGSTOP))
+        for pid in (process.pid for process in host.processes() if process.name == "restic"):
+            with suppress(OSError):
+                if int(Path(f"/proc/{pid}/io").read_text().split()[1]) >= read_bytes and send_signal(
+                    pid, signal.SIGSTOP
+                ):
+                    held.append(pid)
         return bool(held)
 
-    wait_until(hold, "restic's start", DEADLINE_S, 0.05)
+    wait_until(hold, f"restic's reading of {read_bytes} bytes", DEADLINE_S, 0.02)
     return held[0]
 
 
-def kill_during_restic(testbed: Testbed, swarm: Swarm, victim: str) -> None:
-    restic = hold_restic(swarm)
-    if victim == "worker":
-        swarm.hosts[3].kill("swarm-worker")
-        swarm.start_daemon(swarm.hosts[3])
-    elif victim == "leader":
-        leader = swarm.leader()
+def kill_during_restic(testbed: Testbed, swarm: Swarm, victim: str, moment: str) -> None:
+    node = swarm.hosts[3]
+    restic, leader = hold_restic(node, 0 if moment == "start" else SIZE_BYTES // 2), swarm.leader()
+    if moment == "end":
+        leader.kill("swarm-manager", signal.SIGSTOP)
+        send_signal(restic, signal.SIGCONT)
+        wait_until(lambda: not Path(f"/proc/{restic}").exists(), "restic's end", DEADLINE_S)
+    if victim == "leader":
         leader.power_off()
         testbed.power_on(leader)
-    send_signal(restic, signal.SIGKILL if victim == "restic" else signal.SIGCONT)
+    elif victim == "worker":
+        node.kill("swarm-worker")
+        leader.kill("swarm-manager", signal.SIGCONT)
+        swarm.start_daemon(node)
+    if moment != "end":
+        send_signal(restic, signal.SIGKILL if victim == "restic" else signal.SIGCONT)
     swarm.wait_ready(timeout_s=DEADLINE_S)
 
 
-@pytest.mark.parametrize("victim", VICTIMS)
-def test_an_interrupted_backup_is_whole_or_does_not_count(testbed: Testbed, swarm: Swarm, saved: str, victim: str):
+@pytest.mark.parametrize(("victim", "moment"), KILLS)
+def test_an_interrupted_backup_is_whole_or_does_not_count(
+    testbed: Testbed, swarm: Swarm, saved: str, victim: str, moment: str
+):
     newer = rewrite(swarm)
     swarm.cli("backups", "run", "--detach", VOLUME)
-    kill_during_restic(testbed, swarm, victim)
+    kill_during_restic(testbed, swarm, victim, moment)
     swarm.wait(lambda: not series(swarm).get("run"), "the backup's end", DEADLINE_S)
 
     error = series(swarm)["last"].get("error")
@@ -124,11 +141,13 @@ def test_an_interrupted_backup_is_whole_or_does_not_count(testbed: Testbed, swar
     assert restored(swarm) == (saved if error else newer)
 
 
-@pytest.mark.parametrize("victim", VICTIMS)
-def test_an_interrupted_restore_is_whole_or_changes_nothing(testbed: Testbed, swarm: Swarm, saved: str, victim: str):
+@pytest.mark.parametrize(("victim", "moment"), KILLS)
+def test_an_interrupted_restore_is_whole_or_changes_nothing(
+    testbed: Testbed, swarm: Swarm, saved: str, victim: str, moment: str
+):
     newer = rewrite(swarm)
     swarm.cli("backups", "restore", VOLUME, "--yes", "--detach")
-    kill_during_restic(testbed, swarm, victim)
+    kill_during_restic(testbed, swarm, victim, moment)
     swarm.wait(lambda: int(series(swarm)["restore"].get("ended_s", 0)) > 0, "the restore's end", DEADLINE_S)
 
     restore = series(swarm)["restore"]
@@ -139,7 +158,7 @@ def test_an_interrupted_restore_is_whole_or_changes_nothing(testbed: Testbed, sw
 def test_a_second_restore_is_refused(swarm: Swarm, saved: str):
     rewrite(swarm)
     swarm.cli("backups", "restore", VOLUME, "--yes", "--detach")
-    restic = hold_restic(swarm)
+    restic = hold_restic(swarm.hosts[3])
     try:
         assert "restore" in refusal(swarm, "backups", "restore", VOLUME, "--yes")
     finally:
@@ -185,3 +204,23 @@ def test_a_target_that_is_down_is_named(swarm: Swarm, testbed: Testbed, saved: s
     finally:
         server.start()
     assert checksum(swarm) == saved
+
+
+@pytest.mark.usefixtures("saved")
+def test_a_node_that_returns_during_the_restore_keeps_its_newer_data(swarm: Swarm, testbed: Testbed):
+    new, old = swarm.hosts[0], swarm.hosts[3]
+    swarm.cli("service", "update", "--constraint-rm", "node.role == worker", "app_files")
+    newer = rewrite(swarm)
+    old.power_off()
+    swarm.wait_ready(3, DEADLINE_S)
+    swarm.cli("backups", "restore", "--from-node", old.name, "--node", new.name, "--yes", "--detach")
+    restic = hold_restic(new, SIZE_BYTES // 2)
+
+    testbed.power_on(old)
+    swarm.wait_ready(timeout_s=DEADLINE_S)
+    send_signal(restic, signal.SIGCONT)
+    swarm.wait(lambda: int(series(swarm)["restore"].get("ended_s", 0)) > 0, "the restore's end", DEADLINE_S)
+
+    assert old.name in series(swarm)["restore"]["message"]
+    assert checksum(swarm) == newer
+    assert not new.engine.containers()
