@@ -85,4 +85,8 @@ def run_suite(host: Host, side: str, folder: Path, arguments: Sequence[str] = ()
     done = host.run(["sh", "-c", 'exec "$@" > "$0" 2>&1', log, *command], check=False, timeout_s=7200)
     if done.returncode not in (0, 1):
         raise CommandFailed(f"docker-py's tests did not run to their end: see {log}")
+    if host.engine.pid() is None:  # Docker 20.10 can crash in the tests of its swarm mode
+        raise CommandFailed(
+            f"the engine died during docker-py's tests, so their count means nothing: see {log}, and run them again"
+        )
     return {test: Result(*rest) for test, *rest in map(json.loads, results.read_text().splitlines())}
