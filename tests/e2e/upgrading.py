@@ -64,6 +64,7 @@ class Upgrading:
         build.install(host)
         self.stop_daemon(host, stop)
         self.swarm.start_daemon(host)
+        wait_until(lambda: any(one.name == "swarm-worker" for one in host.processes()), "the daemon's start", TIMEOUT_S)
 
     @staticmethod
     def stop_daemon(host: Host, stop: signal.Signals = signal.SIGTERM) -> None:
