@@ -54,6 +54,10 @@ def _add_docker_28_and_wireguard(machine: Machine) -> None:
 
 test_example = short.test_the_example_answers_across_all_nodes
 test_files = short.test_a_confined_daemon_gives_tasks_their_files_and_enters_them
+test_routes = short.test_each_form_serves_routes
+test_volumes = short.test_a_confined_daemon_keeps_everything_of_a_volume
+test_backups = short.test_each_form_backs_up_and_restores_over_sftp
+test_docker_api = short.test_each_form_serves_dockers_api
 test_package = short.test_the_package_has_man_pages_completion_and_a_valid_unit
 test_unit = short.test_the_unit_confines_the_daemon
 test_options = short.test_the_container_names_the_option_that_it_lacks

@@ -127,6 +127,32 @@ def test_a_confined_daemon_keeps_everything_of_a_volume(nodes: list[Node], swarm
         assert described(node.machine.path(folder)) == before
 
 
+def test_each_form_backs_up_and_restores_over_sftp(nodes: list[Node], swarm: Swarm) -> None:
+    first, folder = nodes[0].machine, "/var/lib/docker/volumes/data/_data"
+    first.shell(f"""
+        ssh-keygen -q -t ed25519 -N '' -f backup-key
+        cat backup-key.pub >>/etc/ssh/authorized_keys
+        echo a long passphrase >passphrase
+        swarm-cli backup-target add offsite sftp://root@{first.address}/srv/backups --passphrase-file passphrase \\
+            --ssh-key-file backup-key --host-key-file /etc/ssh/ssh_host_ed25519_key.pub
+    """)
+    before = described(first.path(folder))
+    for node in reversed(nodes):
+        swarm.wait(lambda: not swarm.ask("volume", "inspect", "data")[0]["leftovers"], "one copy", WAIT_S)
+        swarm.cli("volume", "move", "data", node.machine.name)
+        swarm.cli("backups", "run", "data")
+        node.machine.shell(f"rm -r {folder}/*; touch {folder}/later")
+        swarm.cli("backups", "restore", "data", "--yes")
+        assert described(node.machine.path(folder)) == before
+
+
+def test_each_form_serves_dockers_api(nodes: list[Node], swarm: Swarm) -> None:
+    docker = "docker --host unix:///run/raftswarm/docker.sock"
+    for node in nodes:
+        assert "Loaded image" in node.machine.shell(f"docker save busybox:local | {docker} load").stdout
+        assert node.machine.shell(f"echo hello | {docker} run -i --rm busybox:local cat").stdout == "hello\n"
+
+
 def test_the_package_has_man_pages_completion_and_a_valid_unit(nodes: list[Node], swarm: Swarm) -> None:
     for node in one_of_each(nodes, "package"):
         shell = node.machine.shell
