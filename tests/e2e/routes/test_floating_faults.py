@@ -172,6 +172,7 @@ def test_a_restart_cuts_nothing_and_a_dead_daemon_loses_the_addresses(site: Site
         wait_whole(swarm)
         _stays_for_a_lifetime(site, holder)
         assert websocket.echoes()
+    site.wait_for_answers()  # the client may have forgotten an unused address, and then ignores its announcements
     holder.kill("swarm-worker")
     try:
         site.wait_moved_from(holder)
