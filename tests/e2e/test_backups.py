@@ -35,8 +35,7 @@ def test_one_command_brings_back_the_database_of_a_destroyed_machine(testbed: Te
     drill.wait_for_writes()
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("method", ["dump", "pause"])
+@pytest.mark.parametrize("method", [pytest.param("dump", marks=pytest.mark.soak), "pause"])
 def test_a_whole_cluster_comes_back_on_new_machines(testbed: Testbed, swarm: Swarm, method: str):
     drill, server = Drill(testbed, swarm), S3Server(testbed.host("n4"))
     drill.deploy(method)
