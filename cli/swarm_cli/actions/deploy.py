@@ -13,6 +13,7 @@ from swarm_cli.actions.show_urls import show_urls
 from swarm_cli.actions.spare_images import MAX_WAIT_S, wait_for_spare_images
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
+from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.project_events import show_event
@@ -86,3 +87,6 @@ def running_services(response: DeployStackResponse) -> list[str]:
         for change in response.changes
         if change.kind == ObjectKind.OBJECT_KIND_SERVICE and change.action != StackChange.ACTION_REMOVED
     ]
+
+
+keep_former_names(__name__)

@@ -12,6 +12,7 @@ from swarm_api.states import is_moving
 
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
 from swarm_cli.errors import CliError
+from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.volumes import move_text, volume_users
 from swarm_cli.session import Session
@@ -72,3 +73,6 @@ def services_of(client: Client, volumes: Sequence[Volume]) -> list[str]:
 
 def _has_leftover(volume: Volume) -> bool:
     return any(one.node_id in (volume.move.source_node_id, volume.move.target_node_id) for one in volume.leftovers)
+
+
+keep_former_names(__name__)

@@ -8,6 +8,7 @@ import click
 from click.core import ParameterSource
 from swarm_api.objects_pb2 import Service
 
+from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.progress import progress
 from swarm_cli.session import Session
@@ -68,3 +69,6 @@ def wait_until_stopped(session: Session, service_ids: Sequence[str], wait: Wait)
         down = session.client.wait_stopped(service_ids, timeout_s=wait.timeout_s or None, after_grace=is_default)
     for name in down:
         warn(f"Node {name} is down; containers that still run there are stopped when it returns.")
+
+
+keep_former_names(__name__)

@@ -29,6 +29,7 @@ from swarm_cli.flags.common import (
 )
 from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.project import ProjectChoice, project_log_options, project_options
+from swarm_cli.former_names import keep_former_names
 from swarm_cli.session import current
 
 local_option = click.option("--local", is_flag=True, help="Build with this machine's Docker instead of on a node.")
@@ -171,3 +172,6 @@ def deployed_services(project: ProjectChoice, names: Sequence[str]) -> list[Serv
         return in_stack(stack, stack_services(stack), names)
     except UnknownServiceError as error:
         raise CliError(str(error)) from None
+
+
+keep_former_names(__name__)

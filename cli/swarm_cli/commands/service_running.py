@@ -12,6 +12,7 @@ from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, wait_options
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import ParamType
+from swarm_cli.former_names import keep_former_names
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
@@ -91,3 +92,6 @@ def show_ports(service: Service, target: PortConfig | None, slot: int | None = N
         echo("\n".join(str(row[1]) for row in table.rows))
     else:
         session.show([{"port": row[0], "address": row[1]} for row in table.rows], lambda: table)
+
+
+keep_former_names(__name__)

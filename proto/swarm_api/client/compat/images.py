@@ -38,7 +38,7 @@ from swarm_api.states import has_engine
 
 def call_pinning(connection: ManagerConnection, rpc: str, request: choice.Request) -> Any:
     """Pin the services of a request, send it, and add to the response what a manager would."""
-    facts = _Facts(connection)
+    facts = ClientFacts(connection)
     wishes = list(choice.wishes(request, facts)) if connection.cluster_version() >= Release(0, 2) else []
     built = choice.built_images(wishes)
     choices = [choice.choose(wish, facts, built) for wish in wishes]
@@ -60,7 +60,7 @@ def call_pinning(connection: ManagerConnection, rpc: str, request: choice.Reques
 def note(connection: ManagerConnection, service: str, image: str, digest: str) -> None:
     """As the RPC NoteImage."""
     name, spec = note_name(service), note_spec(service, image, digest)
-    if name in _Facts(connection).notes:
+    if name in ClientFacts(connection).notes:
         connection.call(
             lambda stub: stub.UpdateConfig, api.UpdateConfigRequest(id=name, spec=spec, request_id=new_id())
         )
@@ -70,7 +70,7 @@ def note(connection: ManagerConnection, service: str, image: str, digest: str) -
 
 def locate_build(connection: ManagerConnection, service: str, image: str) -> LocateBuildResponse:
     """As the RPC LocateBuild."""
-    facts = _Facts(connection)
+    facts = ClientFacts(connection)
     digest = facts.noted(service, image)
     holders = facts.holders(pinned_name(image, digest))
     return LocateBuildResponse(digest=digest, node_id=next((node.id for node in facts.nodes if node.id in holders), ""))
@@ -78,13 +78,13 @@ def locate_build(connection: ManagerConnection, service: str, image: str) -> Loc
 
 def upload_node(connection: ManagerConnection) -> str:
     """The id of a node that can take an image."""
-    return next((node.id for node in _Facts(connection).nodes if not node.description.disk.is_full), "")
+    return next((node.id for node in ClientFacts(connection).nodes if not node.description.disk.is_full), "")
 
 
 def remove_images(connection: ManagerConnection, request: RemoveImagesRequest) -> Iterator[ImageRemoval]:
     """As the RPC RemoveImages."""
     nodes = {node.node_id: node for node in _list_images(connection)}
-    for removal in plan_removals(request, list(nodes.values()), _Facts(connection).notes.values()):
+    for removal in plan_removals(request, list(nodes.values()), ClientFacts(connection).notes.values()):
         for node_id, names in removal.names.items():
             outcome = removal.result.nodes.add(name=nodes[node_id].node)
             try:
@@ -102,7 +102,7 @@ def _list_images(connection: ManagerConnection) -> list[NodeImages]:
     return list(answers_of(ImagesStub(connection.current_channel()).ListImages(ListImagesRequest())))
 
 
-class _Facts:
+class ClientFacts:
     """`choice.Facts`, as far as the user may list them."""
 
     def __init__(self, connection: ManagerConnection) -> None:
@@ -135,7 +135,7 @@ class _Facts:
 
     def holders(self, image: str) -> set[str]:
         name = listed_name(image)
-        return {node.node_id for node in self._listed if any(name in all_names(copy) for copy in node.images)}
+        return {node.node_id for node in self.listed if any(name in all_names(copy) for copy in node.images)}
 
     @cached_property
     def notes(self) -> dict[str, Config]:
@@ -159,7 +159,8 @@ class _Facts:
         return {name_of(service): service for service in services if not service.pending_delete}
 
     @cached_property
-    def _listed(self) -> list[NodeImages]:
+    def listed(self) -> list[NodeImages]:
+        """The images that the nodes have now."""
         with suppress(DeniedError):
             return _list_images(self._connection)
         return []
