@@ -61,7 +61,7 @@ def draw_web(testbed: Testbed, swarm: Swarm) -> None:
     swarm.wait_ready(len(swarm.hosts) - 1)
     swarm.wait_running(STACK, sum(REPLICAS.values()), timeout_s=180)
     with chromium() as browser:
-        page = browser.new_page(viewport={"width": 1280, "height": 750}, device_scale_factor=1.5)
+        page = browser.new_page(viewport={"width": 1280, "height": 810}, device_scale_factor=1.5)
         page.goto(Site(testbed, swarm).link())
         page.get_by_role("heading", name="Cluster").wait_for()
         page.wait_for_timeout(_SETTLE_MS)

@@ -98,6 +98,14 @@ def test_deep_links_search_and_the_back_button(page: Page) -> None:
     assert_fits(page)
 
 
+def test_a_low_window_still_shows_the_connection(page: Page) -> None:
+    page.set_viewport_size({"width": 1280, "height": 600})
+    page.goto("/")
+    expect(page.get_by_text("Live from")).to_be_in_viewport()
+    page.get_by_role("link", name="Audit", exact=True).click()
+    expect(page).to_have_url("/audit")
+
+
 def test_an_unknown_address_leads_back_to_the_cluster(page: Page) -> None:
     page.goto("/no/such/page")
     page.get_by_role("link", name="Show the cluster").click()
