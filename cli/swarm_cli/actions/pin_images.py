@@ -1,5 +1,7 @@
 """The class with which release 0.2 chooses images. Commands leave that to the managers."""
 
+from functools import cached_property
+
 from swarm_api.client.compat.images import ClientFacts
 from swarm_api.control_pb2 import CreateServiceRequest
 from swarm_api.images import choice
@@ -20,7 +22,7 @@ class Pins:
         self._client = session.client
         self._facts = ClientFacts(session.client.connection)
 
-    @property
+    @cached_property
     def are_supported(self) -> bool:
         """Return False during an upgrade from a release without pins."""
         return self._client.connection.cluster_version() >= Release(0, 2)
