@@ -4,7 +4,6 @@ n1 to n3 are managers, n4 has the data, and n5 the S3 server. The service is pau
 """
 
 import signal
-from contextlib import suppress
 from itertools import product
 from pathlib import Path
 
@@ -89,17 +88,20 @@ def refusal(swarm: Swarm, *words: str) -> str:
     return done.stderr
 
 
+def has_read(pid: int, size_bytes: int) -> bool:
+    try:
+        return int(Path(f"/proc/{pid}/io").read_text().split()[1]) >= size_bytes
+    except OSError:  # it has ended
+        return False
+
+
 def hold_restic(host: Host, read_bytes: int = 0) -> int:
     """Stop the host's restic as soon as it has read so much, and return its process id."""
     held = []
 
     def hold() -> bool:
-        for pid in (process.pid for process in host.processes() if process.name == "restic"):
-            with suppress(OSError):
-                if int(Path(f"/proc/{pid}/io").read_text().split()[1]) >= read_bytes and send_signal(
-                    pid, signal.SIGSTOP
-                ):
-                    held.append(pid)
+        running = (process.pid for process in host.processes() if process.name == "restic")
+        held.extend(pid for pid in running if has_read(pid, read_bytes) and send_signal(pid, signal.SIGSTOP))
         return bool(held)
 
     wait_until(hold, f"restic's reading of {read_bytes} bytes", DEADLINE_S, 0.02)
