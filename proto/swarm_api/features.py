@@ -1,8 +1,8 @@
-"""What a request may ask for only when the cluster's version is this release's.
+"""What a request may ask for only from a certain cluster version on.
 
 Protobuf ignores unknown fields, so a node of the previous release would accept these and do something else. Managers
-refuse them, and so do clients, because their manager may be of the previous release. The table is emptied when work on
-the next release begins: a manager of that one admits no node that is older than this one.
+refuse them, and so do clients, because their manager may be of the previous release. The table of an earlier release
+stays: this one opens older state too, which keeps its format until the upgrade is finalized.
 """
 
 from collections.abc import Iterator
@@ -11,10 +11,12 @@ from functools import cache
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
-from swarm_api.releases import RELEASE, Release
+from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
-#: Requests, fields and enum values, and what people call them.
-NEW_FEATURES: dict[str, str] = {
+#: This release's new requests, fields and enum values, and what people call them.
+NEW_FEATURES: dict[str, str] = {}
+
+_FEATURES_OF_0_3 = {
     "DeployStackRequest.builds": "Asking which images have to be built",
     "InspectImageRequest": "Inspecting an image",
     "ResolveImageRequest.login": "A login for one pull",
@@ -97,19 +99,22 @@ NEW_FEATURES: dict[str, str] = {
     "WaitDrainedRequest": "Waiting on the manager",
     "WaitServicesRequest": "Waiting on the manager",
 }
+_FEATURES = {RELEASE: NEW_FEATURES, Release(0, 3): _FEATURES_OF_0_3}
 
 
-def new_feature(request: Message) -> str:
-    """What the request asks for that the previous release lacks, for people; empty: nothing."""
-    if not may_have_new_feature(request.DESCRIPTOR):
+def new_feature(request: Message, cluster: Release = PREVIOUS_RELEASE) -> str:
+    """What the request asks for that a cluster of this version lacks, for people; empty: nothing."""
+    lacking = [table for release, table in _FEATURES.items() if cluster < release]
+    if not lacking or not may_have_new_feature(request.DESCRIPTOR):
         return ""
-    return next((NEW_FEATURES[name] for name in _used(request) if name in NEW_FEATURES), "")
+    return next((table[name] for name in _used(request) for table in lacking if name in table), "")
 
 
 def feature_refusal(feature: str, cluster: Release) -> str:
     """The sentence that refuses a `new_feature` in a cluster of an earlier version."""
+    needed = next((release for release, table in _FEATURES.items() if feature in table.values()), RELEASE)
     return (
-        f"{feature} needs cluster version {RELEASE}, and this cluster is at {cluster}: upgrade all nodes, then run "
+        f"{feature} needs cluster version {needed}, and this cluster is at {cluster}: upgrade all nodes, then run "
         "'swarm-cli cluster finalize'."
     )
 
@@ -117,7 +122,7 @@ def feature_refusal(feature: str, cluster: Release) -> str:
 @cache
 def may_have_new_feature(kind: Descriptor) -> bool:
     """Whether a message of this type can ask for any."""
-    return not NEW_FEATURES.keys().isdisjoint(names_in(kind))
+    return any(name in table for name in names_in(kind) for table in _FEATURES.values())
 
 
 def names_in(kind: Descriptor) -> Iterator[str]:

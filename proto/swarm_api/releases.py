@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from swarm_api.objects_pb2 import Cluster, Node
 
 #: Of the code that runs. The package's metadata are those of the files, which an upgrade replaces under a daemon.
-VERSION = "0.3.0"
+VERSION = "0.4.0"
 #: The version of whatever names none.
 FIRST_VERSION = "0.1.0"
 #: Sent with every call to a manager.
@@ -45,7 +45,7 @@ class Release(NamedTuple):
 
 RELEASE = Release.of(VERSION)
 #: The oldest release whose nodes work alongside nodes of this one.
-PREVIOUS_RELEASE = Release(0, 2)
+PREVIOUS_RELEASE = Release(0, 3)
 
 
 def cluster_version(cluster: "Cluster | None") -> Release:

@@ -8,7 +8,6 @@ import pytest
 from swarm_api.client import Client, errors
 from swarm_cli.commands.events import events
 
-from testbed.releases import PREVIOUS_VERSION
 from tests.released.records import RECORDS, exceptions, releases_with, unexcused
 from tests.released.surface import library, programs, protocol
 from tests.released.surface.facts import breaks, from_text
@@ -30,12 +29,12 @@ def test_the_surface_is_kept(release: str) -> None:
 
 
 def test_removals_and_new_demands_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    before = set(breaks_of(PREVIOUS_VERSION))
+    before = set(breaks_of("0.2.0"))
     kept = [option for option in events.params if option.name != "limit"]
     monkeypatch.setattr(events, "params", [*kept, click.Option(["--must"], required=True), click.Option(["--may"])])
     monkeypatch.setattr(Client, "unlock", lambda self, force, unlock_key, wait=False: None)
     monkeypatch.delattr(errors, "FullError")
-    assert set(breaks_of(PREVIOUS_VERSION)) - before == {
+    assert set(breaks_of("0.2.0")) - before == {
         "flag swarm-cli events --limit is gone",
         "command swarm-cli events now needs:--must",
         "member swarm_api.client.client:Client.unlock lost 0:unlock_key",

@@ -4,12 +4,12 @@ from collections.abc import Iterable, Sequence
 
 from swarm_api.kinds import NODE, is_removed, name_of
 from swarm_api.objects_pb2 import Node, Task, Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job, is_stopped
 from swarm_api.states import has_left, is_folder, is_moving, is_wanted
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import find, sees
-from swarm_manager.core.cluster.upgrade import is_finalized
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
 from swarm_manager.core.orchestrate.volume_moves import next_tasks
 from swarm_manager.core.orchestrate.volume_removal import holders
@@ -78,7 +78,7 @@ def unreachable(view: View, volume: Volume, copy: Copy) -> RefusedError:
     """Make the refusal of a request that needs a copy which is out of reach."""
     name, place = name_of(volume), place_of(view, copy)
     cli = f"restore a backup with '{restore_command(view, volume, copy, tasks_of_copy(view, volume, copy))}'"
-    if not is_finalized(view):
+    if cluster_version(view.cluster) < Release(0, 3):
         cli = f"stop its services, run 'swarm-cli volume rm --force {name}', and {cli}"
     if copy.node_id not in view.nodes:
         cause = f"Node {place}, which had the data of {name}, was removed"

@@ -3,10 +3,11 @@
 import asyncio
 import time
 
+from swarm_api.releases import Release, cluster_version
+
 from swarm_manager.control.overview_feed import OverviewFeed
 from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.alerts.ledger import advanced, alerting_of, differing_since
-from swarm_manager.core.cluster.upgrade import is_finalized
 from swarm_manager.core.overview.picture import Picture
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.pace import until_next
@@ -22,7 +23,7 @@ async def keep_alerts(store: Store, feed: OverviewFeed, term: int) -> None:
     await asyncio.sleep(_INTERVAL_S)  # a new leader has more urgent work
     while True:
         await asyncio.sleep(until_next(_INTERVAL_S))
-        if not is_finalized(store.snapshot):
+        if cluster_version(store.snapshot.cluster) < Release(0, 3):
             continue
         picture = await feed.picture_after(picture)
         holding, stored, now_s = conditions(picture), alerting_of(store.snapshot), time.monotonic()

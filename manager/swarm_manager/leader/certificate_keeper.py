@@ -9,12 +9,12 @@ from collections.abc import Callable
 
 from swarm_api import kinds
 from swarm_api.objects_pb2 import Cluster
+from swarm_api.releases import Release, cluster_version
 from swarm_api.route_certificates_pb2 import Certificate
 from swarm_api.security.identity import CertificateError
 
 from swarm_manager.ca.route_certificates import Bundle, create_route_ca, issue, read_bundle, time_text
 from swarm_manager.core.certificates import needs
-from swarm_manager.core.cluster.upgrade import is_finalized
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -47,7 +47,7 @@ class CertificateKeeper:
         """Commit some of the changes that are due. That commit, or one that conflicts, causes the next step."""
         view = self._store.snapshot
         # While keys are exposed, a compromised manager may still receive what is committed.
-        if view.cluster is None or view.cluster.keys_exposed or not is_finalized(view):
+        if view.cluster is None or view.cluster.keys_exposed or cluster_version(view.cluster) < Release(0, 3):
             return
         self._bundles = {secret_id: read for secret_id, read in self._bundles.items() if secret_id in view.secrets}
         for part in split_changes(self._decide(view, view.cluster).change_set.changes):

@@ -10,6 +10,7 @@ from swarm_api.control_pb2 import PlaceVolumeRequest, PlaceVolumeResponse
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_volumes_pb2 import VolumeCopy
 from swarm_api.objects_pb2 import Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.states import is_folder
 from swarm_api.volumes_pb2 import (
     BackupVolumeRequest,
@@ -23,7 +24,6 @@ from swarm_manager.control.permitted import find, may_be_privileged, require, vi
 from swarm_manager.control.volume_checks import node_with_data, refuse_used_volume
 from swarm_manager.control.volume_restores import RestorePlace, record_restore, restore_place, volume_to_restore
 from swarm_manager.control.writes import write
-from swarm_manager.core.cluster.upgrade import is_finalized
 from swarm_manager.dispatcher.tunnels import NodeCalls, serialized
 from swarm_manager.errors import ManagerError, RefusedError, UnavailableError
 from swarm_manager.relay.fan_out import FanOut
@@ -81,7 +81,7 @@ class VolumeDataRpcs:
         view = await self._store.catch_up()
         volume = volume_to_restore(view, first.volume)
         self._require_throughout("update", volume)
-        if not is_finalized(view):  # a leader of 0.2 cannot record another place
+        if cluster_version(view.cluster) < Release(0, 3):  # a leader of 0.2 cannot record another place
             node_with_data(view, volume, first.node, "--node")
         place = restore_place(view, volume, first.node, first.source)
         refuse_used_volume(view, volume, [place.node_id])
@@ -93,7 +93,7 @@ class VolumeDataRpcs:
             view = await self._store.catch_up()
             if view.volumes.get(volume.id, volume).move.id != volume.move.id:
                 raise RefusedError(f"Volume {first.volume} was moved meanwhile; restore it again.")
-            if not is_finalized(view):
+            if cluster_version(view.cluster) < Release(0, 3):
                 return RestoreVolumeResponse()
             return RestoreVolumeResponse(warnings=(await self._record(first.volume, place)).warnings)
 

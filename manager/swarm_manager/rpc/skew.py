@@ -39,7 +39,7 @@ def checking_versions(authenticate: Authenticate, store: Store) -> Authenticate:
 
 
 def checking_features(handlers: Handlers, rules: Mapping[str, Rule], store: Store) -> Handlers:
-    """The handlers, each of which refuses this release's new features until the cluster has its version."""
+    """The handlers, each of which refuses a release's new features until the cluster has its version."""
     return {path: _checking(handler, rules[path], store) for path, handler in handlers.items()}
 
 
@@ -49,7 +49,7 @@ def _checking(handler: Callable[[Any], Any], rule: Rule, store: Store) -> Callab
 
     def checked(request: Message) -> Message:
         cluster = releases.cluster_version(store.snapshot.cluster)
-        if cluster < releases.RELEASE and (feature := new_feature(request)):
+        if feature := new_feature(request, cluster):
             raise RefusedError(feature_refusal(feature, cluster))
         return request
 

@@ -54,7 +54,7 @@ from swarm_api.client.root_channel import OWN_MANAGER_IS_DOWN, RootChannel
 from swarm_api.control_pb2 import GetAccessRequest, GetClusterRequest
 from swarm_api.control_pb2_grpc import ControlStub
 from swarm_api.features import feature_refusal, new_feature
-from swarm_api.releases import RELEASE, Release, cluster_version
+from swarm_api.releases import FIRST_VERSION, RELEASE, Release, cluster_version
 from swarm_api.security.trust_digest import TRUSTED_CA
 
 CALL_BUDGET_S = 4.0  # "no manager answers" must appear within five seconds, including the start of Python
@@ -195,18 +195,22 @@ class ManagerConnection:
 
     def is_finalized(self) -> bool:
         """Whether the cluster takes this release's new requests. The answer is remembered, so ask freely."""
-        return self._recent_version(_VERSION_MAX_AGE_S) >= RELEASE
+        return self.has_version(RELEASE)
+
+    def has_version(self, release: Release) -> bool:
+        """Whether the cluster's version is at least this one. It only rises, so a yes is remembered for good."""
+        is_recent = time.monotonic() - self._version_read_at < _VERSION_MAX_AGE_S
+        if self._version and (self._version >= release or is_recent):
+            return self._version >= release
+        return self.cluster_version() >= release
 
     def refuse_new_feature(self, request: Message) -> None:
         """Raise PreconditionError when the request asks for what a manager of the previous release would ignore."""
-        if (feature := new_feature(request)) and (cluster := self._recent_version(0)) < RELEASE:
+        if not new_feature(request, self._version or Release.of(FIRST_VERSION)):
+            return
+        cluster = self.cluster_version()  # it may have risen since it was read
+        if feature := new_feature(request, cluster):
             raise PreconditionError(feature_refusal(feature, cluster))
-
-    def _recent_version(self, max_age_s: float) -> Release:
-        """The cluster's version. It only rises, so it is not read again once it has reached this release."""
-        if self._version and (self._version >= RELEASE or time.monotonic() - self._version_read_at < max_age_s):
-            return self._version
-        return self.cluster_version()
 
     def _call(
         self,

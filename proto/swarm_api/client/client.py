@@ -71,6 +71,7 @@ from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import Cluster, LimitedToken, OidcConfig, Service
 from swarm_api.oidc_pb2 import GetOidcRequest, GetOidcResponse, SetOidcRequest
 from swarm_api.oidc_pb2_grpc import OidcStub
+from swarm_api.releases import Release
 from swarm_api.specs_pb2 import ClusterSpec, ContainerSpec, ServiceSpec, TaskSpec
 from swarm_api.syntax.routes import parse_route
 from swarm_api.types_pb2 import Annotations, NodeRole
@@ -521,7 +522,7 @@ class Client:
         ids = [service.id if isinstance(service, Service) else self.services.get(service).id for service in wanted]
         if not ids:
             return []
-        if not self.connection.is_finalized():
+        if not self.connection.has_version(Release(0, 3)):
             from swarm_api.client.compat.convergence import ConvergenceWaiter
 
             return ConvergenceWaiter(self.connection, self.connection, ids).wait(timeout_s, stable_s, on_progress)
@@ -541,6 +542,6 @@ class Client:
         if not service_ids:
             return []
         limit_s = math.inf if timeout_s is None else timeout_s
-        if self.connection.is_finalized():
+        if self.connection.has_version(Release(0, 3)):
             return until_stopped(follow(self.connection, service_ids, limit_s), limit_s, after_grace=after_grace)
         return until_stopped(poll_stopping(self.connection, service_ids), limit_s, after_grace=after_grace)

@@ -38,6 +38,7 @@ from swarm_api.containers_pb2 import (
     WatchUsageRequest,
 )
 from swarm_api.containers_pb2_grpc import ContainersStub
+from swarm_api.releases import Release
 from swarm_api.streams.payloads import carrying
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 
@@ -85,7 +86,7 @@ class Containers:
     def _signal_services(self, request: SignalServicesRequest, for_task: Callable[[str], None]) -> list[SignaledTask]:
         if not request.services:
             return []
-        if not self._connection.is_finalized():
+        if not self._connection.has_version(Release(0, 3)):
             from swarm_api.client.compat.service_tasks import signal_services
 
             return list(signal_services(self._connection, request, for_task))

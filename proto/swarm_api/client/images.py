@@ -25,6 +25,7 @@ from swarm_api.images_pb2 import (
     UploadImageResponse,
 )
 from swarm_api.images_pb2_grpc import ImagesStub
+from swarm_api.releases import Release
 
 if TYPE_CHECKING:
     from swarm_api.images.image_archive import SavedImage
@@ -45,7 +46,7 @@ class Images:
 
         If `image` names no node, the managers choose one, and `on_node` gets its name.
         """
-        if not image.node_id and not self._connection.is_finalized():
+        if not image.node_id and not self._connection.has_version(Release(0, 3)):
             image = ImageOnNode(node_id=compat.upload_node(self._connection), name=image.name)
         answers: queue.Queue[UploadImageResponse] = queue.Queue()
         first, sent_bytes = UploadImageRequest(image=image, manifest=saved.manifest()), 0
@@ -86,13 +87,13 @@ class Images:
 
     def remove_everywhere(self, request: RemoveImagesRequest) -> Sequence[ImageRemoval]:
         """Remove images from all nodes, and return what became of each. The managers go on if this program ends."""
-        if not self._connection.is_finalized():
+        if not self._connection.has_version(Release(0, 3)):
             return list(compat.remove_images(self._connection, request))
         return list(answers_of(self._stub().RemoveImages(request)))
 
     def note(self, service: str, image: str, digest: str, inputs: str = "") -> None:
         """Leave the digest of a build or a pull for the next deploy of a service."""
-        if not self._connection.is_finalized():
+        if not self._connection.has_version(Release(0, 3)):
             compat.note(self._connection, service, image, digest)
             return
         request = NoteImageRequest(service=service, image=image, digest=digest, inputs=inputs, request_id=new_id())
@@ -100,7 +101,7 @@ class Images:
 
     def locate_build(self, service: str, image: str) -> LocateBuildResponse:
         """The digest that is noted for a service, and a node that has the image."""
-        if not self._connection.is_finalized():
+        if not self._connection.has_version(Release(0, 3)):
             return compat.locate_build(self._connection, service, image)
         request = LocateBuildRequest(service=service, image=image)
         try:  # without a deadline: the manager gives up on a silent node

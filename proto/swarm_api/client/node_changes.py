@@ -14,6 +14,7 @@ from swarm_api.control_pb2 import (
     WaitDrainedRequest,
     WaitDrainedResponse,
 )
+from swarm_api.releases import Release
 from swarm_api.specs_pb2 import NodeSpec
 
 _MAX_WAIT_S = 1.0  # well within the time after which a client tries another manager
@@ -41,7 +42,7 @@ class NodeChanges:
 
     def drain_verdict(self, name: str, seen_reason: str = "", max_wait_s: float = 0.0) -> WaitDrainedResponse:
         """Say how far a drain is, once that differs from `seen_reason` or the time is up."""
-        if not self._connection.is_finalized():
+        if not self._connection.has_version(Release(0, 3)):
             return drain_verdict(self._connection, name, max_wait_s if seen_reason else 0.0)
         request = WaitDrainedRequest(id=name, seen_reason=seen_reason)
         request.max_wait.FromTimedelta(timedelta(seconds=max_wait_s))
@@ -62,6 +63,6 @@ class NodeChanges:
                 raise NotConvergedError(f"Not complete after {timeout_s:g} s; it continues in the background; {seen}.")
 
     def _preview(self, request: PreviewNodeChangesRequest) -> PreviewNodeChangesResponse:
-        if not self._connection.is_finalized():
+        if not self._connection.has_version(Release(0, 3)):
             return PreviewNodeChangesResponse()
         return self._connection.call(lambda stub: stub.PreviewNodeChanges, request)

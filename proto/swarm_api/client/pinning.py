@@ -4,6 +4,7 @@ from typing import Any
 
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, UpdateServiceRequest
+from swarm_api.releases import Release
 
 _SLOW_BYTES_PER_S = 128 * 1024  # a deploy may bring megabytes of mounted files
 _MOUNT_SURVEY_S = 5.0  # the leader waits this long for a silent node before it decides a deploy
@@ -13,7 +14,7 @@ def call_pinning(
     connection: ManagerConnection, rpc: str, request: DeployStackRequest | CreateServiceRequest | UpdateServiceRequest
 ) -> Any:
     """Return the response of an RPC of Control, however long registries take: the managers limit that."""
-    if not connection.is_finalized():
+    if not connection.has_version(Release(0, 3)):
         from swarm_api.client.compat import images
 
         return images.call_pinning(connection, rpc, request)

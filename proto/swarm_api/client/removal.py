@@ -16,6 +16,7 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.ids import new_id
 from swarm_api.kinds import name_of
+from swarm_api.releases import Release
 
 _POLL_INTERVAL_S = 0.1
 
@@ -34,7 +35,7 @@ class Removals:
         """
         stamped = RemoveStackRequest(request_id=new_id(), as_project=True)
         stamped.MergeFrom(request)
-        if not self._connection.is_finalized():
+        if not self._connection.has_version(Release(0, 3)):
             response = compat.remove_stack(self._connection, stamped)
             self._left_to_client.update(
                 change.id for change in response.changes if change.action == StackChange.ACTION_REMOVED
@@ -54,7 +55,7 @@ class Removals:
 
         Raises PreconditionError if one is in use, or, without `force`, has data on a node that is down.
         """
-        if not node and not self._connection.is_finalized():
+        if not node and not self._connection.has_version(Release(0, 3)):
             for name in names:
                 compat.delete_volume(self._connection, name, force=force)
             return []

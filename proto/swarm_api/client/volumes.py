@@ -12,6 +12,7 @@ from swarm_api.client.resources import Collection
 from swarm_api.ids import new_id
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Volume
+from swarm_api.releases import Release
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.volumes_pb2 import (
     BackupVolumeRequest,
@@ -36,7 +37,7 @@ class Volumes(Collection[Volume, VolumeSpec]):
 
     def place(self, name: str, node: str = "") -> None:
         """Prepare a cluster at 0.2 for `restore`: it needs the volume to exist, and to have a node."""
-        if not self._connection.is_finalized():
+        if not self._connection.has_version(Release(0, 3)):
             place_volume(self._connection, name, node)
 
     def move(self, names: Iterable[str], target: str, source: str = "") -> str:

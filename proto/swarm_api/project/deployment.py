@@ -15,6 +15,7 @@ from swarm_api.naming import name_in_stack
 from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import Builder, run_builds
 from swarm_api.project.progress import Event, Progress, ignore
+from swarm_api.releases import Release
 from swarm_api.spec.archives import part_names
 
 
@@ -42,7 +43,7 @@ def deploy(
     """
     stack = stack or project.name
     conversion = convert(project, stack, prune=prune, dry_run=dry_run)
-    if part_names(conversion.request.services) and not client.connection.is_finalized():
+    if part_names(conversion.request.services) and not client.connection.has_version(Release(0, 3)):
         conversion = convert(project, stack, prune=prune, dry_run=dry_run, may_archive=False)
     for warning in conversion.warnings:
         progress(Event("warning", warning))

@@ -23,27 +23,7 @@ from tests.unit.served_cluster import ServedCluster, Server
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
-HARMLESS: set[str] = {
-    "ListTasksRequest.exact_desired_states",
-    "ServiceSpec.exposed_port",  # an old manager reads no router labels
-    "EventFilter.min_severity",  # these three only choose what is read
-    "ReadAuditRequest.tail",
-    "ReadEventsRequest.tail",
-    "LogRead.route_ids",  # these two belong to a new RPC
-    "LogSelection.routes",
-    "ImageOnNode.platform",  # only answers have it
-    "ResolveImageRequest.needs_platforms",  # the answer names none
-    "BuildStart.base_images",  # the build says which base it lacks
-    "BuildStart.context_digest",  # it is built again
-    "CreateServiceRequest.await_images",  # these three: an old manager waits for no registry
-    "DeployStackRequest.await_images",
-    "UpdateServiceRequest.await_images",
-    "DeployStackRequest.allow_mount_changes",  # these three only ask for a check
-    "RollbackStackRequest.allow_mount_changes",
-    "UpdateServiceRequest.allow_mount_changes",
-    "DeployStackRequest.nested_mounts",  # the volumes stay apart, as in 0.2
-    "DeployStackRequest.used_variables",  # an edit of the stack asks for them
-}
+HARMLESS: set[str] = set()
 
 
 def requests() -> dict[str, set[str]]:

@@ -19,7 +19,7 @@ from swarm_api.images_pb2_grpc import ImagesStub
 from swarm_api.node_images_pb2 import FetchImageRequest
 from swarm_api.project.dockerfile import Dockerfile
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
-from swarm_api.releases import RELEASE
+from swarm_api.releases import RELEASE, Release
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 from swarm_manager.errors import RefusedError
 
@@ -215,7 +215,7 @@ def test_a_base_that_moves_in_its_registry_is_built_on(nodes: Nodes, swarm: Run)
 
 
 def test_the_first_deploy_after_an_upgrade_restarts_nothing(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
-    set_cluster_version(cluster)
+    set_cluster_version(cluster, Release(0, 2))
     write("web: {image: debian}, db: {image: db}, api: {build: src}")
     nodes.registry["db"] = ONE
     ok(swarm, "up", "up")
@@ -358,7 +358,7 @@ def test_down_keeps_other_tags_of_the_repository(
     cluster: ServedCluster, nodes: Nodes, swarm: Run, is_finalized: bool
 ) -> None:
     if not is_finalized:
-        set_cluster_version(cluster)
+        set_cluster_version(cluster, Release(0, 2))
     write("web: {image: 'app:1', build: src}")
     ok(swarm, "build -p other")
     kept = dict(nodes.images["n1"])

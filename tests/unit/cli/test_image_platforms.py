@@ -11,7 +11,7 @@ from swarm_api.client.errors import PreconditionError
 from swarm_api.images_pb2 import ImageOnNode, UploadImageRequest
 from swarm_api.images_pb2_grpc import ImagesStub
 from swarm_api.registries_pb2 import ResolveImageResponse
-from swarm_api.releases import RELEASE
+from swarm_api.releases import RELEASE, Release
 from swarm_api.spec.platforms import can_run, known_platforms
 from swarm_api.syntax.placement import parse_platform
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
@@ -124,7 +124,7 @@ def test_an_image_for_none_of_its_nodes_needs_an_explicit_platform(cluster: Serv
 
 @pytest.mark.usefixtures("nodes")
 def test_an_upgrade_leaves_running_tasks_alone(cluster: ServedCluster, swarm: Run) -> None:
-    set_cluster_version(cluster)
+    set_cluster_version(cluster, Release(0, 2))
     write("web: {image: app, pull_policy: always, deploy: {mode: global}}")
     ok(swarm, "up")
     tasks = set(cluster.snapshot.tasks)

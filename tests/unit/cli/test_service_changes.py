@@ -8,6 +8,7 @@ from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
 from swarm_api.client.errors import InvalidRequestError
 from swarm_api.control_pb2 import ChangeServicesRequest, ServiceProgress, WaitServicesRequest
+from swarm_api.releases import Release
 from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.cli.conftest import Run
@@ -49,7 +50,7 @@ def test_all_services_change_in_one_commit(cluster: ServedCluster, swarm: Run, c
 @pytest.mark.parametrize("is_finalized", [True, False])
 def test_one_refusal_changes_nothing(cluster: ServedCluster, swarm: Run, is_finalized: bool) -> None:
     if not is_finalized:
-        set_cluster_version(cluster)
+        set_cluster_version(cluster, Release(0, 2))
     before = cluster.snapshot.index
     for command, code, why in (
         ("scale db=2 agent=2", 2, "shop_agent is not replicated"),
@@ -62,7 +63,7 @@ def test_one_refusal_changes_nothing(cluster: ServedCluster, swarm: Run, is_fina
 
 
 def test_the_commands_work_before_an_upgrade_is_finalized(cluster: ServedCluster, swarm: Run) -> None:
-    set_cluster_version(cluster)
+    set_cluster_version(cluster, Release(0, 2))
     for command, counts in (
         ("scale web=2", [1, 2, 1]),
         ("stop", [0, 0, 0]),
@@ -116,7 +117,7 @@ def test_signals_and_ports_leave_out_a_node_that_is_down(
     cluster: ServedCluster, swarm: Run, is_finalized: bool
 ) -> None:
     if not is_finalized:
-        set_cluster_version(cluster)
+        set_cluster_version(cluster, Release(0, 2))
     assert swarm("service", "update", "--on-disconnect", "keep", "shop_web").code == 0
     assert swarm("service", "ls", "--filter", "mode=global", "--format", "{{.Name}}").out == "shop_agent\n"
     assert (swarm("kill").out, swarm("port", "web", "80").out) == (

@@ -6,6 +6,7 @@ import pytest
 from swarm_api.kinds import VOLUME
 from swarm_api.naming import STACK_LABEL, TASK_ID_LABEL
 from swarm_api.objects_pb2 import Restoration
+from swarm_api.releases import Release
 from swarm_api.store_pb2 import ChangeSet
 from swarm_manager.core.access.changes import Need, needs
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
@@ -121,7 +122,7 @@ def test_it_takes_the_permission_to_remove(cluster: ServedCluster) -> None:
 def test_restore_and_rm_work_before_an_upgrade_is_finalized(
     cluster: ServedCluster, swarm: Run, nodes: NodesWithVolumes
 ) -> None:
-    set_cluster_version(cluster)
+    set_cluster_version(cluster, Release(0, 2))
     assert swarm("volume", "restore", "--node", "n3", "copy", archive(Path())).code == 0
     assert (nodes["n3"].data("copy") / "new").exists()
     assert swarm("volume", "rm", "copy").code == 0

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Volume
+from swarm_api.releases import Release
 from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE
 from swarm_manager.leader.volume_mover import VolumeMover
 
@@ -160,7 +161,7 @@ def test_a_stopped_service_on_a_dead_node_is_no_obstacle_during_an_upgrade(
     operator.deploy()
     cluster.lose_node("n2")
     operator.run("service stop pg")
-    set_cluster_version(cluster)
+    set_cluster_version(cluster, Release(0, 2))
     refusal = operator.run("volume restore db FILE", 1)
     operator.follow(refusal, "volume rm")
     operator.follow(refusal, "volume restore")
@@ -221,7 +222,7 @@ def test_a_failed_move_leaves_the_node_active(
 
 def test_a_drain_fails_during_an_upgrade_too(operator: Operator, cluster: ServedCluster) -> None:
     operator.deploy()
-    set_cluster_version(cluster)
+    set_cluster_version(cluster, Release(0, 2))
     assert "cluster finalize" in operator.run("node drain --move-volumes n2", 1)
     assert "pg.1 (No suitable node" in operator.run("node drain --wait n2", 4)
 

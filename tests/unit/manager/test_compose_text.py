@@ -12,6 +12,7 @@ from swarm_api.compose.convert import convert
 from swarm_api.compose.from_text import from_text
 from swarm_api.compose.load import load
 from swarm_api.control_pb2 import DeployStackRequest, StackChange
+from swarm_api.releases import Release
 from swarm_manager.control.compose_text import ComposeLoader, Limits
 from swarm_manager.errors import BadRequestError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, set_caller
@@ -120,7 +121,7 @@ def test_many_long_errors_fit_into_a_status(stacks):
 
 
 def test_text_waits_for_the_upgrade_to_be_finalized(stacks, cluster):
-    set_cluster_version(cluster)
+    set_cluster_version(cluster, Release(0, 2))
     with pytest.raises(PreconditionError, match="as text needs cluster version"):
         stacks.deploy(DeployStackRequest(name="shop", source=WEB))
 

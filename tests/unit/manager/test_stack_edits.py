@@ -10,6 +10,7 @@ from swarm_api.compose.selection import selected
 from swarm_api.compose.used_variables import used_variables
 from swarm_api.kinds import SERVICE, STACK
 from swarm_api.objects_pb2 import Stack
+from swarm_api.releases import Release
 from swarm_api.text.line_diff import line_diff
 from swarm_manager.audit.records import of_write
 from swarm_manager.control.all_rpcs import ControlRpcs
@@ -131,7 +132,7 @@ def test_the_audit_log_has_no_value_of_a_variable(shop):
 
 
 async def test_no_variable_is_kept_while_an_old_manager_may_lead(shop):
-    set_cluster_version(shop.cluster)
+    set_cluster_version(shop.cluster, Release(0, 2))
     await shop.up()
     assert not shop.cluster.snapshot.named(STACK, "shop").HasField("variables")
 

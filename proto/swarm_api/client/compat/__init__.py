@@ -1,5 +1,5 @@
-"""What the client does by itself in a cluster whose upgrade to this release is not finalized.
+"""What the client does by itself in a cluster whose version is below 0.3.
 
-Such a cluster refuses new RPCs (`ManagerConnection.is_finalized`), so each module does one job with the previous
-release's. The modules are deleted when work on the next release begins.
+Such a cluster refuses later RPCs (`ManagerConnection.has_version`), so each module does one job with those of 0.2.
+A cluster has that version after an old backup or data folder was opened, until its upgrade is finalized.
 """
