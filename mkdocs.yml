@@ -12,6 +12,7 @@ validation: {omitted_files: warn, unrecognized_links: warn, anchors: warn}
 nav:
   - Start:
       - index.md
+      - overview.md
       - start/install.md
       - start/tutorial.md
       - start/machines.md

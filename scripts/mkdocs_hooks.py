@@ -1,4 +1,4 @@
-"""Hooks of MkDocs: the README is the site's first page, and links work both in the repository and on the site."""
+"""Hooks of MkDocs: the README is the site's overview, and links work both in the repository and on the site."""
 
 import os
 import re
@@ -16,7 +16,7 @@ _LINK = re.compile(r"\[([^\]]+)\]\(([^):#\s]+)[^):\s]*\)")
 def on_files(files: Files, config: MkDocsConfig) -> Files:
     """Add the README."""
     readme = re.sub(r"\]\((?!#)", "](../", (ROOT / "README.md").read_text()).replace("](../docs/", "](")
-    files.append(File.generated(config, "index.md", content=readme))
+    files.append(File.generated(config, "overview.md", content=readme))
     return files
 
 

@@ -15,7 +15,7 @@
     [worker]                            # of swarm-worker alone
     docker_host = "unix:///var/run/docker.sock"
     metrics_address = ""                # the same for the worker's metrics, at another port
-    floating_address_hook = ""          # see docs/operate/floating-address.md
+    floating_address_hook = ""          # see docs/operate/proxy.md#in-a-cloud
     transfer_rate = "0"                 # this and the following: see docs/use/images.md
     unused_images_age = "7d"
     unused_images_size = "10g"

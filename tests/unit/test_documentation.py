@@ -7,8 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from swarm_api.kinds import KIND_OF_NOUN
 
-from tests.manual import anchor
+from tests.manual import anchor, read
+from tests.programs import needs
 
 ROOT = Path(__file__).parents[2]
 PAGES = (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "examples").rglob("*.md"))
@@ -37,11 +39,13 @@ def test_every_link_leads_to_a_file_and_a_heading() -> None:
     ] == []
 
 
-def test_the_readme_lists_every_page() -> None:
-    listed = {target for target, _ in links(ROOT / "README.md")}
+def test_the_index_lists_every_page() -> None:
+    index = ROOT / "docs/index.md"
+    listed = {index} | {target for target, _ in links(index)}
     assert [page.name for page in (ROOT / "docs").rglob("*.md") if page not in listed] == []
 
 
+@needs("git")
 def test_every_page_that_code_or_a_message_names_exists() -> None:
     search = ["git", "grep", "-IhoE", r"\bdocs/[a-z0-9/-]+(\.[a-z]+(#[a-z0-9-]+)?)?", "--", ":!tests/data", ":!*.json"]
     named = subprocess.run(search, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split()
@@ -49,6 +53,11 @@ def test_every_page_that_code_or_a_message_names_exists() -> None:
         path, _, heading = link.partition("#")
         assert (ROOT / path).exists(), link
         assert not heading or heading in headings(ROOT / path), link
+
+
+def test_the_manual_names_every_type_of_event() -> None:
+    (row,) = re.findall(r"^\| `type` \|(.*)", read("operate/monitoring.md"), re.MULTILINE)
+    assert set(re.findall(r"`(\w+)`", row)) == set(KIND_OF_NOUN)
 
 
 @pytest.mark.long

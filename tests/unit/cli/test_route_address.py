@@ -11,7 +11,7 @@ def test_the_commands_of_the_manual(cluster: ServedCluster, swarm: Run) -> None:
     for node in map(cluster.node, list(cluster.snapshot.nodes)):
         node.description.floating_addresses.add(address="192.0.2.10", obstacle="has no interface in its subnet")
         cluster.put(node)
-    commands = re.findall(r"^swarm-cli (.*)", manual.read("operate/floating-address.md"), re.MULTILINE)
+    commands = re.findall(r"^swarm-cli (.*)", manual.read("operate/proxy.md#a-floating-address"), re.MULTILINE)
     first, second, listed, removed = (swarm(*command.split()) for command in commands)
     assert "has no interface in its subnet" in first.err
     assert "does not meet node.labels.edge==true" in second.err

@@ -29,7 +29,8 @@ def _named_instance(call: Call) -> ExecInstance:
 
 
 @routes.post(
-    "/containers/{id}/exec", differs=f"The id holds for its user on this manager, which keeps the last {MAX_KEPT:,}."
+    "/containers/{id}/exec",
+    differs=f"Only the same user can use the returned id, at the same manager. A manager keeps the last {MAX_KEPT:,}.",
 )
 async def create_exec(call: Call) -> Response:
     """Keep a command for its start, if the caller may run it."""
