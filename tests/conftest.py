@@ -96,4 +96,4 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadFil
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     if os.geteuid() != 0 and any(item.get_closest_marker(mark) for mark in FOLDER_MARKS):
-        pytest.fail("this test needs root: run sudo scripts/test, or scripts/test local without it", pytrace=False)
+        pytest.fail("this test needs root: run sudo scripts/test rest, or scripts/test without it", pytrace=False)

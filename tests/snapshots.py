@@ -1,14 +1,14 @@
 """What the tests of a node's backups share."""
 
-import shutil
 import subprocess
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import pytest
 from swarm_api.node_backups_pb2 import ResticRepository, SnapshotProgress, StoredSnapshot
 
-needs_restic = pytest.mark.skipif(not shutil.which("restic"), reason="restic is not installed")
+from tests.programs import needs
+
+needs_restic = needs("restic")
 
 
 def new_repository(folder: Path) -> ResticRepository:

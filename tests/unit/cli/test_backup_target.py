@@ -1,6 +1,5 @@
 """`backup-target`, the copies of the state, and `restore --from`. Those with real restic are soak tests."""
 
-import shutil
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from swarm_manager.errors import RefusedError
 from swarm_manager.leader.state_copier import StateCopier
 from swarm_manager.offline.restore import read_backup
 
+from tests.programs import needs
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_machine import FakeDaemon, no_systemd, node
 from tests.unit.served_cluster import ServedCluster, in_background
@@ -25,7 +25,7 @@ from tests.unit.served_cluster import ServedCluster, in_background
 __all__ = ["no_systemd", "node"]
 
 VARIABLE, PASSPHRASE = "RAFTSWARM_BACKUP_PASSPHRASE", "correct horse"
-needs_restic = pytest.mark.skipif(not shutil.which("restic"), reason="restic is not installed")
+needs_restic = needs("restic")
 
 
 @pytest.fixture

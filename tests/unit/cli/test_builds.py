@@ -19,6 +19,7 @@ from swarm_manager.core.state.objects import copy_of
 
 from testbed.process import run
 from tests.manual import DOCS
+from tests.programs import needs
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_documented_commands import commands
 from tests.unit.engines_with_images import EnginesWithImages
@@ -180,6 +181,7 @@ def test_a_context_follows_no_link_and_opens_no_pipe() -> None:
         assert (archive.extractfile("deep/kept").read(), archive.getmember("link").linkname) == (data, "/etc")
 
 
+@needs("ssh-agent")
 def test_a_node_cannot_change_the_users_ssh_agent() -> None:
     list_keys, remove_all, failure = b"\x0b", b"\x13", b"\x05"
     run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "key"])

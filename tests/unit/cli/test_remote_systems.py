@@ -15,6 +15,7 @@ from swarm_cli.remote.python_versions import supported_pythons
 
 from distribution import deb
 from distribution.environment import Wheel
+from tests.programs import needs
 from tests.unit.cli.conftest import Program
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(not shutil.which("apt-get"), reason="needs Debian's tools")]
@@ -53,7 +54,7 @@ def install_engine(machine: Machine) -> None:
     step.run(print)
 
 
-@pytest.mark.parametrize("shell", ["sh", "bash", "tcsh", "fish"])
+@pytest.mark.parametrize("shell", ["sh", "bash", pytest.param("tcsh", marks=needs("tcsh")), "fish"])
 def test_a_script_passes_any_login_shell(shell: str, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SHELL", shutil.which(shell) or pytest.skip(f"{shell} is not installed"))
     text = "it's !1 \\\\ \\' \\n \\c \\1 %s $HOME `id` \"é\"\n\nend\n"

@@ -21,6 +21,7 @@ from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.alerts.messages import Message
 from swarm_manager.leader.alert_sender import AlertSender
 
+from tests.programs import needs
 from tests.unit.manager.stores import furnished
 
 TITLE = plain_line("größe <!channel> @all\r\nBcc: a@example.com =?utf-8?q?=0D=0ABcc:_b@example.com?=")
@@ -80,6 +81,7 @@ async def test_a_redirect_and_silence_are_failures(receiver):
 
 
 @pytest.mark.filterwarnings("ignore:Session.login_data")
+@needs("openssl")
 async def test_mail_needs_a_trusted_server_and_gains_no_header(tmp_path, monkeypatch):
     pem, receiver, tls = tmp_path / "server.pem", Receiver(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     command = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=mail -addext subjectAltName=IP:127.0.0.1"

@@ -1,7 +1,6 @@
 """Who gets what on the TCP port and on a node's read-only socket."""
 
 import asyncio
-import shutil
 import ssl
 from asyncio.subprocess import PIPE
 from collections.abc import AsyncIterator
@@ -26,6 +25,7 @@ from swarm_manager.rpc.status import StatusError
 from swarm_worker.manager_link.docker_view import DockerView
 
 from tests.ports import free_ports
+from tests.programs import needs
 from tests.unit.manager.docker_api.served import Api, serving
 from tests.unit.manager.docker_api.test_frame import UPGRADE, routes
 from tests.unit.manager.gateway.loopback import is_listening, until
@@ -87,7 +87,7 @@ async def port_with_user(api: Api, tmp_path: Path) -> DockerPort:
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not shutil.which("docker"), reason="needs Docker's client")
+@needs("docker")
 async def test_dockers_client_can_end_its_input_and_read_on_over_tls(tmp_path: Path) -> None:
     (tmp_path / "ca").write_bytes(CA.certificate_pem)
     number = free_ports(1)[0]
