@@ -33,7 +33,7 @@ from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.leader.volume_remover import VolumeRemover
-from swarm_manager.rpc.auth import Authenticate, local_admin
+from swarm_manager.rpc.auth import Authenticate, caller, local_admin
 from swarm_manager.rpc.gate import Gate
 from swarm_manager.rpc.skew import checking_versions
 from swarm_manager.rpc.status import StatusError
@@ -128,12 +128,15 @@ class ServedCluster:
         sessions = Sessions(time.monotonic)
         sessions.begin(self.term)
         self.nodes = LoggingNodes()
-        served = handlers_of(self, sessions, Reports(self), self.nodes, self._record)
+        served = handlers_of(self, sessions, Reports(self), self.nodes, self._record, self._ask_for_caller)
         self.door = door_to({path: self._observed(handler) for path, handler in served.items()})
         self.add_node(MANAGER, role=NodeRole.NODE_ROLE_MANAGER)
 
     async def _record(self, records: list[bytes]) -> None:
         self.use_records += records
+
+    async def _ask_for_caller(self, method: str, request: Message) -> bytes:
+        return await asyncio.create_task(self.door.handle(caller(), method, request.SerializeToString()))
 
     def _observed(self, handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
         """A servicer's method with what a test wants to see of it, and to happen in it."""

@@ -14,23 +14,27 @@ from collections.abc import AsyncIterator
 from swarm_api.containers_pb2 import RunStart
 from swarm_api.naming import MAX_NAME_LENGTH
 from swarm_api.objects_pb2 import Task, TaskStatus
+from swarm_api.routing.labels.options import is_router_label
+from swarm_api.spec.networks import shared_service
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_over, is_wanted, message_of
-from swarm_api.types_pb2 import HealthConfig, RestartPolicy, TaskState
+from swarm_api.types_pb2 import HealthConfig, Remedy, RestartPolicy, TaskState
 
-from swarm_manager.errors import RefusedError
+from swarm_manager.errors import BadRequestError, RefusedError
 from swarm_manager.store.interface import Store
 
 _SPEAK_AFTER_S = 1.0
-_PARTS_OF_A_SERVICE = ("backups", "update", "rollback", "endpoint", "depends_on", "schedule", "rebalance")
 
 
 def one_off_spec(service: ServiceSpec, start: RunStart) -> ServiceSpec:
-    """The job that runs the command: as the service, but without its ports, names, addresses and health check."""
-    spec = ServiceSpec()
-    spec.CopyFrom(service)
-    for field in _PARTS_OF_A_SERVICE:
-        spec.ClearField(field)  # type: ignore[arg-type]  # the names of fields
+    """The job that runs the command: the service's task, but without its names, addresses and health check.
+
+    All else in a service's spec, such as ports, routes and backups, is for tasks that stay, so the job has none of it.
+    """
+    _refuse_sidecar(service)
+    spec = ServiceSpec(annotations=service.annotations, task=service.task)
+    spec.task.ClearField("standalone")
+    _drop_router_labels(spec)
     suffix = f"_run_{secrets.token_hex(3)}"
     spec.annotations.name = service.annotations.name[: MAX_NAME_LENGTH - len(suffix)] + suffix
     spec.replicated_job.max_concurrent = spec.replicated_job.total_completions = 1
@@ -51,6 +55,22 @@ def one_off_spec(service: ServiceSpec, start: RunStart) -> ServiceSpec:
     container.user = start.user or container.user
     container.dir = start.working_dir or container.dir
     return spec
+
+
+def _refuse_sidecar(service: ServiceSpec) -> None:
+    name = service.annotations.name
+    if partner := shared_service(service.task):
+        raise BadRequestError(
+            f"Service {name} shares the network of the service {partner}, which a one-off task cannot",
+            Remedy(action="Run the command in one of its tasks.", cli=f"use 'swarm-cli exec {name} COMMAND'"),
+        )
+
+
+def _drop_router_labels(spec: ServiceSpec) -> None:
+    """Keep a router that reads the labels itself from sending the service's requests to the command."""
+    for labels in (spec.annotations.labels, spec.task.container.labels):
+        for key in list(filter(is_router_label, labels)):
+            del labels[key]
 
 
 async def wait_until_ready(store: Store, service_id: str) -> AsyncIterator[Task | str]:

@@ -1,7 +1,7 @@
 """A leading manager without network and Raft: the real door, servicers, state machine and planner."""
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import NoReturn
 
 import grpc
@@ -121,7 +121,12 @@ def _no_docker(*_: object) -> NoReturn:
 
 
 def handlers_of(
-    store: Store, sessions: Sessions, reports: Reports, nodes: NodeCalls | None = None, record: Record = _no_records
+    store: Store,
+    sessions: Sessions,
+    reports: Reports,
+    nodes: NodeCalls | None = None,
+    record: Record = _no_records,
+    ask: Callable[[str, Message], Awaitable[bytes]] = _no_answer,
 ) -> Handlers:
     """All servicers of a manager that leads; without `nodes`, none opens a tunnel."""
 
@@ -131,7 +136,7 @@ def handlers_of(
     tunnels = Tunnels(dial, str)
     servicers = {
         "Control": ControlRpcs(store, [MountSurveyor(nodes), PinImages(store, nodes)] if nodes else []),
-        "Containers": ContainerRpcs(store, nodes or tunnels, record, _no_answer),
+        "Containers": ContainerRpcs(store, nodes or tunnels, record, ask),
         "Ca": CaRpcs(store),
         "Routes": RouteRpcs(store),
         "Alerts": AlertRpcs(store),

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.affinities import AffinityError, Rule, parse_affinity
 
+from swarm_manager.core.schedule.folders import owner_of
 from swarm_manager.core.schedule.nodes import NodeInfo, placed_tasks
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -54,10 +55,20 @@ def _match(view: View, task: Task, rule: Rule) -> AffinityMatch:
     for service_id, tasks in view.tasks_by_service.items():
         if service_id == task.service_id and matches_itself:
             continue
+        if rule.anti and _are_service_and_its_run(view, task, service_id):
+            continue
         counts.update(other.node_id for other in placed_tasks(tasks.values()) if rule.matches(other))
     on_node = (lambda info: counts[info.id] + info.of_service) if matches_itself else (lambda info: counts[info.id])
     is_first = matches_itself and not counts and not any(placed_tasks(view.tasks_of_service(task.service_id).values()))
     return AffinityMatch(rule, on_node, is_first)
+
+
+def _are_service_and_its_run(view: View, task: Task, service_id: str) -> bool:
+    """Say whether one is a one-off job of the other. It is no replica, so what keeps replicas apart leaves it alone."""
+    other = view.services.get(service_id)
+    if other is None or not (task.spec.one_off or other.spec.task.one_off):
+        return False
+    return owner_of(task.service_annotations.name, task.spec) == owner_of(other.spec.annotations.name, other.spec.task)
 
 
 def _any_of_service(task: Task) -> Task:
@@ -71,6 +82,8 @@ def services_avoiding(view: View, task: Task) -> Iterator[tuple[str, frozenset[s
     sample = _any_of_service(task)
     for service in view.services.values():
         if service.id == task.service_id or not service.spec.task.placement.affinities:
+            continue
+        if _are_service_and_its_run(view, task, service.id):
             continue
         rules = _rules(Task(spec=service.spec.task))
         if any(rule.anti and not rule.soft and rule.matches(sample) for rule in rules):

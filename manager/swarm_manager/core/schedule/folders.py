@@ -35,7 +35,7 @@ def recorded_nodes(view: View, path: str, service: str | None = None) -> frozens
 def held_folders(view: View, service: str, spec: TaskSpec) -> Iterator[tuple[str, frozenset[str]]]:
     """Yield each folder that holds the service, with the nodes that have it."""
     for mount in spec.container.mounts:
-        if (path := _tracked_path(mount)) and (nodes := recorded_nodes(view, path, _owner(service, spec))):
+        if (path := _tracked_path(mount)) and (nodes := recorded_nodes(view, path, owner_of(service, spec))):
             # A pinned service follows its constraint, but not to a machine that took the name of a lost one.
             is_held = mount.bind_create_on_only_node or all(map(view.node_is_gone, nodes))
             if is_held:
@@ -44,7 +44,7 @@ def held_folders(view: View, service: str, spec: TaskSpec) -> Iterator[tuple[str
 
 def folder_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
     """Return the copies that the task's service has of the mount's folder, each with the path."""
-    path, user = _tracked_path(mount), folder_user(_owner(task.service_annotations.name, task.spec))
+    path, user = _tracked_path(mount), folder_user(owner_of(task.service_annotations.name, task.spec))
     return [(path, copy) for copy in copies_of(view, view.named(VOLUME, path)) if user in copy.users]
 
 
@@ -52,7 +52,8 @@ def _tracked_path(mount: Mount) -> str:
     return data_folder(mount) if mount.bind_create_on_only_node or mount.bind_create_source else ""
 
 
-def _owner(service: str, spec: TaskSpec) -> str:
+def owner_of(service: str, spec: TaskSpec) -> str:
+    """Name the service whose spec this is: for a one-off job, the one that it was made from."""
     return service.rpartition("_run_")[0] if spec.one_off else service
 
 

@@ -130,6 +130,11 @@ class Options(dict[str, Label]):
                 raise ValueError(f"{self.name(key)} is not supported, and may restrict access")
 
 
+def is_router_label(key: str) -> bool:
+    """Return whether a label is meant for a router."""
+    return _LABEL.match(key) is not None
+
+
 def has_router_labels(spec: ServiceSpec) -> bool:
     """Return whether the service has a label or a variable for another router."""
     return any(_written(spec))
