@@ -33,8 +33,9 @@ from swarm_manager.core.backups.restore_places import (
 )
 from swarm_manager.core.backups.restores import begin, lacks_dump, record_at, refuse_second
 from swarm_manager.core.backups.runs import current_series
-from swarm_manager.core.backups.unattended import has_backup, with_test
+from swarm_manager.core.backups.unattended import with_test
 from swarm_manager.core.schedule.copies import Copy, place_of
+from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.errors import AlreadyExistsError, BadRequestError, NotFoundError, RefusedError

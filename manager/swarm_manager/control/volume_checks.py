@@ -14,7 +14,7 @@ from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
 from swarm_manager.core.orchestrate.volume_moves import next_tasks
 from swarm_manager.core.orchestrate.volume_removal import holders
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_of
-from swarm_manager.core.schedule.ways_out import node_argument, restore_command
+from swarm_manager.core.schedule.ways_out import node_argument, restore_command, restore_recorded
 from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, PAUSED
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
@@ -77,7 +77,9 @@ def tasks_of_copy(view: View, volume: Volume, copy: Copy) -> list[Task]:
 def unreachable(view: View, volume: Volume, copy: Copy) -> RefusedError:
     """Make the refusal of a request that needs a copy which is out of reach."""
     name, place = name_of(volume), place_of(view, copy)
-    cli = f"restore a backup with '{restore_command(view, volume, copy, tasks_of_copy(view, volume, copy))}'"
+    recorded = restore_recorded(view, volume, copy)
+    from_file = restore_command(view, volume, copy, tasks_of_copy(view, volume, copy))
+    cli = recorded or f"restore a backup with '{from_file}'"
     if cluster_version(view.cluster) < Release(0, 3):
         cli = f"stop its services, run 'swarm-cli volume rm --force {name}', and {cli}"
     if copy.node_id not in view.nodes:
@@ -88,7 +90,8 @@ def unreachable(view: View, volume: Volume, copy: Copy) -> RefusedError:
         cause, cli = f"Node {place}, which has the data of {name}, is down", f"bring it back, or {cli}"
     else:
         cause = f"Node {place} does not have the data of {name}"
-    return RefusedError(cause, Remedy(action="Restore a backup.", cli=cli, rpc="RestoreVolume", target=name))
+    rpc = "RestoreBackups" if recorded else "RestoreVolume"
+    return RefusedError(cause, Remedy(action="Restore a backup.", cli=cli, rpc=rpc, target=name))
 
 
 def refuse_folder(volume: Volume) -> None:

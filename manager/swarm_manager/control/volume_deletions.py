@@ -17,7 +17,7 @@ from swarm_manager.control.volume_restores import leave_behind
 from swarm_manager.core.orchestrate.lost_copies import out_of_reach, without_copy
 from swarm_manager.core.orchestrate.volume_removal import holders, is_made_again, nodes_to_clear
 from swarm_manager.core.schedule.copies import copies_of, copy_on, note_given_up, place_of
-from swarm_manager.core.schedule.ways_out import give_up_command
+from swarm_manager.core.schedule.ways_out import give_up_command, restore_recorded
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
@@ -70,7 +70,7 @@ def delete_copy(view: View, changes: ChangeSetBuilder, volume: Volume, node: str
         refuse_removed(volume)
     if node_id in view.nodes and view.node_is_gone(node_id) and not force:
         node = view.name_of_node(node_id)
-        raise _kept(volume, f"{node} is down", f"swarm-cli volume rm --force --node {node} {quote(name)}")
+        raise _kept(view, volume, f"{node} is down", f"swarm-cli volume rm --force --node {node} {quote(name)}")
     if is_folder(volume) or view.node_is_gone(node_id):
         changed = without_copy(volume, node_id)
         note_given_up(view, changed, copy_on(volume, node_id))
@@ -149,15 +149,17 @@ def _refuse_unreachable_copies(view: View, volume: Volume, node_ids: Iterable[st
     ]
     if obstacles := down or busy:
         raise _kept(
-            volume, obstacles[0], f"swarm-cli volume rm --force {quote(name)}", _only_the_lost_copy(view, volume)
+            view, volume, obstacles[0], f"swarm-cli volume rm --force {quote(name)}", _only_the_lost_copy(view, volume)
         )
 
 
-def _kept(volume: Volume, obstacle: str, command: str, milder: Remedy | None = None) -> RefusedError:
+def _kept(view: View, volume: Volume, obstacle: str, command: str, milder: Remedy | None = None) -> RefusedError:
     others = "" if milder is None else f", which deletes the other copies; {milder.cli}"
+    restores = (restore_recorded(view, volume, copy) for copy in out_of_reach(view, volume))
+    safer = ", ".join(["wait for it", *filter(None, restores)])
     remedy = Remedy(
         action="Wait for the node, or force the removal, which leaves that copy on its disk.",
-        cli=f"wait for it, or leave that copy on its disk with '{command}'{others}",
+        cli=f"{safer}, or leave that copy on its disk with '{command}'{others}",
         rpc="DeleteVolumes",
         target=name_of(volume),
         field="force",

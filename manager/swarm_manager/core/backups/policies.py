@@ -1,7 +1,7 @@
 """Which copies of volumes and folders there are, and the policy and the series of backups of each."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
@@ -17,6 +17,7 @@ from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.schedule.copies import Copy, copy_on, holds_data
+from swarm_manager.core.schedule.copy_backups import series_of_copies, services_of
 from swarm_manager.core.schedule.folders import folder_user
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -37,13 +38,13 @@ class Covered:
 def covered_copies(view: View) -> list[Covered]:
     """Return every copy that has or had local data, sorted by name."""
     series_by_name: dict[str, list[BackupSeries]] = defaultdict(list)
-    for series in sorted(view.backup_series.values(), key=lambda series: (-series.since_s, series.id)):
+    for series in view.backup_series.values():
         series_by_name[name_of(series)].append(series)
     volumes = {name_of(volume): volume for volume in view.volumes.values()} | _bound_folders(view)
     found: list[Covered] = []
     for name, volume in sorted(volumes.items()):
         if not has_options(volume) and not is_removed(volume):
-            series_by_node = _match(volume, series_by_name[name])
+            series_by_node = series_of_copies(volume, series_by_name[name])
             copies = filter(holds_data, volume.data)
             found += filter(None, (_cover(view, volume, copy, series_by_node.get(copy.node_id)) for copy in copies))
     return found
@@ -77,11 +78,6 @@ def series_named(view: View, name: str) -> list[BackupSeries]:
 def is_restoring(series: BackupSeries) -> bool:
     """Say whether a restore from the series is under way."""
     return bool(series.restore.id) and not series.restore.ended_s
-
-
-def services_of(copy: Copy) -> list[str]:
-    """Name the services that have or had the copy."""
-    return sorted({user.partition("/")[0] for user in copy.users})
 
 
 def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) -> Covered | None:
@@ -134,22 +130,3 @@ def _bound_folders(view: View) -> dict[str, Volume]:
                 for node_id in node_ids:
                     (copy_on(folder, node_id) or folder.data.add(node_id=node_id)).users.append(user)
     return folders
-
-
-def _match(volume: Volume, candidates: Sequence[BackupSeries]) -> dict[str, BackupSeries]:
-    """Return the series of each copy by its node: the one last seen there, else one that its slots had elsewhere."""
-    copies = {copy.node_id: copy for copy in volume.data}
-    matched: dict[str, BackupSeries] = {}
-    for series in sorted(candidates, key=lambda series: series.spec.node_id not in copies):
-        if series.spec.node_id in copies:
-            fitting = [copies[series.spec.node_id]]
-        else:
-            users = set(series.spec.users)
-            fitting = [copy for copy in volume.data if not users or users.intersection(copy.users)]
-        for copy in fitting:
-            # A path may pass to another namespace, whose data the former owner must not get.
-            is_own = not is_folder(volume) or series.spec.owner in services_of(copy)
-            if is_own and copy.node_id not in matched:
-                matched[copy.node_id] = series
-                break
-    return matched

@@ -8,10 +8,11 @@ from swarm_api.spec.modes import is_on_every_node
 from swarm_api.states import is_folder
 from swarm_api.types_pb2 import NODE_STATE_READY
 
-from swarm_manager.core.backups.policies import Covered, is_restoring, services_of
+from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.orchestrate.lost_copies import is_out_of_reach
 from swarm_manager.core.orchestrate.volume_moves import next_tasks, why_unfit
 from swarm_manager.core.schedule.copies import Copy, copy_on, place_of
+from swarm_manager.core.schedule.copy_backups import services_of
 from swarm_manager.core.schedule.ways_out import nodes_with_other_data
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View

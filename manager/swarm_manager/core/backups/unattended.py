@@ -18,6 +18,7 @@ from swarm_manager.core.backups.restore_places import (
 )
 from swarm_manager.core.backups.restores import begin, end, record_at
 from swarm_manager.core.backups.timing import next_time_s
+from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import Zones, ns
@@ -83,11 +84,6 @@ def due_test(view: View, copies: Sequence[Covered], fresh_id: str, now_s: int, z
             if next_time_s(policy.test_schedule, policy.time_zone, last_s, zones) <= now_s:
                 return [with_test(view, series, fresh_id)]
     return []
-
-
-def has_backup(view: View, series: BackupSeries) -> bool:
-    """Say whether a target of the cluster has a backup of the series."""
-    return any(record.target_id in view.backup_targets for record in series.records)
 
 
 def with_test(view: View, series: BackupSeries, test_id: str) -> BackupSeries:

@@ -10,6 +10,7 @@ from swarm_api.spec.constraints import parse_constraints
 from swarm_api.states import has_left, has_options, is_folder, is_moving
 
 from swarm_manager.core.schedule.copies import Copy, copies_of, copy_on, place_of
+from swarm_manager.core.schedule.copy_backups import has_backup, series_of_copies
 from swarm_manager.core.schedule.folders import nodes_with_folders
 from swarm_manager.core.schedule.inherited_mounts import slot_of
 from swarm_manager.core.schedule.volumes import local_volumes, nodes_with_data
@@ -51,6 +52,18 @@ def restore_command(view: View, volume: Volume, copy: Copy, tasks: Iterable[Task
     return f"swarm-cli volume restore {flags} {name_of(volume)} FILE"
 
 
+def restore_recorded(view: View, volume: Volume, copy: Copy) -> str:
+    """Say how to restore this copy from a backup target, as a clause in lower case; empty if none has a backup."""
+    named = [series for series in view.backup_series.values() if name_of(series) == name_of(volume)]
+    own = series_of_copies(volume, named).get(copy.node_id)
+    if own is None or not has_backup(view, own):
+        return ""
+    others = {series.spec.node_name for series in named if series.spec.node_id != own.spec.node_id}
+    node = own.spec.node_id if own.spec.node_name in others else own.spec.node_name
+    selector = f"--from-node {node} " if others else ""
+    return f"restore its latest backup with 'swarm-cli backups restore {selector}{quote(name_of(volume))}'"
+
+
 def give_up_command(view: View, volume: Volume, copy: Copy) -> str:
     """Return the command that gives up this copy, and no other."""
     return f"swarm-cli volume rm --force {_selector(view, volume, copy, '--node')}{quote(name_of(volume))}"
@@ -63,7 +76,9 @@ def ways_on(view: View, volume: Volume, copy: Copy, tasks: Iterable[Task] = ()) 
         ways.append(_get_node_back(view, copy))
     elif is_folder(volume):
         ways.append("put its files back")
-    if not is_folder(volume) and not has_options(volume):
+    if recorded := restore_recorded(view, volume, copy):
+        ways.append(recorded)
+    elif not is_folder(volume) and not has_options(volume):
         ways.append(f"restore a backup with '{restore_command(view, volume, copy, tasks)}'")
     empty = start_empty(view, volume, copy)
     return ", ".join([*ways, f"or {empty}"]) if ways else empty

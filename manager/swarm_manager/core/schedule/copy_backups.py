@@ -1,0 +1,40 @@
+"""Which recorded backups belong to which copy of a volume or folder."""
+
+from collections.abc import Iterable
+
+from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.objects_pb2 import Volume
+from swarm_api.states import is_folder
+
+from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.state.snapshot import View
+
+
+def has_backup(view: View, series: BackupSeries) -> bool:
+    """Say whether a target of the cluster has a backup of the series."""
+    return any(record.target_id in view.backup_targets for record in series.records)
+
+
+def services_of(copy: Copy) -> list[str]:
+    """Name the services that have or had the copy."""
+    return sorted({user.partition("/")[0] for user in copy.users})
+
+
+def series_of_copies(volume: Volume, candidates: Iterable[BackupSeries]) -> dict[str, BackupSeries]:
+    """Return the series of each copy by its node: the one last seen there, else one that its slots had elsewhere."""
+    copies = {copy.node_id: copy for copy in volume.data}
+    matched: dict[str, BackupSeries] = {}
+    newest_first = sorted(candidates, key=lambda series: (-series.since_s, series.id))
+    for series in sorted(newest_first, key=lambda series: series.spec.node_id not in copies):
+        if series.spec.node_id in copies:
+            fitting = [copies[series.spec.node_id]]
+        else:
+            users = set(series.spec.users)
+            fitting = [copy for copy in volume.data if not users or users.intersection(copy.users)]
+        for copy in fitting:
+            # A path may pass to another namespace, whose data the former owner must not get.
+            is_own = not is_folder(volume) or series.spec.owner in services_of(copy)
+            if is_own and copy.node_id not in matched:
+                matched[copy.node_id] = series
+                break
+    return matched
