@@ -63,4 +63,4 @@ def _refusal_of(allowed: Grants, verb: str, kind: str, name: str, user: str) -> 
         return ""
     if not name and allowed.may_some(verb, kind):
         return f"user {user} may {verb} some {kind}s, but not all; name one, or see 'swarm-cli auth can-i --list'"
-    return str(DeniedError(*refusal(user, verb, kind, name)))
+    return str(DeniedError(*refusal(user, allowed, verb, kind, name)))

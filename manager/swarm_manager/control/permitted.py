@@ -17,7 +17,7 @@ from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED
 
 from swarm_manager.core.access.changes import changed_subjects, changes_access, needs, permission_name, state_after
 from swarm_manager.core.access.grants import Grants
-from swarm_manager.core.access.policies import policy_of
+from swarm_manager.core.access.policies import deciding_namespace, policy_of
 from swarm_manager.core.access.refusals import refusal
 from swarm_manager.core.access.subjects import given_by, has_admin
 from swarm_manager.core.state.snapshot import View
@@ -72,7 +72,7 @@ def require(view: View, verbs: Iterable[str], kind: str, name: str) -> None:
     volume = view.named(VOLUME, name) if kind == VOLUME.noun else None
     known_as = volume.anonymous.service if volume is not None and volume.HasField("anonymous") else name
     if not any(allowed.may(verb, kind, known_as) for verb in asked):
-        raise DeniedError(*refusal(caller().id, asked[0], kind, name))
+        raise DeniedError(*refusal(caller().id, allowed, asked[0], kind, name))
 
 
 def may_change(view: View) -> Callable[[Stored], bool]:
@@ -84,6 +84,11 @@ def may_change(view: View) -> Callable[[Stored], bool]:
 def may_be_privileged(view: View, name: str) -> bool:
     """Whether the policy refuses nothing under this name, or the caller could make it so."""
     return policy_of(view.cluster, name)[0] == PRIVILEGE_POLICY_PRIVILEGED or grants(view).may("update", "policy", "")
+
+
+def namespace_to_allow(view: View, name: str) -> str:
+    """Return the namespace in whose policy to allow more for this service: none wider than the caller's."""
+    return max(deciding_namespace(view.cluster, name), grants(view).namespace_for(name), key=len)
 
 
 def check(view: View, changes: ChangeSetBuilder) -> None:

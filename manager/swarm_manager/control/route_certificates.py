@@ -74,7 +74,7 @@ class CertificateRpcs(ServicerBase):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> api.SetAcmeResponse:
             if not grants(snapshot).is_admin:  # seconds may have passed since the door asked
-                raise DeniedError(*refusal_but_to_admins(caller().id, method()))
+                raise DeniedError(*refusal_but_to_admins(caller().id, grants(snapshot), method()))
             cluster = _for_new_key(snapshot)
             if cluster.acme != before:
                 raise RefusedError("Somebody else has just changed the settings of ACME; try again.")

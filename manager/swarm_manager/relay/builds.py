@@ -32,10 +32,10 @@ from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
 from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, Platform, Remedy
 
 from swarm_manager.control.image_notes import leave_note, note_of
-from swarm_manager.control.permitted import find, may_be_privileged, may_change, require
+from swarm_manager.control.permitted import find, may_be_privileged, may_change, namespace_to_allow, require
 from swarm_manager.control.writes import write
 from swarm_manager.core.access.changes import permission_name
-from swarm_manager.core.access.policies import deciding_namespace, policy_of
+from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.access.registries import is_labelled_builder, login_of, source_of
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -134,11 +134,12 @@ def admit(view: View, start: BuildStart) -> Node:
 
 
 def _withheld_logins(view: View, start: BuildStart) -> Iterator[str]:
+    namespace = namespace_to_allow(view, start.service)
     for registry in start.registries:
         if not registry.password and login_of(view, start.service, registry.host) is not None:
             yield (
                 f"The build has no login to {registry.host}: that takes a builder with the label {BUILDER_LABEL}=true, "
-                "or 'swarm-cli registry login --namespace'.\n"
+                f"or 'swarm-cli registry login --namespace {namespace} {registry.host}'.\n"
             )
 
 
@@ -161,7 +162,7 @@ def _require_build(view: View, start: BuildStart) -> None:
         Remedy(
             action="Have an admin build it, or allow it in the namespace's policy.",
             cli=f"an admin can build it, or allow it with 'swarm-cli cluster update --policy {needed} --namespace "
-            f"{deciding_namespace(view.cluster, start.service)}'",
+            f"{namespace_to_allow(view, start.service)}'",
             rpc="UpdateCluster",
         ),
     )

@@ -12,10 +12,10 @@ from swarm_api.specs_pb2 import PrivilegePolicy, TaskSpec
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.control.permitted import require
+from swarm_manager.control.permitted import namespace_to_allow, require
 from swarm_manager.control.references import macvlans_of
 from swarm_manager.core.access.changes import permission_name
-from swarm_manager.core.access.policies import deciding_namespace, policy_of
+from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError
 from swarm_manager.rpc.authorization import grants
@@ -37,7 +37,7 @@ def require_entry(view: View, task: Task, *, privileged: bool = False) -> None:
         power = "a privileged command has power over its node"
     else:
         return
-    namespace = deciding_namespace(view.cluster, service)
+    namespace = namespace_to_allow(view, service)
     raise DeniedError(
         f"{power}, which the policy {label(PrivilegePolicy, policy)} does not allow",
         Remedy(

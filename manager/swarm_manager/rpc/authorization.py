@@ -20,6 +20,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 from immutables import Map
+from swarm_api.images_pb2 import InspectImageRequest
 from swarm_api.kinds import KIND_OF_NOUN, USER
 from swarm_api.objects_pb2 import Group, Role, User
 from swarm_api.security.identity import GUEST
@@ -116,10 +117,11 @@ def still_permitted(authenticator: Authenticator, store: Store) -> Recheck:
 async def _check(rule: Rule, store: Store, who: Caller, request: Any = None) -> None:
     if admits(rule, grants(store.snapshot, who)) or admits(rule, grants(view := await store.catch_up(), who)):
         return
+    allowed = grants(view, who)
     if not rule.permission:
-        raise DeniedError(*refusal_but_to_admins(who.id, rule.path.rpartition("/")[2]))
+        raise DeniedError(*refusal_but_to_admins(who.id, allowed, rule.path.rpartition("/")[2]))
     verb, kind = rule.permission.split()
-    raise DeniedError(*refusal(who.id, verb, kind, "" if request is None else _target(request, kind, view)))
+    raise DeniedError(*refusal(who.id, allowed, verb, kind, "" if request is None else _target(request, kind, view)))
 
 
 def admits(rule: Rule, allowed: Grants) -> bool:
@@ -133,7 +135,9 @@ def _target(request: Any, noun: str, view: View) -> str:
     """The name of the object that the request is about, as the caller knows it; empty: there is none, or several."""
     if not hasattr(request, "DESCRIPTOR"):
         return ""  # a stream of requests, of which none has been read
-    text = str(getattr(request, "id", "") or getattr(request, "name", ""))
+    if isinstance(request, InspectImageRequest):
+        return ""  # an image's name is not that of a service
+    text = str(getattr(request, "id", "") or getattr(request, "name", "") or _named_by_noun(request, noun))
     if not text and "spec" in request.DESCRIPTOR.fields_by_name:
         return str(request.spec.annotations.name)
     kind = KIND_OF_NOUN.get(noun)
@@ -142,3 +146,11 @@ def _target(request: Any, noun: str, view: View) -> str:
         return text
     name = permission_name(obj)
     return name if grants(view).may("get", noun, name) else text
+
+
+def _named_by_noun(request: Any, noun: str) -> str:
+    """Return the first name in a field such as `volume` or `volumes`."""
+    for field, value in request.ListFields():
+        if field.name in (noun, f"{noun}s") and field.type == field.TYPE_STRING:
+            return str(value[0] if field.is_repeated else value)
+    return ""

@@ -117,11 +117,11 @@ def test_what_is_not_a_permission_is_refused_with_the_words_that_are(text: str, 
 
 
 def test_a_refusal_names_the_permission_and_the_command_that_grants_it() -> None:
-    assert str(DeniedError(*refusal("bob", "remove", "service", "shop_web"))) == (
+    assert str(DeniedError(*refusal("bob", Grants((), {}), "remove", "service", "shop_web"))) == (
         "user bob may not remove service shop_web: it needs the permission 'remove service' in namespace shop; an "
         "admin can grant it with 'swarm-cli user update bob --role-add deployer --namespace shop'"
     )
-    assert str(DeniedError(*refusal("bob", "get", "backup", ""))) == (
+    assert str(DeniedError(*refusal("bob", Grants((), {}), "get", "backup", ""))) == (
         "user bob may not get backup: it needs the permission 'get backup'; an admin can grant it in a new role: "
         "swarm-cli role create NAME --allow 'get backup'"
     )

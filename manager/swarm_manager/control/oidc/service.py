@@ -88,7 +88,7 @@ class OidcRpcs(ServicerBase):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> SetOidcResponse:
             if not grants(snapshot).is_admin:  # seconds may have passed since the door asked
-                raise DeniedError(*refusal_but_to_admins(caller().id, method()))
+                raise DeniedError(*refusal_but_to_admins(caller().id, grants(snapshot), method()))
             cluster = copy_of(cluster_of(snapshot))
             if request.version not in (0, cluster.meta.version.index):
                 raise VersionConflictError("Somebody else has just changed the cluster's settings; try again.")

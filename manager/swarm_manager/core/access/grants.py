@@ -47,7 +47,11 @@ class Grants:
     def __init__(self, bindings: Iterable[RoleBinding], roles: Mapping[str, Iterable[Permission]]) -> None:
         """`roles` has the permissions of each role; one that is not there allows nothing."""
         table: dict[tuple[str, str], set[Names]] = {}
+        #: The namespaces that roles of the user are limited to.
+        self.namespaces: set[str] = set()
         for binding in bindings:
+            if binding.namespace:
+                self.namespaces.add(binding.namespace)
             for permission in roles.get(binding.role, ()):
                 for verb, kind, names in _allowed(permission, binding.namespace):
                     table.setdefault((verb, kind), set()).add(names)
@@ -69,6 +73,10 @@ class Grants:
     def may_all(self, verb: str, kind: str) -> bool:
         """Whether the user may do this whatever the name."""
         return self._names.get((verb, kind)) == (_ALL_NAMES,)
+
+    def namespace_for(self, name: str) -> str:
+        """Return the narrowest of the user's namespaces that holds this name; empty if none does."""
+        return max((namespace for namespace in self.namespaces if is_in(namespace, name)), key=len, default="")
 
     def names_for(self, verb: str, kind: str) -> tuple[Names, ...]:
         """The names for which the user may do this."""
