@@ -5,7 +5,6 @@ from collections.abc import Callable
 import pytest
 
 from testbed.cluster import Testbed
-from testbed.errors import TestbedError
 from testbed.host import Host
 from testbed.images.catalogue import TEST_IMAGES
 from testbed.swarm import Swarm
@@ -48,10 +47,9 @@ def test_a_database_serves_until_its_users_have_ended(compose: Callable[..., str
     assert compose("exec", "app", "cat", "/data/log") == "saved\nsaved\n"
 
 
-def test_up_knows_of_a_pause_as_soon_as_that_has_returned(compose: Callable[..., str]) -> None:
+def test_a_wait_knows_of_a_pause_as_soon_as_that_has_returned(swarm: Swarm, compose: Callable[..., str]) -> None:
     compose("up")
     assert compose("pause") == "order_app.1\norder_db.1\n"
-    with pytest.raises(TestbedError, match="task 1 is paused"):
-        compose("up")
+    assert "task 1 is paused" in swarm.cli("service", "scale", "order_db=1").stderr
     compose("unpause")
     compose("up")

@@ -37,6 +37,8 @@ def wait_for(session: Session, service_ids: Sequence[str], wait: Wait) -> None:
             on_progress=shown.show,
         )
     for service in services:
+        if service.paused:
+            warn(f"{service}; 'swarm-cli unpause' resumes it.")
         if service.anonymous_targets and not wait.quiet:
             echo(
                 f"{service.name} has an anonymous volume at {', '.join(service.anonymous_targets)}. A replica that "

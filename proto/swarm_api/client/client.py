@@ -513,8 +513,9 @@ class Client:
         """Wait until the services (objects, ids or names) have converged, with tasks that ran for `stable_s` seconds.
 
         A task that replaces a crashed one has to run for at least 5 seconds.  `on_progress` is called with the
-        services' progress after every change.  Raises NotConvergedError after `timeout_s` seconds (None: never) or when
-        only paused tasks are missing, UpdateStoppedError when an update is paused or rolled back, and TasksFailedError.
+        services' progress after every change.  Raises NotConvergedError after `timeout_s` seconds (None: never),
+        UpdateStoppedError when an update is paused or rolled back, and TasksFailedError.  Paused tasks are not waited
+        for: their service is returned with `paused` set and `done` false.
         """
         from swarm_api.client.waiting import follow, until_converged
 

@@ -83,11 +83,8 @@ def until_converged(
         services = [_convergence(answer, service_id) for service_id in ids]
         if on_progress is not None:
             on_progress(services)
-        missing = [service for service in services if not service.done]
-        if not missing:
+        if all(service.done or service.verdict == ServiceProgress.VERDICT_PAUSED for service in services):
             return services
-        if all(service.verdict == ServiceProgress.VERDICT_PAUSED for service in missing):
-            raise NotConvergedError(f"Not converged: {'; '.join(map(str, missing))}; 'swarm-cli unpause' resumes it.")
         if time.monotonic() >= deadline:
             raise timed_out(services, timeout_s)
 

@@ -100,7 +100,7 @@ def test_up_and_the_list_agree_on_a_paused_task(cluster: ServedCluster, swarm: R
     task.status.container.paused = True
     cluster.put(task)
     done = swarm("up", "-q")
-    assert done.code == 4
+    assert done.code == 0
     assert "shop_web: 0 of 1 running, 1 paused: task 1 is paused; 'swarm-cli unpause'" in done.err
     assert swarm("service", "ls", "--filter", "name=shop_web", "--format", "{{.Replicas}}").out == "0/1\n"
 
