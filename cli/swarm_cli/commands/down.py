@@ -6,7 +6,8 @@ import click
 from swarm_api.compose.outline import outline_of
 from swarm_api.compose.selection import selected
 from swarm_api.control_pb2 import RemoveStackRequest
-from swarm_api.naming import name_in_stack
+from swarm_api.naming import name_in_file, name_in_stack
+from swarm_api.spec.stack_parts import StackRemoval
 
 from swarm_cli.actions.removal import follow_removal
 from swarm_cli.actions.remove_images import pinned_images, remove_images
@@ -29,6 +30,7 @@ from swarm_cli.session import current
     help="Also remove images; 'local' removes only built images without a custom name.",
 )
 @click.option("--remove-orphans", is_flag=True, help="Also remove services that are no longer in the compose file.")
+@click.option("--with-dependents", is_flag=True, help="Also remove the services that depend on SERVICE.")
 @grace_option
 @partial(removal_options, timeout_flag="--wait-timeout")
 def down(
@@ -37,6 +39,7 @@ def down(
     with_volumes: bool,
     rmi: str | None,
     remove_orphans: bool,
+    with_dependents: bool,
     grace_s: int | None,
     detach: bool,
     timeout_s: float,
@@ -51,6 +54,8 @@ def down(
     session, has_file = current(), bool(project.files or not project.name)
     loaded = project.load(services) if has_file or rmi else None
     stack = loaded.name if loaded else project.stack()
+    if with_dependents:
+        services = _with_dependents(stack, services)
     if detach and with_volumes:
         session.client.connection.refuse_new_feature(RemoveStackRequest(remove_volumes=True))
     request = RemoveStackRequest(
@@ -74,3 +79,14 @@ def down(
         remove_images(session, selected(loaded, shorts, with_dependencies=False), pinned, only_unnamed=rmi == "local")
     if response.errors:
         raise CliError(" ".join(response.errors))
+
+
+def _with_dependents(stack: str, shorts: tuple[str, ...]) -> tuple[str, ...]:
+    """Add the services that a removal without a compose file would take along."""
+    services = current().client.services.list()
+    deployed = StackRemoval(RemoveStackRequest(), stack, services).removed
+    named = deployed.intersection(name_in_stack(stack, short) for short in shorts)
+    if not named:
+        return shorts
+    removal = StackRemoval(RemoveStackRequest(services=named, as_project=True), stack, services)
+    return (*shorts, *(name_in_file(stack, name) for name in sorted(removal.removed - named)))

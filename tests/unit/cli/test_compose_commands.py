@@ -192,6 +192,13 @@ def test_down_removes_the_services_that_are_named_and_their_dependents(cluster: 
     assert not cluster.snapshot.secrets and cluster.snapshot.named(NETWORK, "shop_default")
 
 
+def test_down_with_a_file_takes_dependents_along_on_request(cluster: ServedCluster, swarm: Run) -> None:
+    assert "did you mean 'web'" in swarm("down", "--with-dependents", "wbe").err
+    for _ in range(2):  # the second time, db is not deployed
+        assert swarm("down", "--with-dependents", "db").code == 0
+        assert sorted(slots(cluster)) == ["shop_agent.n1", "shop_agent.n2"]
+
+
 def test_names_that_are_too_long_with_the_stacks_are_shortened(cluster: ServedCluster, swarm: Run) -> None:
     first, second = "w" * 61 + "-1", "w" * 61 + "-2"
     edit(
