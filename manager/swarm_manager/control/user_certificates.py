@@ -19,7 +19,7 @@ from swarm_api.types_pb2 import Annotations
 from swarm_manager.ca import rotation, user_certificates
 from swarm_manager.ca.early_contexts import keep_early_contexts
 from swarm_manager.ca.issue import issue
-from swarm_manager.ca.user_certificates import INITIAL_USER, user_to_certify
+from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin, user_to_certify
 from swarm_manager.control.join_tokens import refuse_without_time
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.writes import check_spec, write
@@ -38,11 +38,15 @@ class UserCertificateRpcs(ServicerBase):
     async def IssueUserCertificate(self, request: IssueUserCertificateRequest) -> IssueUserCertificateResponse:
         """Issue a certificate for a person."""
         name = request.name or (caller().id if caller().is_person else INITIAL_USER)
+        is_for_root = not request.name and not caller().is_person
         check_spec(UserSpec(annotations=Annotations(name=name)))
         refuse_without_time(request, "a certificate")
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> IssueUserCertificateResponse:
-            user = user_to_certify(snapshot, name)
+            if is_for_root and snapshot.named(USER, name) is None:  # a cluster from 0.1 began without root's user
+                user = new_admin(name)
+            else:
+                user = user_to_certify(snapshot, name)
             valid_for_ns = duration_ns(request.valid_for)
             answer = self._issued_to(user, request, request.purpose, valid_for_ns, snapshot, changes)
             changes.update(user)

@@ -74,3 +74,15 @@ def test_a_cluster_that_began_with_users_admits_none(cluster: ServedCluster, swa
     cluster.put(new_admin("admin"))
     assert swarm("user", "create", EARLY_USER, "--role", "admin").code == 0
     assert "There is no user 'laptop'" in early("node", "ls").err
+
+
+def test_root_creates_a_context_after_the_first_user(swarm: Run, port: str) -> None:  # noqa: F811
+    swarm("user", "create", "alice")
+    assert swarm("context", "create", "new").code == 0
+    shown = swarm("--manager", port, "--context", "new", "auth", "whoami")
+    assert shown.out.split() == ["User", "admin", "Groups", "none", "Roles", "admin"]
+
+
+def test_its_holder_creates_another_context_after_the_first_user(swarm: Run, early: Run) -> None:
+    swarm("user", "create", "alice")
+    assert early("context", "create", "new").code == 0
