@@ -63,7 +63,7 @@ def resolve_spec(
     refuse_privileges(view, resolved, existing)
     for backup in spec.backups:
         if existing is None or backup not in existing.spec.backups:
-            check_policy(view, backup.policy, f"The backup of {backup.path} in service {name}")
+            check_policy(view, backup.policy, f"The backup of {backup.path} in service {name}", may_wait=True)
     zone = resolved.schedule.time_zone
     if zone_of(zone) is None:
         raise RefusedError(

@@ -26,6 +26,7 @@ from swarm_api.spec.service_tasks import port_addresses
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
 
+from swarm_manager.control.backup_checks import backup_warnings
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.mounts import review_update
 from swarm_manager.control.permitted import find, require, select, visible
@@ -96,7 +97,8 @@ class ServiceRpcs(PreparingServicer):
             service = _new_acyclic_service(snapshot, prepared.request.spec)
             changes.create(service)
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
-            return CreateServiceResponse(service=service, warnings=prepared.warnings)
+            warnings = [*prepared.warnings, *backup_warnings(snapshot, service.spec)]
+            return CreateServiceResponse(service=service, warnings=warnings)
 
         return await write(self._store, request, CreateServiceResponse, decide)
 
@@ -127,6 +129,7 @@ class ServiceRpcs(PreparingServicer):
                 spec = resolve_spec(snapshot, prepared.request.spec, service)
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))
             warnings = [*prepared.warnings, *review_update(snapshot, request, service, changed)]
+            warnings += backup_warnings(snapshot, changed.spec)
             if changed.spec.depends_on != service.spec.depends_on:  # an old cycle does not keep it from being scaled
                 refuse_cycle(snapshot, [changed])
             if changed.spec.task.networks != service.spec.task.networks:

@@ -34,6 +34,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.archive_parts import store_parts
+from swarm_manager.control.backup_checks import backup_warnings
 from swarm_manager.control.compose_text import ComposeLoader
 from swarm_manager.control.data_objects import new_data_object, require_comparison
 from swarm_manager.control.image_notes import record_images
@@ -51,6 +52,7 @@ from swarm_manager.control.stack_source import record_variables, refuse_outdated
 from swarm_manager.control.versions import plan_update
 from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.control.writes import Decide, check_spec, decide_and_check, write
+from swarm_manager.core.allocate.address_review import without_unusable_addresses
 from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
@@ -168,8 +170,11 @@ class Deployment:
             if not is_part(config) or config.annotations.name in mounted_parts:
                 self._deploy_data_object(CONFIG, self._labelled(config))
         self._release_ports()
+        warnings: list[str] = []
         for service in self._service_specs():
-            self._deploy_service(service)
+            usable, about_addresses = without_unusable_addresses(self._txn, service)
+            self._deploy_service(usable)
+            warnings += [*about_addresses, *backup_warnings(self._txn, usable)]
         if request.prune:
             self._prune()
         for old in replaced:
@@ -185,6 +190,7 @@ class Deployment:
         response = DeployStackResponse(
             stack_id=stack_id, changes=self._summary, previous_folder=self._previous_folder()
         )
+        response.warnings.extend(warnings)
         response.warnings.extend(orphan_warnings(request, filter(sees(self._txn), members)))
         self._mounts.conclude(self._txn, self._changes, response)
         return response

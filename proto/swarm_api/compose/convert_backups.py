@@ -29,6 +29,12 @@ def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, 
         return
     if BACKUP_KEY not in holder or STEP_OF in project.defined[short]:
         return
+    if _is_for_another_tool(holder.get(BACKUP_KEY)):
+        warnings.add(
+            (*holder.position, BACKUP_KEY),
+            "is ignored and makes no backup: for one, write true, or a mapping such as {schedule: '@daily'}.",
+        )
+        return
     path = str(volume.keys.get("target", ""))
     if not isinstance(holder.get(BACKUP_KEY), dict):
         spec.backups.add(path=path, policy=BackupPolicy(disabled=not holder.parse(BACKUP_KEY, _switch)))
@@ -43,6 +49,18 @@ def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, 
         if short not in ([runner] if runner else users):
             return
     spec.backups.add(path=path, policy=policy)
+
+
+def _is_for_another_tool(value: Any) -> bool:
+    """Tell whether the value is nothing like a policy: any tool may use a key that begins with `x-`."""
+    if isinstance(value, dict):
+        keys = [key for key in map(str, value) if not key.startswith("x-")]
+        return bool(keys) and not any(key in (*_KEYS, "service") or closest(key, _KEYS) for key in keys)
+    try:
+        _switch(value)
+    except ValueError:
+        return True
+    return False
 
 
 def _policy(section: Section) -> BackupPolicy:
@@ -83,10 +101,7 @@ def _text(value: Any) -> str:
 
 
 def _switch(value: Any) -> bool:
-    try:
-        return parse_bool(_text(value))
-    except ValueError:
-        raise ValueError("it must be true, false, or a mapping such as {schedule: '@daily'}") from None
+    return parse_bool(_text(value))
 
 
 def _command(value: Any) -> list[str]:

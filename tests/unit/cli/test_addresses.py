@@ -26,10 +26,7 @@ def at(address):
 @pytest.mark.parametrize(
     ("services", "network", "said"),
     [
-        ({"a": at("172.30.6.5")}, SUBNET, "not a host's address of 172.30.5.0/24"),
-        ({"a": at("172.30.5.255")}, SUBNET, "not a host's address"),
         ({"a": at("172.30.5")}, SUBNET, "not an IP address"),
-        ({"a": at("172.30.5.5")}, {}, "names no subnet"),
         ({"a": at("172.30.5.5"), "b": at("172.30.5.5")}, SUBNET, "Two services would have"),
     ],
 )
@@ -38,6 +35,27 @@ def test_an_unusable_address_is_refused(deploy, cluster, services, network, said
     assert done.code
     assert said in done.err
     assert not cluster.snapshot.services
+
+
+@pytest.mark.parametrize(
+    ("service", "network", "said"),
+    [
+        (at("172.30.6.5"), SUBNET, "not a host's address of 172.30.5.0/24"),
+        (at("172.30.5.255"), SUBNET, "not a host's address"),
+        (at("172.30.5.5"), {}, "names no subnet"),
+        (at("172.30.5.5"), {"external": True, "name": "lan"}, "not a host's address of 172.31.0.0/24"),
+        ({"networks": {"default": {"ipv6_address": "fd00::5"}}}, SUBNET, "names no subnet"),
+    ],
+)
+def test_an_address_that_the_network_lacks_is_left_out(deploy, swarm, cluster, service, network, said):
+    swarm("network", "create", "--subnet", "172.31.0.0/24", "lan")
+    done = deploy({"a": service}, network)
+    assert done.code == 0
+    assert said in done.err
+    (task,) = cluster.running("shop_a")
+    assert not task.spec.networks[0].addresses
+    assert "gets another address" in deploy({"a": service}, network).err
+    assert cluster.running("shop_a") == [task]
 
 
 def test_a_service_with_an_address_is_not_scaled_up(deploy, swarm):

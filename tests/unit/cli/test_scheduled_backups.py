@@ -8,9 +8,11 @@ import grpc
 import pytest
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.node_backups_pb2 import ResticRepository, SnapshotProgress, StoreSnapshotRequest
+from swarm_manager.core.overview.backups import backup_problems
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader.backup_runner import BackupRunner
 from swarm_manager.rpc.status import StatusError
+from swarm_manager.time_zones import zone_of
 
 from tests.unit.served_cluster import in_background, on_loop
 
@@ -143,9 +145,30 @@ def test_a_folder_is_backed_up_with_its_task_paused(shop, swarm):
     assert shop.series.spec.owner == "shop_app"
 
 
+@pytest.mark.parametrize("value", ["daily", "[a, b]", "{tool: borg, enabled: true}"])
+def test_a_value_for_another_tool_is_ignored_with_a_warning(shop, value):
+    done = shop.deploy(value)
+    assert done.code == 0
+    assert "volumes.data.x-backup is ignored and makes no backup" in done.err
+    assert not any(service.spec.backups for service in shop.core.snapshot.services.values())
+
+
+def test_a_policy_waits_for_the_first_target_and_says_so(shop, swarm):
+    assert swarm("backup-target", "rm", "offsite").code == 0
+    shop.start("{consistency: stop}")
+    assert "No backup of /data in service shop_db is made" in shop.deploy("{consistency: stop}").err
+    (finding,) = backup_problems(shop.core.snapshot, 0, zone_of)
+    assert finding.problem.title == "No backup of /data in shop_db is made"
+    assert "needs a target" in swarm("backups", "run").err
+
+    on_loop(shop.core.put, BackupTarget(id="t2", spec={"annotations": {"name": "offsite"}}))
+    assert "No backup" not in shop.deploy("{consistency: stop}").err
+    assert "Backed up shop_data" in swarm("backups", "run").out
+
+
 def test_wrong_policies_are_refused(shop):
     for policy, words in {
-        "daily": "true, false, or a mapping",
+        "{schedule: '@daily', tool: borg}": "no such key",
         "{shedule: x}": "write 'schedule'",
         "{schedule: x}": "not a cron schedule",
         "{keep: 0}": "keep from 1",

@@ -3,16 +3,19 @@
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
 
+from swarm_api.addresses import is_ip
 from swarm_api.dual_stack import DualStack
-from swarm_api.kinds import name_of
+from swarm_api.kinds import NETWORK, name_of
 from swarm_api.objects_pb2 import Network, Service
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import EndpointSpec
 
 from swarm_manager.core.allocate.addresses import usable_range
 from swarm_manager.core.allocate.fixed_addresses import chosen_addresses, is_given_away, services_with_addresses
 from swarm_manager.core.allocate.subnets import free_subnet
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 
@@ -21,10 +24,7 @@ def address_refusals(view: View, network: Network, services: list[Service]) -> I
     choosing = [service for service in services if any(chosen_addresses(service.spec.task, network.id))]
     if not choosing:
         return
-    subnets = (
-        network.subnet or ipv4_config(network.spec).subnet,
-        network.ipv6_subnet or ipv6_config(network.spec).subnet,
-    )
+    subnets = _subnets(network)
     for service in choosing:
         for address, subnet in zip(chosen_addresses(service.spec.task, network.id), subnets, strict=True):
             if address and (reason := _why_unusable(network, address, subnet)):
@@ -37,6 +37,31 @@ def address_refusals(view: View, network: Network, services: list[Service]) -> I
             if address in taken:
                 yield f"Two services would have the address {address} in {name_of(network)}; choose another for one."
             taken.add(address)
+
+
+def without_unusable_addresses(view: View, spec: ServiceSpec) -> tuple[ServiceSpec, list[str]]:
+    """Return a copy of the spec without the addresses that its networks cannot give, and a warning for each."""
+    usable, warnings = copy_of(spec), []
+    for attachment in usable.task.networks:
+        if (network := view.named(NETWORK, attachment.target)) is None:
+            continue
+        ipv4_subnet, ipv6_subnet = _subnets(network)
+        for address in list(attachment.addresses):
+            subnet = ipv6_subnet if ":" in address else ipv4_subnet
+            if is_ip(address) and (reason := _why_unusable(network, address, subnet)):
+                attachment.addresses.remove(address)
+                warnings.append(
+                    f"Service {spec.annotations.name} gets another address than {address} in {name_of(network)}: "
+                    f"{reason}."
+                )
+    return usable, warnings
+
+
+def _subnets(network: Network) -> tuple[str, str]:
+    return (
+        network.subnet or ipv4_config(network.spec).subnet,
+        network.ipv6_subnet or ipv6_config(network.spec).subnet,
+    )
 
 
 def _why_unusable(network: Network, text: str, subnet: str) -> str | None:

@@ -12,7 +12,7 @@ from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.spec.backups import DEFAULT_POLICY, commands_of
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.templates import as_pattern
-from swarm_api.specs_pb2 import BackupPolicy
+from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import Mount
 
@@ -67,6 +67,12 @@ def target_of(view: View, policy: BackupPolicy) -> BackupTarget | None:
         return view.named(BACKUP_TARGET, policy.target)
     targets = view.backup_targets.values()
     return min(targets, key=lambda target: (target.meta.created_at.ToNanoseconds(), target.id), default=None)
+
+
+def paths_without_target(view: View, spec: ServiceSpec) -> list[str]:
+    """Return the paths of which the service asks for backups that have no place to go."""
+    wanted = (backup for backup in spec.backups if not backup.policy.disabled)
+    return [backup.path for backup in wanted if target_of(view, with_defaults(view, backup.policy)) is None]
 
 
 def series_named(view: View, name: str) -> list[BackupSeries]:

@@ -10,7 +10,7 @@ from swarm_api.kinds import BACKUP_TARGET, VOLUME, name_of, permission_noun
 from swarm_api.overview_pb2 import SEVERITY_ERROR, Problem
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.core.backups.policies import Covered, covered_copies
+from swarm_manager.core.backups.policies import Covered, covered_copies, paths_without_target
 from swarm_manager.core.backups.timing import overdue_s
 from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
 from swarm_manager.core.state.snapshot import View
@@ -27,6 +27,9 @@ def backup_problems(view: View, wall_s: int, zones: Zones) -> Iterator[Finding]:
             title = f"The backup of the cluster's state to {name} failed"
             problem = _problem("backup_failed", title, sentence(target.state.error), f"backup-target sync {name}")
             yield found(problem, Scope(permission_noun(BACKUP_TARGET), name), target.id)
+    for service in view.services.values():
+        if not service.pending_delete and (paths := paths_without_target(view, service.spec)):
+            yield found(_without_target(name_of(service), paths), Scope(VOLUME.noun, name_of(service)), service.id)
     for covered in covered_copies(view) if view.backup_series else ():
         if (series := covered.series) and covered.policy:
             for problem in _of_series(series, is_overdue=wall_s >= overdue_s(series, covered.policy, zones)):
@@ -71,6 +74,18 @@ def _of_series(series: BackupSeries, *, is_overdue: bool) -> Iterator[Problem]:
     if series.test.error:
         title = f"The test restore of {what} failed"
         yield _problem("backup_test_failed", title, sentence(series.test.error), f"backups test {argument}")
+
+
+def _without_target(service: str, paths: list[str]) -> Problem:
+    return Problem(
+        kind="backup_failed",
+        severity=SEVERITY_ERROR,
+        title=f"No backup of {_listed(paths)} in {service} is made",
+        reason="The cluster has no target for it.",
+        remedy=Remedy(
+            action="Have an admin add the target.", cli="an admin adds one with 'swarm-cli backup-target add'"
+        ),
+    )
 
 
 def _problem(kind: str, title: str, reason: str, command: str) -> Problem:
