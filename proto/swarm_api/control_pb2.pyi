@@ -1094,6 +1094,7 @@ class ServiceProgress(_message.Message):
     TIME_TO_STOP_FIELD_NUMBER: _builtins.int
     DOWN_NODES_FIELD_NUMBER: _builtins.int
     WITHOUT_DATA_FIELD_NUMBER: _builtins.int
+    WAY_BACK_FIELD_NUMBER: _builtins.int
     wanted: _builtins.int
     running: _builtins.int
     completed: _builtins.int
@@ -1131,6 +1132,10 @@ class ServiceProgress(_message.Message):
     def down_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of a stopped or removed service: nodes that are down and may still run its containers"""
 
+    @_builtins.property
+    def way_back(self) -> _types_pb2.Remedy:
+        """only from WaitServices: how to undo the deploy of a stack that has not succeeded"""
+
     def __init__(
         self,
         *,
@@ -1151,10 +1156,11 @@ class ServiceProgress(_message.Message):
         time_to_stop: _duration_pb2.Duration | None = ...,
         down_nodes: _abc.Iterable[_builtins.str] | None = ...,
         without_data: _builtins.int = ...,
+        way_back: _types_pb2.Remedy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["time_to_stop", b"time_to_stop"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_targets", b"anonymous_targets", "completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "misplaced", b"misplaced", "paused", b"paused", "reason", b"reason", "running", b"running", "settling", b"settling", "stopping", b"stopping", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "waiting_for", b"waiting_for", "wanted", b"wanted", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous_targets", b"anonymous_targets", "completed", b"completed", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "misplaced", b"misplaced", "paused", b"paused", "reason", b"reason", "running", b"running", "settling", b"settling", "stopping", b"stopping", "time_to_stop", b"time_to_stop", "up_to_date", b"up_to_date", "verdict", b"verdict", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3728,7 +3734,7 @@ class RollbackStackRequest(_message.Message):
     id: _builtins.str
     """id, unique prefix of an id, or name"""
     revision: _builtins.int
-    """0: the one before the latest"""
+    """0: the last one that worked, before the latest"""
     dry_run: _builtins.bool
     request_id: _builtins.str
     allow_mount_changes: _builtins.bool

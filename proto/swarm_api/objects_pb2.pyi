@@ -1308,6 +1308,7 @@ class Service(_message.Message):
     IMAGE_PLATFORMS_FIELD_NUMBER: _builtins.int
     DELETES_VOLUMES_FIELD_NUMBER: _builtins.int
     RUN_FIELD_NUMBER: _builtins.int
+    ROLLOUT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -1367,6 +1368,8 @@ class Service(_message.Message):
     def run(self) -> Global___WantedRun:
         """of a standalone container"""
 
+    @_builtins.property
+    def rollout(self) -> Global___Rollout: ...
     def __init__(
         self,
         *,
@@ -1391,14 +1394,105 @@ class Service(_message.Message):
         image_platforms: _abc.Iterable[Global___ImagePlatforms] | None = ...,
         deletes_volumes: _builtins.bool = ...,
         run: Global___WantedRun | None = ...,
+        rollout: Global___Rollout | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "deletes_volumes", b"deletes_volumes", "endpoint", b"endpoint", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "meta", b"meta", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Service: _TypeAlias = Service  # noqa: Y015
+
+@_typing.final
+class Rollout(_message.Message):
+    """What the planner remembers of a service's releases. Specs with the same containers are of one release."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Held(_message.Message):
+        """An earlier release that slots still have. Their replacements get it too."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ID_FIELD_NUMBER: _builtins.int
+        VERSION_FIELD_NUMBER: _builtins.int
+        SLOTS_FIELD_NUMBER: _builtins.int
+        id: _builtins.bytes
+        version: _builtins.int
+        """of its spec, which stays in the service's history meanwhile"""
+        @_builtins.property
+        def slots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+            """those that have it, if they have local data and the update is stalled"""
+
+        def __init__(
+            self,
+            *,
+            id: _builtins.bytes = ...,
+            version: _builtins.int = ...,
+            slots: _abc.Iterable[_builtins.int] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "slots", b"slots", "version", b"version"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Waiting(_message.Message):
+        """A release whose dependencies have not succeeded. None of its tasks starts."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ID_FIELD_NUMBER: _builtins.int
+        SUPERSEDED_FIELD_NUMBER: _builtins.int
+        id: _builtins.bytes
+        @_builtins.property
+        def superseded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+            """digests of what its dependencies ran before it came: that does not count"""
+
+        def __init__(
+            self,
+            *,
+            id: _builtins.bytes = ...,
+            superseded: _abc.Iterable[_builtins.bytes] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "superseded", b"superseded"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    HELD_FIELD_NUMBER: _builtins.int
+    WAITING_FIELD_NUMBER: _builtins.int
+    STALLED_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """the releases up to this spec_version are accounted for"""
+    stalled: _builtins.bool
+    """the update is paused or waits for a dependency, so new slots get a held release"""
+    @_builtins.property
+    def held(self) -> _containers.RepeatedCompositeFieldContainer[Global___Rollout.Held]:
+        """oldest first"""
+
+    @_builtins.property
+    def waiting(self) -> _containers.RepeatedCompositeFieldContainer[Global___Rollout.Waiting]: ...
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        held: _abc.Iterable[Global___Rollout.Held] | None = ...,
+        waiting: _abc.Iterable[Global___Rollout.Waiting] | None = ...,
+        stalled: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["held", b"held", "stalled", b"stalled", "version", b"version", "waiting", b"waiting"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Rollout: _TypeAlias = Rollout  # noqa: Y015
 
 @_typing.final
 class WantedRun(_message.Message):
@@ -1782,11 +1876,14 @@ class Stack(_message.Message):
     FOLDER_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
     VARIABLES_FIELD_NUMBER: _builtins.int
+    DEPLOYED_VERSION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     source: _builtins.str
     """the compose file as it was deployed"""
     folder: _builtins.str
     """that of the compose file, on the machine that deployed it"""
+    deployed_version: _builtins.int
+    """Its version after the latest deploy, once recording an outcome has given it another."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1811,10 +1908,11 @@ class Stack(_message.Message):
         folder: _builtins.str = ...,
         history: _abc.Iterable[Global___StackRevision] | None = ...,
         variables: Global___StackVariables | None = ...,
+        deployed_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "meta", b"meta", "variables", b"variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "folder", b"folder", "history", b"history", "id", b"id", "meta", b"meta", "source", b"source", "variables", b"variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "deployed_version", b"deployed_version", "folder", b"folder", "history", b"history", "id", b"id", "meta", b"meta", "source", b"source", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1876,12 +1974,35 @@ class StackRevision(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    class _Outcome:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _OutcomeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[StackRevision._Outcome.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        OUTCOME_UNKNOWN: StackRevision._Outcome.ValueType  # 0
+        """it was replaced before release 0.4, which began to record outcomes"""
+        OUTCOME_UNFINISHED: StackRevision._Outcome.ValueType  # 1
+        """its services have not converged"""
+        OUTCOME_SUCCEEDED: StackRevision._Outcome.ValueType  # 2
+        OUTCOME_FAILED: StackRevision._Outcome.ValueType  # 3
+
+    class Outcome(_Outcome, metaclass=_OutcomeEnumTypeWrapper): ...
+    OUTCOME_UNKNOWN: StackRevision.Outcome.ValueType  # 0
+    """it was replaced before release 0.4, which began to record outcomes"""
+    OUTCOME_UNFINISHED: StackRevision.Outcome.ValueType  # 1
+    """its services have not converged"""
+    OUTCOME_SUCCEEDED: StackRevision.Outcome.ValueType  # 2
+    OUTCOME_FAILED: StackRevision.Outcome.ValueType  # 3
+
     NUMBER_FIELD_NUMBER: _builtins.int
     CREATED_AT_FIELD_NUMBER: _builtins.int
     CHANGED_BY_FIELD_NUMBER: _builtins.int
     SUMMARY_FIELD_NUMBER: _builtins.int
     REQUEST_FIELD_NUMBER: _builtins.int
     DATA_IDS_FIELD_NUMBER: _builtins.int
+    OUTCOME_FIELD_NUMBER: _builtins.int
+    FAILED_SERVICE_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """from 1"""
     changed_by: _builtins.str
@@ -1889,6 +2010,9 @@ class StackRevision(_message.Message):
     """what it changed, for people"""
     request: _builtins.bytes
     """The DeployStackRequest that restores it, without secrets and configs, compressed with zlib. Never in a reply."""
+    outcome: Global___StackRevision.Outcome.ValueType
+    failed_service: _builtins.str
+    """the name of the first service that failed"""
     @_builtins.property
     def created_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -1904,10 +2028,12 @@ class StackRevision(_message.Message):
         summary: _builtins.str = ...,
         request: _builtins.bytes = ...,
         data_ids: _abc.Iterable[_builtins.str] | None = ...,
+        outcome: Global___StackRevision.Outcome.ValueType = ...,
+        failed_service: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed_by", b"changed_by", "created_at", b"created_at", "data_ids", b"data_ids", "number", b"number", "request", b"request", "summary", b"summary"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed_by", b"changed_by", "created_at", b"created_at", "data_ids", b"data_ids", "failed_service", b"failed_service", "number", b"number", "outcome", b"outcome", "request", b"request", "summary", b"summary"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
