@@ -17,12 +17,12 @@ from swarm_api.text.enums import label
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.backup_checks import check_policy
-from swarm_manager.control.permitted import sees
+from swarm_manager.control.permitted import namespace_to_allow, sees
 from swarm_manager.control.port_checks import refuse_taken_ports
 from swarm_manager.control.references import macvlans_of, references, refuse_taken_name, resolve
 from swarm_manager.control.volumes import take_volume_options
 from swarm_manager.control.writes import check_spec
-from swarm_manager.core.access.policies import deciding_namespace, policy_of
+from swarm_manager.core.access.policies import policy_of
 from swarm_manager.core.orchestrate.sidecars import sidecars_of
 from swarm_manager.core.orchestrate.spec_changes import spec_before_update
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
@@ -207,7 +207,7 @@ def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -
             Remedy(
                 action="Have an admin allow it in the namespace's policy.",
                 cli=f"'swarm-cli cluster update --policy {enough} --namespace "
-                f"{deciding_namespace(view.cluster, name)}' allows it",
+                f"{namespace_to_allow(view, name)}' allows it",
                 rpc="UpdateCluster",
             ),
         )

@@ -139,7 +139,7 @@ def _withheld_logins(view: View, start: BuildStart) -> Iterator[str]:
         if not registry.password and login_of(view, start.service, registry.host) is not None:
             yield (
                 f"The build has no login to {registry.host}: that takes a builder with the label {BUILDER_LABEL}=true, "
-                f"or 'swarm-cli registry login --namespace {namespace} {registry.host}'.\n"
+                f"or 'swarm-cli registry login --namespace {namespace} {registry.host} -u USER'.\n"
             )
 
 

@@ -157,7 +157,7 @@ def _reason(source: RegistrySource, text: str) -> str:
     if source.username and "pull access denied" in text:
         what += ", or lacks the image"
     detail = "" if is_about_login else f" ({text[:_LONGEST_REASON]})"
-    return f"{source.host} {what}: run 'swarm-cli registry login {source.host}'{detail}"
+    return f"{source.host} {what}: run 'swarm-cli registry login {source.host} -u USER'{detail}"
 
 
 def auth_of(source: RegistrySource, host: str) -> Auth | None:

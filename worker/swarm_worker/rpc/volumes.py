@@ -312,7 +312,7 @@ class VolumeRpcs(ContainerRpcs):
         folder = on_machine(found.mountpoint)
         with explained(name, "read"):
             if folder.exists() and folder.samefile(self._paths.state_dir):
-                raise RefusedError(f"Volume {name} has the node's own keys and state; see 'swarm-cli cluster backup'.")
+                raise RefusedError(f"Volume {name} has the node's own keys and state; see 'swarm-cli backup'.")
         return _Volume(folder, found.labels.get(VOLUME_COPY_LABEL, ""))
 
     async def _created_volume(self, name: str, labels: Mapping[str, str]) -> _Volume:
