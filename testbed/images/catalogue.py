@@ -5,6 +5,7 @@
     tools:local                            dig, curl, ping, iperf3, wrk, ab: for tests and measurements of networks
     prometheus:local                       Prometheus and promtool; large, so only who names it gets it
     postgres:local                         PostgreSQL and psql, for tests of data and backups; large too
+    shop:local shop-db:local               the application of examples/shop, and a stand-in for its postgres:15
 
 The cache (/var/cache/raftswarm, or $RAFTSWARM_CACHE) holds packages, layers and built images. A recipe is rebuilt
 when its text, one of its files or this builder changes, not when Debian publishes a new version: remove the cache
@@ -44,12 +45,15 @@ _DOCKERFILES = {
     "tools:local": Path(__file__).with_name("tools.Dockerfile"),
     "prometheus:local": Path(__file__).with_name("prometheus.Dockerfile"),
     "postgres:local": Path(__file__).with_name("postgres.Dockerfile"),
+    "shop:local": CHECKOUT / "examples" / "shop" / "app" / "Dockerfile",
+    "shop-db:local": Path(__file__).with_name("shop-db.Dockerfile"),
 }
 EXAMPLE_IMAGES = ("rnn-front:1", "rnn-worker:1", "rnn-redis:1")
 TEST_IMAGES = (*EXAMPLE_IMAGES, "busybox:local")
 PROMETHEUS_IMAGE = "prometheus:local"
 POSTGRES_IMAGE = "postgres:local"
-ALL_IMAGES = tuple(name for name in _DOCKERFILES if name not in (PROMETHEUS_IMAGE, POSTGRES_IMAGE))
+SHOP_IMAGES = ("shop:local", "shop-db:local")
+ALL_IMAGES = tuple(name for name in _DOCKERFILES if name not in (PROMETHEUS_IMAGE, POSTGRES_IMAGE, *SHOP_IMAGES))
 _ARCHIVES_KEPT = 2
 
 

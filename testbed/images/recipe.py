@@ -95,7 +95,8 @@ def _copy(recipe: Recipe, rest: str, folder: Path) -> None:
 
 
 def _env(recipe: Recipe, rest: str, _: Path) -> None:
-    recipe.config["Env"] += shlex.split(rest)
+    by_name = {setting.partition("=")[0]: setting for setting in (*recipe.config["Env"], *shlex.split(rest))}
+    recipe.config["Env"] = list(by_name.values())
 
 
 def _expose(recipe: Recipe, rest: str, _: Path) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from testbed import artifacts
 from testbed.cluster import in_parallel
+from testbed.host import Host
 from testbed.images import archive, catalogue, recipe
 from testbed.layout import CHECKOUT
 from testbed.machine import Machine
@@ -21,9 +22,9 @@ def documented(heading: str, page: str = "docs/start/install.md") -> str:
     return found[1]
 
 
-def load_example_base(machines: Sequence[Machine], folder: Path) -> None:
+def load_example_base(machines: Sequence[Host], folder: Path, names: Sequence[str] = catalogue.EXAMPLE_IMAGES) -> None:
     """In place of a pull and of apt's servers: the example's base image, with its packages and an idle `apt-get`."""
-    examples = catalogue.build(catalogue.EXAMPLE_IMAGES)
+    examples = catalogue.build(names)
     of_packages = (digest for image in examples for digest in image.layers[:2])
     layers = {digest: catalogue.cache_folder() / "layers" / f"{digest}.tar" for digest in of_packages}
     with archive.LayerWriter(folder / "apt.tar") as apt:
