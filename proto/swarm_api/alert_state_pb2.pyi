@@ -127,6 +127,7 @@ class Alert(_message.Message):
     BEGAN_S_FIELD_NUMBER: _builtins.int
     ENDED_S_FIELD_NUMBER: _builtins.int
     ANNOUNCED_FIELD_NUMBER: _builtins.int
+    DOWN_SERVICES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the same for its beginning and its end"""
     kind: _builtins.str
@@ -149,6 +150,10 @@ class Alert(_message.Message):
     """0: it is open"""
     announced: _builtins.bool
     """false while it has been silenced since it opened"""
+    @_builtins.property
+    def down_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of a lost node: those that had no task on another one when it opened"""
+
     def __init__(
         self,
         *,
@@ -163,10 +168,11 @@ class Alert(_message.Message):
         began_s: _builtins.int = ...,
         ended_s: _builtins.int = ...,
         announced: _builtins.bool = ...,
+        down_services: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["announced", b"announced", "began_s", b"began_s", "ended_s", b"ended_s", "id", b"id", "is_error", b"is_error", "kind", b"kind", "reason", b"reason", "remedy", b"remedy", "subject", b"subject", "subject_kind", b"subject_kind", "title", b"title"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["announced", b"announced", "began_s", b"began_s", "down_services", b"down_services", "ended_s", b"ended_s", "id", b"id", "is_error", b"is_error", "kind", b"kind", "reason", b"reason", "remedy", b"remedy", "subject", b"subject", "subject_kind", b"subject_kind", "title", b"title"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

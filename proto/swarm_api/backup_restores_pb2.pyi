@@ -25,6 +25,26 @@ class RestoreBackupsRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ConfirmedNodesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     VOLUME_FIELD_NUMBER: _builtins.int
     FROM_NODE_FIELD_NUMBER: _builtins.int
     ALL_FIELD_NUMBER: _builtins.int
@@ -35,6 +55,7 @@ class RestoreBackupsRequest(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     CONFIRMED_FIELD_NUMBER: _builtins.int
+    CONFIRMED_NODES_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name, or the path of a folder"""
     from_node: _builtins.str
@@ -57,6 +78,10 @@ class RestoreBackupsRequest(_message.Message):
     def confirmed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the snapshots of a dry run; if there are any, others are refused"""
 
+    @_builtins.property
+    def confirmed_nodes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """the dry run's node_name by series_id; other nodes are refused"""
+
     def __init__(
         self,
         *,
@@ -70,10 +95,11 @@ class RestoreBackupsRequest(_message.Message):
         request_id: _builtins.str = ...,
         force: _builtins.bool = ...,
         confirmed: _abc.Iterable[_builtins.str] | None = ...,
+        confirmed_nodes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "node", b"node", "request_id", b"request_id", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "confirmed_nodes", b"confirmed_nodes", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "node", b"node", "request_id", b"request_id", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

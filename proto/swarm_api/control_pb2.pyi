@@ -215,12 +215,15 @@ class ManagerInfo(_message.Message):
     REACHABILITY_FIELD_NUMBER: _builtins.int
     VOTER_FIELD_NUMBER: _builtins.int
     UNREACHABLE_SINCE_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     address: _builtins.str
     """API address"""
     leader: _builtins.bool
     reachability: _objects_pb2.Reachability.ValueType
     voter: _builtins.bool
+    hostname: _builtins.str
+    """its node's name; empty if the caller may not see the node"""
     @_builtins.property
     def unreachable_since(self) -> _timestamp_pb2.Timestamp:
         """as observed by the manager that answers; unset: it is reachable"""
@@ -234,10 +237,11 @@ class ManagerInfo(_message.Message):
         reachability: _objects_pb2.Reachability.ValueType = ...,
         voter: _builtins.bool = ...,
         unreachable_since: _timestamp_pb2.Timestamp | None = ...,
+        hostname: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["unreachable_since", b"unreachable_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "leader", b"leader", "node_id", b"node_id", "reachability", b"reachability", "unreachable_since", b"unreachable_since", "voter", b"voter"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "hostname", b"hostname", "leader", b"leader", "node_id", b"node_id", "reachability", b"reachability", "unreachable_since", b"unreachable_since", "voter", b"voter"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1530,6 +1534,62 @@ class ChangeServicesResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ChangeServicesResponse: _TypeAlias = ChangeServicesResponse  # noqa: Y015
+
+@_typing.final
+class PreviewServiceChangeRequest(_message.Message):
+    """A change that a user has yet to confirm."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    REPLICAS_FIELD_NUMBER: _builtins.int
+    ROLLBACK_TO_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """the service's id or name"""
+    replicas: _builtins.int
+    """a scale to this number"""
+    rollback_to: _builtins.int
+    """a rollback to this kept spec_version; 0: the previous"""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        replicas: _builtins.int = ...,
+        rollback_to: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "replicas", b"replicas", "rollback_to", b"rollback_to"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "id", b"id", "replicas", b"replicas", "rollback_to", b"rollback_to"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_change: _TypeAlias = _typing.Literal["replicas", "rollback_to"]  # noqa: Y015
+    _WhichOneofArgType_change: _TypeAlias = _typing.Literal["change", b"change"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_change) -> _WhichOneofReturnType_change | None: ...
+
+Global___PreviewServiceChangeRequest: _TypeAlias = PreviewServiceChangeRequest  # noqa: Y015
+
+@_typing.final
+class PreviewServiceChangeResponse(_message.Message):
+    """What the user should know first."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a sentence for each mount whose data new replicas would lack"""
+
+    def __init__(
+        self,
+        *,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["warnings", b"warnings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviewServiceChangeResponse: _TypeAlias = PreviewServiceChangeResponse  # noqa: Y015
 
 @_typing.final
 class GetServiceResponse(_message.Message):
@@ -4041,7 +4101,7 @@ class DeployStackResponse(_message.Message):
     STACK_VERSION_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
-    """set when the stack was last deployed from another folder than the request's"""
+    """where the stack was last deployed from, if the request may be of another project"""
     images_pending: _builtins.bool
     """only with `await_images`: nothing was done yet; repeat the request with the same id"""
     stack_version: _builtins.int

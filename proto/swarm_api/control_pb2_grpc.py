@@ -145,6 +145,11 @@ class ControlStub:
                 request_serializer=swarm__api_dot_control__pb2.ChangeServicesRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_control__pb2.ChangeServicesResponse.FromString,
                 _registered_method=True)
+        self.PreviewServiceChange = channel.unary_unary(
+                '/swarm.v1.Control/PreviewServiceChange',
+                request_serializer=swarm__api_dot_control__pb2.PreviewServiceChangeRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_control__pb2.PreviewServiceChangeResponse.FromString,
+                _registered_method=True)
         self.WaitServices = channel.unary_unary(
                 '/swarm.v1.Control/WaitServices',
                 request_serializer=swarm__api_dot_control__pb2.WaitServicesRequest.SerializeToString,
@@ -553,6 +558,13 @@ class ControlServicer:
 
     def ChangeServices(self, request, context):
         """Scales, stops, starts or restarts several services in one commit: all of them, or none.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PreviewServiceChange(self, request, context):
+        """Say what a scale or a rollback would mean for the service's data. Nothing is changed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1017,6 +1029,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.ChangeServices,
                     request_deserializer=swarm__api_dot_control__pb2.ChangeServicesRequest.FromString,
                     response_serializer=swarm__api_dot_control__pb2.ChangeServicesResponse.SerializeToString,
+            ),
+            'PreviewServiceChange': grpc.unary_unary_rpc_method_handler(
+                    servicer.PreviewServiceChange,
+                    request_deserializer=swarm__api_dot_control__pb2.PreviewServiceChangeRequest.FromString,
+                    response_serializer=swarm__api_dot_control__pb2.PreviewServiceChangeResponse.SerializeToString,
             ),
             'WaitServices': grpc.unary_unary_rpc_method_handler(
                     servicer.WaitServices,
@@ -1878,6 +1895,33 @@ class Control:
             '/swarm.v1.Control/ChangeServices',
             swarm__api_dot_control__pb2.ChangeServicesRequest.SerializeToString,
             swarm__api_dot_control__pb2.ChangeServicesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PreviewServiceChange(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Control/PreviewServiceChange',
+            swarm__api_dot_control__pb2.PreviewServiceChangeRequest.SerializeToString,
+            swarm__api_dot_control__pb2.PreviewServiceChangeResponse.FromString,
             options,
             channel_credentials,
             insecure,

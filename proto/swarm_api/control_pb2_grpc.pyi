@@ -73,6 +73,8 @@ class ControlStub:
     """Says where the published ports of a service answer, on the nodes that the caller may see."""
     ChangeServices: _grpc.UnaryUnaryMultiCallable[_control_pb2.ChangeServicesRequest, _control_pb2.ChangeServicesResponse]
     """Scales, stops, starts or restarts several services in one commit: all of them, or none."""
+    PreviewServiceChange: _grpc.UnaryUnaryMultiCallable[_control_pb2.PreviewServiceChangeRequest, _control_pb2.PreviewServiceChangeResponse]
+    """Say what a scale or a rollback would mean for the service's data. Nothing is changed."""
     WaitServices: _grpc.UnaryUnaryMultiCallable[_control_pb2.WaitServicesRequest, _control_pb2.WaitServicesResponse]
     """Answers when none of the services has the verdict WAITING, or one has failed, or `max_wait` has passed. Call it again to wait longer."""
     Rebalance: _grpc.UnaryUnaryMultiCallable[_control_pb2.RebalanceRequest, _control_pb2.RebalanceResponse]
@@ -198,6 +200,8 @@ class ControlAsyncStub(ControlStub):
     """Says where the published ports of a service answer, on the nodes that the caller may see."""
     ChangeServices: _aio.UnaryUnaryMultiCallable[_control_pb2.ChangeServicesRequest, _control_pb2.ChangeServicesResponse]  # type: ignore[assignment]
     """Scales, stops, starts or restarts several services in one commit: all of them, or none."""
+    PreviewServiceChange: _aio.UnaryUnaryMultiCallable[_control_pb2.PreviewServiceChangeRequest, _control_pb2.PreviewServiceChangeResponse]  # type: ignore[assignment]
+    """Say what a scale or a rollback would mean for the service's data. Nothing is changed."""
     WaitServices: _aio.UnaryUnaryMultiCallable[_control_pb2.WaitServicesRequest, _control_pb2.WaitServicesResponse]  # type: ignore[assignment]
     """Answers when none of the services has the verdict WAITING, or one has failed, or `max_wait` has passed. Call it again to wait longer."""
     Rebalance: _aio.UnaryUnaryMultiCallable[_control_pb2.RebalanceRequest, _control_pb2.RebalanceResponse]  # type: ignore[assignment]
@@ -452,6 +456,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.ChangeServicesResponse, _abc.Awaitable[_control_pb2.ChangeServicesResponse]]:
         """Scales, stops, starts or restarts several services in one commit: all of them, or none."""
+
+    @_abc_1.abstractmethod
+    def PreviewServiceChange(
+        self,
+        request: _control_pb2.PreviewServiceChangeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.PreviewServiceChangeResponse, _abc.Awaitable[_control_pb2.PreviewServiceChangeResponse]]:
+        """Say what a scale or a rollback would mean for the service's data. Nothing is changed."""
 
     @_abc_1.abstractmethod
     def WaitServices(

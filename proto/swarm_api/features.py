@@ -14,7 +14,9 @@ from google.protobuf.message import Message
 from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 #: This release's new requests, fields and enum values, and what people call them.
-NEW_FEATURES: dict[str, str] = {}
+NEW_FEATURES: dict[str, str] = {
+    "PreviewServiceChangeRequest": "A preview of a scale or a rollback",
+}
 
 _FEATURES_OF_0_3 = {
     "DeployStackRequest.builds": "Asking which images have to be built",

@@ -866,6 +866,7 @@ class Task(_message.Message):
     DATA_FIELD_NUMBER: _builtins.int
     PREDECESSORS_FIELD_NUMBER: _builtins.int
     RUN_FIELD_NUMBER: _builtins.int
+    NODE_HOSTNAME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     slot: _builtins.int
@@ -890,6 +891,8 @@ class Task(_message.Message):
     """Its service is a job, so its anonymous volumes go with its container."""
     shares_network_of: _builtins.str
     """The task on the same node whose network namespace it shares; set when it is placed."""
+    node_hostname: _builtins.str
+    """The accepted host name of its machine, for templates. Only its node is sent this."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -970,10 +973,11 @@ class Task(_message.Message):
         data: _abc.Iterable[_types_pb2.ExpectedData] | None = ...,
         predecessors: _abc.Iterable[_builtins.str] | None = ...,
         run: Global___WantedRun | None = ...,
+        node_hostname: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "job_iteration", b"job_iteration", "meta", b"meta", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "endpoint", b"endpoint", "evades_network_fault", b"evades_network_fault", "folders_to_make", b"folders_to_make", "id", b"id", "job_iteration", b"job_iteration", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1876,6 +1880,7 @@ class Stack(_message.Message):
     FOLDER_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
     VARIABLES_FIELD_NUMBER: _builtins.int
+    EARLIER_FOLDERS_FIELD_NUMBER: _builtins.int
     DEPLOYED_VERSION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     source: _builtins.str
@@ -1898,6 +1903,10 @@ class Stack(_message.Message):
     def variables(self) -> Global___StackVariables:
         """only GetStackSource returns them"""
 
+    @_builtins.property
+    def earlier_folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """others that it was deployed from, newest first; not returned"""
+
     def __init__(
         self,
         *,
@@ -1908,11 +1917,12 @@ class Stack(_message.Message):
         folder: _builtins.str = ...,
         history: _abc.Iterable[Global___StackRevision] | None = ...,
         variables: Global___StackVariables | None = ...,
+        earlier_folders: _abc.Iterable[_builtins.str] | None = ...,
         deployed_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "meta", b"meta", "variables", b"variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "deployed_version", b"deployed_version", "folder", b"folder", "history", b"history", "id", b"id", "meta", b"meta", "source", b"source", "variables", b"variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "deployed_version", b"deployed_version", "earlier_folders", b"earlier_folders", "folder", b"folder", "history", b"history", "id", b"id", "meta", b"meta", "source", b"source", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

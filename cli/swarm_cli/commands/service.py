@@ -269,7 +269,7 @@ def update(
     if rollback:
         if canary is not None:
             raise click.UsageError("--canary cannot be combined with --rollback, which applies to all tasks")
-        updated = session.client.services.rollback(name, allow_mount_changes=allow_mount_changes)
+        updated = session.client.services.rollback(name, allow_mount_changes=allow_mount_changes, on_warning=warn)
     else:
         before = session.client.services.get(name)
         given["network_rm"] = [_as_stored(target, before.spec) for target in given["network_rm"]]

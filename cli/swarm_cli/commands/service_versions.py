@@ -10,7 +10,7 @@ from swarm_cli.flags.common import format_option, reading_options, wait_options,
 from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import Number
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.render.revisions import diff_table, revision_table
 from swarm_cli.session import current
 
@@ -80,7 +80,7 @@ def rollback(name: str, to: int | None, allow_mount_changes: bool, detach: bool,
     """
     session = current()
     rolled_back = session.client.services.rollback(
-        name, to_spec_version=to or 0, allow_mount_changes=allow_mount_changes
+        name, to_spec_version=to or 0, allow_mount_changes=allow_mount_changes, on_warning=warn
     )
     echo(rolled_back.spec.annotations.name)
     wait_for(session, [rolled_back.id], Wait(detach, quiet, timeout_s))

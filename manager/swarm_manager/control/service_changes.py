@@ -1,6 +1,11 @@
 """Scaling, stopping, starting and restarting several services in one commit."""
 
-from swarm_api.control_pb2 import ChangeServicesRequest, ChangeServicesResponse
+from swarm_api.control_pb2 import (
+    ChangeServicesRequest,
+    ChangeServicesResponse,
+    PreviewServiceChangeRequest,
+    PreviewServiceChangeResponse,
+)
 from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
@@ -8,8 +13,10 @@ from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceErro
 
 from swarm_manager.control.permitted import find, visible
 from swarm_manager.control.service_checks import resolve_spec
-from swarm_manager.control.service_updates import restarted, with_grace, with_spec
+from swarm_manager.control.service_updates import restarted, rolled_back, with_grace, with_spec
 from swarm_manager.control.writes import write
+from swarm_manager.core.mounts.new_replicas import new_replica_warnings
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller_name
@@ -18,7 +25,7 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 
 
 class ServiceChangeRpcs(ServicerBase):
-    """ChangeServices."""
+    """ChangeServices, PreviewServiceChange."""
 
     async def ChangeServices(self, request: ChangeServicesRequest) -> ChangeServicesResponse:
         """Do the action to all of the services, or to none."""
@@ -35,6 +42,19 @@ class ServiceChangeRpcs(ServicerBase):
             return response
 
         return await write(self._store, request, ChangeServicesResponse, decide)
+
+    async def PreviewServiceChange(self, request: PreviewServiceChangeRequest) -> PreviewServiceChangeResponse:
+        """Return the warnings about new replicas that a scale or a rollback would give."""
+        view = await self._view()
+        service = find(view, SERVICE, request.id)
+        changed = copy_of(service)
+        if request.HasField("rollback_to"):
+            changed = rolled_back(service, request.rollback_to, self._store.clock.read().now)
+        elif service.spec.HasField("replicated"):
+            changed.spec.replicated.replicas = request.replicas
+        before = service.spec.replicated
+        warnings = new_replica_warnings(view, changed, before.replicas or before.stopped_replicas)
+        return PreviewServiceChangeResponse(warnings=dict.fromkeys(warnings))
 
 
 def _candidates(view: View, request: ChangeServicesRequest) -> list[Service]:

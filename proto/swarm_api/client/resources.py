@@ -151,9 +151,7 @@ class Services(Collection[Service, ServiceSpec]):
 
     def _write(self, rpc: str, request: Any, on_warning: Callable[[str], None] | None) -> Service:
         response = call_pinning(self._connection, rpc, request)
-        if on_warning is not None:
-            for warning in response.warnings:
-                on_warning(warning)
+        _pass_on(response.warnings, on_warning)
         return self._object(response)
 
     def of_stack(self, stack: str) -> Listing[Service]:
@@ -297,9 +295,9 @@ class Services(Collection[Service, ServiceSpec]):
             return change_services(self, request)
         return self._connection.call(lambda stub: stub.ChangeServices, request)
 
-    def scale(self, name: str, replicas: int) -> Service:
-        """Set the number of replicas; ValueError for a service that is not replicated."""
-        return self._changed("scale", {name: replicas})
+    def scale(self, name: str, replicas: int, *, on_warning: Callable[[str], None] | None = None) -> Service:
+        """Set the number of replicas; ValueError for a service that is not replicated. `on_warning`: see `create`."""
+        return self._changed("scale", {name: replicas}, on_warning=on_warning)
 
     def stop(self, name: str, *, grace_s: int | None = None) -> Service:
         """Stop all tasks until `start`, or suspend a schedule; ValueError for a service that cannot be stopped."""
@@ -309,13 +307,28 @@ class Services(Collection[Service, ServiceSpec]):
         """Run as many tasks as before `stop`; ValueError when that is not known."""
         return self._changed("start", [name])
 
-    def _changed(self, action: str, service: Sequence[str] | Mapping[str, int], grace_s: int | None = None) -> Service:
+    def _changed(
+        self,
+        action: str,
+        service: Sequence[str] | Mapping[str, int],
+        grace_s: int | None = None,
+        on_warning: Callable[[str], None] | None = None,
+    ) -> Service:
         try:
-            return self.get(self.change(action, service, grace_s=grace_s).services[0].id)
+            response = self.change(action, service, grace_s=grace_s)
         except InvalidRequestError as error:
             raise _UnfitServiceError(str(error)) from error
+        _pass_on(response.warnings, on_warning)
+        return self.get(response.services[0].id)
 
-    def rollback(self, name: str, *, to_spec_version: int = 0, allow_mount_changes: bool | None = None) -> Service:
+    def rollback(
+        self,
+        name: str,
+        *,
+        to_spec_version: int = 0,
+        allow_mount_changes: bool | None = None,
+        on_warning: Callable[[str], None] | None = None,
+    ) -> Service:
         """Return to the previous spec, or to an earlier version."""
         service = self.get(name)
         request = api.UpdateServiceRequest(
@@ -326,7 +339,15 @@ class Services(Collection[Service, ServiceSpec]):
             allow_mount_changes=allow_mount_changes,
             request_id=new_id(),
         )
-        return self._connection.call(lambda stub: stub.UpdateService, request).service
+        response = self._connection.call(lambda stub: stub.UpdateService, request)
+        _pass_on(response.warnings, on_warning)
+        return response.service
+
+
+def _pass_on(warnings: Sequence[str], on_warning: Callable[[str], None] | None) -> None:
+    if on_warning is not None:
+        for warning in warnings:
+            on_warning(warning)
 
 
 class Rebalancing(_Resource):

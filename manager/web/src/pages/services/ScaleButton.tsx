@@ -4,6 +4,7 @@ import { Scaling } from "lucide-preact";
 import { useState } from "preact/hooks";
 import { call } from "@/api/calls";
 import { ActionDialog, counted, DialogButton, TextField } from "@/ui";
+import { useDataWarnings } from "./useDataWarnings";
 
 export function ScaleButton({ row, small }: { row: ServiceRow; small?: boolean }) {
   if (row.mode !== "replicated") return null;
@@ -18,11 +19,12 @@ function ScaleDialog({ row, onClose }: { row: ServiceRow; onClose: () => void })
   const present = row.progress?.wanted ?? 0n;
   const [text, setText] = useState(`${present}`);
   const replicas = /^\d{1,18}$/.test(text) ? BigInt(text) : undefined;
+  const warnings = useDataWarnings(row.id, replicas === undefined ? undefined : { case: "replicas", value: replicas });
   return (
     <ActionDialog
       title={`Scale ${row.name}`}
       action="Scale"
-      disabled={replicas === undefined}
+      disabled={replicas === undefined || !warnings.isAnswered}
       onClose={onClose}
       onSubmit={() =>
         call(Control.method.changeServices, { action: Action.SCALE, targets: [{ service: row.id, replicas }] })
@@ -36,6 +38,7 @@ function ScaleDialog({ row, onClose }: { row: ServiceRow; onClose: () => void })
         onChange={setText}
         hint={effect(present, replicas)}
       />
+      {warnings.notices}
     </ActionDialog>
   );
 }

@@ -5,6 +5,7 @@ import { useQuery } from "@/api/hooks";
 import { may } from "@/api/overview";
 import { FieldDiffs } from "@/changes/diffs";
 import { ActionDialog, Ago, Badge, Card, DialogButton, Loaded } from "@/ui";
+import { useDataWarnings } from "./useDataWarnings";
 import { useServiceUpdate } from "./useServiceUpdate";
 
 interface Target {
@@ -62,6 +63,7 @@ export function RollbackButton(target: Target) {
 function RollbackDialog({ row, version, onClose }: Target & { onClose: () => void }) {
   const history = useHistory(row);
   const { update, consent } = useServiceUpdate();
+  const warnings = useDataWarnings(row.id, { case: "rollbackTo", value: version ?? 0n });
   const versions = history.data?.versions ?? [];
   const fields = (version ? versions.find((entry) => entry.version === version) : history.data)?.rollback ?? [];
   return (
@@ -69,7 +71,7 @@ function RollbackDialog({ row, version, onClose }: Target & { onClose: () => voi
       title={`Roll ${row.name} back to ${version ? `version ${version}` : "its previous version"}`}
       action="Roll back"
       wide
-      disabled={!history.data}
+      disabled={!history.data || !warnings.isAnswered}
       onClose={onClose}
       onSubmit={() =>
         update({ id: row.id, version: { index: versions[0]?.version }, rollback: true, rollbackTo: version })
@@ -79,6 +81,7 @@ function RollbackDialog({ row, version, onClose }: Target & { onClose: () => voi
         {() => (fields.length > 0 ? <FieldDiffs fields={fields} /> : <p>No setting differs.</p>)}
       </Loaded>
       <p class="muted">The data in volumes are not rolled back.</p>
+      {warnings.notices}
       {consent}
     </ActionDialog>
   );

@@ -1,0 +1,78 @@
+"""Finds the data that a service has, and that its new replicas will not get."""
+
+from collections.abc import Iterator
+
+from swarm_api.kinds import name_of
+from swarm_api.objects_pb2 import Service, Task
+from swarm_api.spec.host_paths import data_folder
+from swarm_api.spec.written_data import is_local
+from swarm_api.types_pb2 import Mount
+
+from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.schedule.copies import holds_data
+from swarm_manager.core.schedule.folders import held_folders
+from swarm_manager.core.schedule.inherited_mounts import kept_for
+from swarm_manager.core.schedule.volumes import needed_copies, records_of, slots_with_data
+from swarm_manager.core.state.snapshot import View
+
+_NOT_COPIED = "No data are copied between replicas."
+
+
+def new_replica_warnings(view: View, service: Service, replicas_before: int) -> Iterator[str]:
+    """Yield a sentence for each mount whose data a further replica lacks. `service` has its new spec."""
+    if service.pending_delete or service.spec.replicated.replicas <= max(replicas_before, 1):
+        return
+    for mount in service.spec.task.container.mounts:
+        if is_local(mount):
+            yield from _about_volume(view, service, mount, replicas_before)
+        elif data_folder(mount) and not mount.read_only and replicas_before:
+            yield from _about_folder(view, service, data_folder(mount))
+    yield from _about_anonymous_volumes(view, service)
+
+
+def _about_volume(view: View, service: Service, mount: Mount, replicas_before: int) -> Iterator[str]:
+    name, spec = name_of(service), service.spec
+    volumes = [volume for volume in records_of(view, mount) if any(map(holds_data, volume.data))]
+    slots = {slot for volume in volumes for slot in slots_with_data(view, name, volume)}
+    if not slots or spec.replicated.replicas <= len(slots):
+        return
+    further = Task(service_id=service.id, service_annotations=spec.annotations, spec=spec.task)
+    further.slot = max(*slots, replicas_before) + 1
+    if needed_copies(view, further, mount):  # it follows the data of another service
+        return
+    taken = {copy.node_id for volume in volumes for copy in volume.data}
+    never_shares = ".Task.Slot" in mount.source or spec.task.placement.max_replicas == 1
+    if never_shares or _open_nodes(view, service) - taken:
+        yield f"A new replica of {name} gets an empty volume {mount.source} of its own. {_NOT_COPIED}"
+    elif not mount.read_only:
+        yield (
+            f"No other node can take a new replica of {name}, so it writes the same files in the volume "
+            f"{mount.source} as an existing one. A database does not survive that."
+        )
+
+
+def _about_folder(view: View, service: Service, path: str) -> Iterator[str]:
+    name = name_of(service)
+    holders = dict(held_folders(view, name, service.spec.task)).values()
+    if ".Task.Slot" in path:
+        yield f"A new replica of {name} gets a folder {path} of its own, which may be empty. {_NOT_COPIED}"
+    elif len(_open_nodes(view, service).intersection(*holders)) > 1:
+        yield (
+            f"A new replica of {name} on another node gets that node's own folder {path}, which may be empty unless "
+            f"it is on a shared file system. {_NOT_COPIED}"
+        )
+
+
+def _about_anonymous_volumes(view: View, service: Service) -> Iterator[str]:
+    slots_by_target: dict[str, set[int]] = {}
+    for volume in kept_for(view, service):
+        slots_by_target.setdefault(volume.anonymous.target, set()).add(volume.anonymous.slot)
+    for target, slots in sorted(slots_by_target.items()):
+        if len(slots) < service.spec.replicated.replicas:
+            yield f"A new replica of {name_of(service)} gets an empty volume at {target}. {_NOT_COPIED}"
+
+
+def _open_nodes(view: View, service: Service) -> set[str]:
+    """Return the nodes that take tasks and meet the service's constraints."""
+    rules = NodeRules(service)
+    return {node.id for node in view.nodes.values() if not view.facts[node.id].refusal and rules.admit(node)}
