@@ -226,3 +226,30 @@ def test_a_viewer_sees_labels_as_text_and_no_button_that_changes_anything(visit:
         expect(main.locator(".button").filter(has_text=changes)).to_have_count(0)
         assert_fits(page)
     assert_accessible(page)
+
+
+LEDGER = """\
+x-common: &common {image: "busybox:local", pull_policy: never, network_mode: none, stop_grace_period: 0s}
+services:
+  migrate: {<<: *common, command: "true", restart: "no"}
+  db:
+    <<: *common
+    command: sleep 1d
+    volumes: ["data:/data"]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+volumes: {data: {}}
+"""
+
+
+def test_a_migrated_database_counts_as_whole_and_warns_before_a_scale(page, swarm):
+    swarm.managers[0].run(["sh", "-c", 'printf %s "$0" | swarm-cli stack deploy -c - ledger', LEDGER])
+    try:
+        page.goto("/stacks/ledger")
+        expect(page.get_by_role("main")).to_contain_text("1/1 tasks running")
+        page.goto("/services/ledger_db")
+        button(page, "Scale").click()
+        page.get_by_label("Replicas").fill("2")
+        expect(page.get_by_role("dialog")).to_contain_text("gets an empty volume ledger_data")
+        expect(button(page.get_by_role("dialog"), "Scale")).to_be_enabled()
+    finally:
+        swarm.cli("down", "-v", "-p", "ledger")

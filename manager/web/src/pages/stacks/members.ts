@@ -22,9 +22,9 @@ export function worstOf(rows: ServiceRow[]): Judgement | undefined {
   return { ...worst, state: `${counted(troubled.length, "service needs", "services need")} attention` };
 }
 
-/** Return how many of the wanted tasks run, without those of jobs. */
+/** Return how many of the wanted tasks run, without those of jobs and those that have finished. */
 export function runningOf(rows: ServiceRow[]): string {
-  const sum = (count: "running" | "wanted") =>
+  const sum = (count: "running" | "wanted" | "finished") =>
     rows.filter((row) => !row.job).reduce((total, row) => total + (row.progress?.[count] ?? 0n), 0n);
-  return `${sum("running")}/${sum("wanted")}`;
+  return `${sum("running")}/${sum("wanted") - sum("finished")}`;
 }
