@@ -22,7 +22,7 @@ from swarm_manager.alert_delivery import DeliveryError
 from swarm_manager.alert_delivery.deliver import deliver
 from swarm_manager.control.writes import write
 from swarm_manager.core.alerts.channels import channel_refusals, shown_channel
-from swarm_manager.core.alerts.conditions import plain_line
+from swarm_manager.core.alerts.conditions import full_reason, plain_line
 from swarm_manager.core.alerts.ledger import alerting_of, takes_notices
 from swarm_manager.core.alerts.messages import Message, cluster_name
 from swarm_manager.core.overview.problems import Scope
@@ -48,8 +48,14 @@ class AlertRpcs(ServicerBase):
         view = await self._view(stale=request.stale)
         stored, allowed = alerting_of(view), grants(view)
 
+        def shown(alert: Alert) -> Alert:
+            copy = copy_of(alert)
+            copy.down_services[:] = [name for name in alert.down_services if allowed.may("get", "service", name)]
+            copy.reason = full_reason(copy)
+            return copy
+
         def visible(alerts: Iterable[Alert]) -> list[Alert]:
-            return [alert for alert in alerts if Scope(alert.subject_kind, alert.subject).admits(allowed)][::-1]
+            return [shown(alert) for alert in alerts if Scope(alert.subject_kind, alert.subject).admits(allowed)][::-1]
 
         sees_all = allowed.may_all("get", "node") and allowed.may_all("get", "service")
         return ListAlertsResponse(

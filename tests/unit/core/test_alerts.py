@@ -2,9 +2,11 @@
 
 import pytest
 from swarm_api.alert_state_pb2 import Alert
+from swarm_api.objects_pb2 import Cluster
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_FAILED
 from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.alerts.ledger import MAX_OPEN, advanced, alerting_of, differing_since
+from swarm_manager.core.alerts.messages import Message
 from swarm_manager.core.overview.picture import Moment, Picture, next_picture
 from swarm_manager.core.state.objects import copy_of
 
@@ -100,3 +102,14 @@ def test_broken_services_leave_room_for_a_node(cluster):
     holding["node"] = Alert(id="node", subject_kind="node")
     opened = advanced(alerting_of(cluster.snapshot), holding, dict.fromkeys(holding, 60), 1).open
     assert (len(opened), opened[-1].id) == (MAX_OPEN + 1, "node")
+
+
+def test_the_alert_of_a_lost_node_names_the_services_that_have_no_other(cluster):
+    cluster.put(Cluster(id="cluster", version="0.4"))
+    cluster.create(service_spec("web", replicas=6))
+    cluster.run(10)
+    cluster.lose("n2")
+    assert cluster.told(60) == ["node_down n2"]
+    message = Message("default", alerting_of(cluster.snapshot).notices)
+    assert "Down because of it: db." in message.text
+    assert "Down because of it: db." in message.for_webhook()["alerts"][0]["reason"]

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 from swarm_api.alert_state_pb2 import Alert, Notice
 
-from swarm_manager.core.alerts.conditions import plain_line
+from swarm_manager.core.alerts.conditions import full_reason, plain_line
 from swarm_manager.core.state.snapshot import View
 
 
@@ -61,7 +61,7 @@ def _headline(alert: Alert) -> str:
 def _paragraph(alert: Alert) -> str:
     if alert.ended_s:
         return f"{_headline(alert)}\nFrom {_time(alert.began_s)} to {_time(alert.ended_s)}."
-    return "\n".join(filter(None, (alert.title, alert.reason, alert.remedy, f"Since {_time(alert.began_s)}.")))
+    return "\n".join(filter(None, (alert.title, full_reason(alert), alert.remedy, f"Since {_time(alert.began_s)}.")))
 
 
 def _notice_json(notice: Notice) -> dict[str, object]:
@@ -70,7 +70,9 @@ def _notice_json(notice: Notice) -> dict[str, object]:
         "number": notice.number,
         "state": "resolved" if alert.ended_s else "open",
         "severity": "error" if alert.is_error else "warning",
-        **{name: getattr(alert, name) for name in ("id", "kind", "subject", "title", "reason", "remedy")},
+        **{name: getattr(alert, name) for name in ("id", "kind", "subject", "title")},
+        "reason": full_reason(alert),
+        "remedy": alert.remedy,
         "began_at": _time(alert.began_s),
         "ended_at": _time(alert.ended_s) if alert.ended_s else None,
     }
