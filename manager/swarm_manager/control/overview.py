@@ -7,6 +7,7 @@ from swarm_api.overview_pb2 import OverviewChange, WatchOverviewRequest
 
 from swarm_manager.control.overview_feed import OverviewFeed
 from swarm_manager.core.access.grants import Grants
+from swarm_manager.core.access.other_namespaces import is_limited
 from swarm_manager.core.overview.difference import shown_changes, shown_whole
 from swarm_manager.core.overview.picture import Picture
 from swarm_manager.rpc.abilities import abilities
@@ -26,7 +27,7 @@ class OverviewRpcs:
         self._store = store
         self._feed = feed
 
-    async def WatchOverview(self, _: WatchOverviewRequest) -> AsyncIterator[bytes]:
+    async def WatchOverview(self, _: WatchOverviewRequest) -> AsyncIterator[OverviewChange | bytes]:
         """Send everything, then what changes. Start again whenever the caller's permissions change."""
         sent: Picture | None = None
         allowed = grants(self._store.snapshot)
@@ -38,7 +39,8 @@ class OverviewRpcs:
                 allowed = grants(self._store.snapshot)
                 changes, sent = self._changes(sent, picture, allowed), picture
                 for message in _messages(changes):
-                    yield message
+                    # The door hides the names of other namespaces only in a parsed message.
+                    yield OverviewChange.FromString(message) if is_limited(allowed) else message
                     if not self._still_has(allowed):
                         sent = None
                         break

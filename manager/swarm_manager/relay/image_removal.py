@@ -5,15 +5,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
-from swarm_api.images.image_names import all_names, digest_in, engine_name, listed_name, needed_images, spare_name
+from swarm_api.images.image_names import all_names, engine_name, listed_name
 from swarm_api.images.removal import Removal, plan_removals
 from swarm_api.images_pb2 import Image, ImageOnNode, ImageRemoval, NodeImages, RemoveImageRequest, RemoveImagesRequest
 from swarm_api.objects_pb2 import Config
-from swarm_api.specs_pb2 import TaskSpec
 
 from swarm_manager.control.permitted import described
 from swarm_manager.control.references import users_of
 from swarm_manager.control.writes import write
+from swarm_manager.core.access.images import named_by
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of
@@ -67,14 +67,6 @@ def refuse_in_use(view: View, names: Sequence[str], images: Sequence[Image]) -> 
     for service in view.services.values():
         if not service.pending_delete and not lost.isdisjoint(named_by([service.spec.task])):
             raise RefusedError(f"The image {names[0]} is in use by {described(view, service)}.")
-
-
-def named_by(specs: Iterable[TaskSpec]) -> set[str]:
-    """The names and ids under which nodes may have the images of these specs."""
-    names = set()
-    for container in (spec.container for spec in specs if spec.container.image):
-        names |= {container.image, *needed_images(container), *filter(None, map(spare_name, needed_images(container)))}
-    return {*map(listed_name, names), *filter(None, map(digest_in, names))}
 
 
 async def _remove(

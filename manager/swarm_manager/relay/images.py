@@ -35,10 +35,9 @@ from swarm_api.images_pb2 import (
 )
 from swarm_api.kinds import NODE, SERVICE
 from swarm_api.node_images_pb2 import FetchImageRequest, OfferImageRequest
-from swarm_api.objects_pb2 import Node, Service
+from swarm_api.objects_pb2 import Node
 from swarm_api.runtime.background_tasks import SharedTasks
 from swarm_api.spec.platforms import can_run, platform_names, platforms_in
-from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NodeState
 
@@ -46,13 +45,14 @@ from swarm_manager.control.image_platforms import require_runnable
 from swarm_manager.control.permitted import find, may_change, require, visible
 from swarm_manager.control.stack_history import request_of
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.access.images import named_by, own_names, versions_of
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError, UnavailableError
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.fan_out import FanOut
-from swarm_manager.relay.image_removal import named_by, preview_removals, refuse_in_use, remove_images
+from swarm_manager.relay.image_removal import preview_removals, refuse_in_use, remove_images
 from swarm_manager.relay.use_audit import Record, UseAudit
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.authorization import grants
@@ -91,7 +91,7 @@ class ImageRpcs:
         """The images of each node."""
         view = await self._store.catch_up()
         kept, sees_all = _kept(view), grants(view).may_all("get", "service")
-        own = named_by(spec for service in visible(view, SERVICE) for spec in _versions(service))
+        own = named_by(spec for service in visible(view, SERVICE) for spec in versions_of(service))
         users = _services_by_image(view)
         parts: FanOut[NodeImages] = FanOut(self._store, self._nodes)
         turns = asyncio.Semaphore(sources.ASKED_AT_ONCE)
@@ -111,9 +111,14 @@ class ImageRpcs:
                 answer.disk.CopyFrom(said.disk)
                 for image in said.images:
                     image.is_kept = not kept.isdisjoint(all_names(image))
+                    if not sees_all:
+                        if own.isdisjoint(all_names(image)):
+                            continue
+                        image.names[:] = own_names(image.names, own)
+                        image.digests[:] = own_names(image.digests, own)
                     image.shown_names[:] = map(short_name, shown_names(image))
                     image.services[:] = sorted({user for name in all_names(image) for user in users.get(name, ())})
-                answer.images.extend(one for one in said.images if sees_all or not own.isdisjoint(all_names(one)))
+                    answer.images.append(image)
             await parts.send(answer)
 
         for node in visible(view, NODE):
@@ -376,7 +381,7 @@ def _likely_holders(view: View, nodes: list[Node], name: str, recent: Collection
 def _kept(view: View) -> set[str]:
     """The images that services have, and that a rollback may need."""
     deploys = (request_of(revision) for stack in view.stacks.values() for revision in stack.history)
-    return named_by(spec for service in view.services.values() for spec in _versions(service)) | named_by(
+    return named_by(spec for service in view.services.values() for spec in versions_of(service)) | named_by(
         spec.task for deploy in deploys for spec in deploy.services
     )
 
@@ -389,8 +394,3 @@ def _services_by_image(view: View) -> dict[str, list[str]]:
             for name in named_by([service.spec.task]):
                 users.setdefault(name, []).append(shown_name(service))
     return users
-
-
-def _versions(service: Service) -> list[TaskSpec]:
-    specs = (service.spec, service.previous_spec, service.canary.stable, *(one.spec for one in service.history))
-    return [spec.task for spec in specs]

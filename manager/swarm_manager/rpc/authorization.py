@@ -28,6 +28,7 @@ from swarm_api.security.identity import GUEST
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.docker_view import VIEW_GRANTS, withhold
 from swarm_manager.core.access.grants import Grants
+from swarm_manager.core.access.other_namespaces import is_limited, without_others
 from swarm_manager.core.access.refusals import refusal, refusal_but_to_admins
 from swarm_manager.core.access.subjects import EVERYTHING, grants_of
 from swarm_manager.core.state.objects import copy_of
@@ -82,21 +83,24 @@ def guarded(handlers: Handlers, rules: Mapping[str, Rule], store: Store) -> Hand
 def _guard(handler: Callable[[Any], Any], rule: Rule, store: Store) -> Callable[[Any], Any]:
     async def answer(request: Any) -> Message:
         await _check(rule, store, caller(), request)
-        return _as_shown(await handler(request))
+        return _as_shown(await handler(request), store.snapshot)
 
     async def stream(request: Any) -> AsyncIterator[Message]:
         await _check(rule, store, caller(), request)
         async with aclosing(handler(request)) as messages:
             async for message in messages:
-                yield _as_shown(message)
+                yield _as_shown(message, store.snapshot)
 
     return stream if inspect.isasyncgenfunction(handler) else answer
 
 
-def _as_shown(answer: Message) -> Message:
+def _as_shown(answer: Message, view: View) -> Message:
     if caller().is_docker_view:
         answer = copy_of(answer)
         withhold(answer)
+    allowed = grants(view)
+    if isinstance(answer, Message) and is_limited(allowed):  # relayed answers are bytes
+        return without_others(view, allowed, answer)
     return answer
 
 

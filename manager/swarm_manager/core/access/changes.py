@@ -15,6 +15,7 @@ from swarm_api.kinds import (
     SECRET,
     SERVICE,
     USER,
+    VOLUME,
     Kind,
     Stored,
     is_removed,
@@ -23,7 +24,7 @@ from swarm_api.kinds import (
     unwrap,
 )
 from swarm_api.naming import STACK_LABEL, VERSION_SEPARATOR, node_name
-from swarm_api.objects_pb2 import Cluster, Config, Network, Node, RootCa, Secret, Service, Stack, Task, User, Volume
+from swarm_api.objects_pb2 import Cluster, Node, RootCa, Secret, Service, Stack, Task, User, Volume
 from swarm_api.spec.docker_view import has_docker_view
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import as_pattern
@@ -124,13 +125,29 @@ def _joined_stacks(view: View, change_set: ChangeSet) -> Iterator[Need]:
     for _, old, new in _changes(view, change_set):
         before.update(_membership(old))
         after.update(_membership(new))
+        before.update(_membership_by_mounts(view, old))
+        after.update(_membership_by_mounts(view, new))
     yield from (Need("update", "stack", stack) for stack in sorted({stack for *_, stack in after - before}))
 
 
 def _membership(obj: Stored | None) -> Iterator[tuple[str, str, str]]:
     """The object's kind and name, and the stack to which its label says that it belongs."""
-    if isinstance(obj, Service | Network | Secret | Config) and STACK_LABEL in obj.spec.annotations.labels:
+    # Tasks and backups only repeat the labels of their service or volume, and a stack is no member.
+    if obj is None or isinstance(obj, Task | BackupSeries | Stack):
+        return
+    if STACK_LABEL in obj.spec.annotations.labels:
         yield kind_of(obj).noun, permission_name(obj), obj.spec.annotations.labels[STACK_LABEL]
+
+
+def _membership_by_mounts(view: View, obj: Stored | None) -> Iterator[tuple[str, str, str]]:
+    """Yield the memberships that a service gives to the volumes that it makes. A template may name any stack."""
+    if not isinstance(obj, Service):
+        return
+    for mount in obj.spec.task.container.mounts:
+        if STACK_LABEL in mount.volume_labels:
+            given = (VOLUME.noun, mount.source, as_pattern(mount.volume_labels[STACK_LABEL]))
+            if given not in _membership(view.named(VOLUME, mount.source)):
+                yield given
 
 
 def _of_cluster(old: Cluster | None, new: Cluster | None) -> Iterator[Need]:
