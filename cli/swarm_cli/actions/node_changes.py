@@ -7,9 +7,12 @@ from functools import partial
 
 import click
 from swarm_api.control_pb2 import PreviewNodeChangesRequest, PreviewNodeChangesResponse
+from swarm_api.kinds import name_of
+from swarm_api.naming import node_name
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN
 
+from swarm_cli.actions.permissions import require
 from swarm_cli.actions.volumes import move_volumes
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
 from swarm_cli.render.output import echo, warn
@@ -39,10 +42,14 @@ def drain_nodes(session: Session, names: Sequence[str], wait: Wait, *, moves_vol
     client = session.client
     if moves_volumes:
         client.connection.refuse_new_feature(PreviewNodeChangesRequest())
+    for name in names:
+        require(client, "update", "node", node_name(client.nodes.get(name)))
     preview = client.node_changes.preview_edit(names, set_drain)
     if not moves_volumes:
         warn_of(preview)
     if moves_volumes or (moves_volumes is None and _agrees_to_moves(preview)):
+        for volume in (client.volumes.get(name) for move in preview.moves for name in move.volumes):
+            require(client, "update", "volume", volume.anonymous.service or name_of(volume))
         for move in preview.moves:  # before the drain, so that a failed move leaves its service running
             move_volumes(session, move.volumes, move.target, move.source, replace(wait, detach=False))
         warn_of(client.node_changes.preview_edit(names, set_drain))

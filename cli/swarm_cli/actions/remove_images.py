@@ -10,6 +10,7 @@ from swarm_api.kinds import name_of
 from swarm_api.naming import name_in_stack
 from swarm_api.project import docker
 
+from swarm_cli.actions.permissions import require
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
 
@@ -38,16 +39,7 @@ def remove_images(session: Session, project: Project, pinned: Mapping[str, str],
 
     As in compose, an image that cannot be removed is a warning.  `pinned`: see `pinned_images`.
     """
-    request = RemoveImagesRequest()
-    for short, service in project.services.items():
-        is_named, is_built = bool(service.get("image")), bool(service.get("build"))
-        if (is_named and not only_unnamed) or (is_built and not is_named):
-            name, image = (
-                name_in_stack(project.name, short),
-                str(service.get("image") or built_image(project.name, short)),
-            )
-            digest = pinned_digest(image, pinned.get(name, ""))
-            request.services.add(service=name, image=image, digest=digest, is_built=is_built)
+    request = _removal_of(project, pinned, only_unnamed=only_unnamed)
     if not request.services:
         return
     built = {user.image for user in request.services if user.is_built}
@@ -59,3 +51,23 @@ def remove_images(session: Session, project: Project, pinned: Mapping[str, str],
             warn(f"The image {image} stays on this machine: {refusal}")
         else:
             echo(f"Removed   image   {image}")
+
+
+def require_removal(session: Session, project: Project, *, only_unnamed: bool) -> None:
+    """Raise DeniedError if `remove_images` would be refused."""
+    if _removal_of(project, {}, only_unnamed=only_unnamed).services:
+        require(session.client, "update", "node", "")
+
+
+def _removal_of(project: Project, pinned: Mapping[str, str], *, only_unnamed: bool) -> RemoveImagesRequest:
+    request = RemoveImagesRequest()
+    for short, service in project.services.items():
+        is_named, is_built = bool(service.get("image")), bool(service.get("build"))
+        if (is_named and not only_unnamed) or (is_built and not is_named):
+            name, image = (
+                name_in_stack(project.name, short),
+                str(service.get("image") or built_image(project.name, short)),
+            )
+            digest = pinned_digest(image, pinned.get(name, ""))
+            request.services.add(service=name, image=image, digest=digest, is_built=is_built)
+    return request

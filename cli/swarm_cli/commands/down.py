@@ -10,7 +10,7 @@ from swarm_api.naming import name_in_file, name_in_stack
 from swarm_api.spec.stack_parts import StackRemoval
 
 from swarm_cli.actions.removal import follow_removal
-from swarm_cli.actions.remove_images import pinned_images, remove_images
+from swarm_cli.actions.remove_images import pinned_images, remove_images, require_removal
 from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.project import some_services
 from swarm_cli.errors import CliError
@@ -67,6 +67,11 @@ def down(
     )
     if grace_s is not None:
         request.stop_grace_period.FromSeconds(grace_s)
+    with_images = None
+    if loaded and rmi:
+        shorts = [short for short in loaded.services if not services or short in services]
+        with_images = selected(loaded, shorts, with_dependencies=False)
+        require_removal(session, with_images, only_unnamed=rmi == "local")
     pinned = pinned_images(session, stack) if rmi else {}
     response = session.client.removals.take_down(request)
     if response.was_missing:
@@ -74,9 +79,8 @@ def down(
     for warning in response.warnings:
         warn(warning)
     follow_removal(session, response.changes, Wait(detach, timeout_s=timeout_s and timeout_s + (grace_s or 0)))
-    if loaded and rmi:
-        shorts = [short for short in loaded.services if not services or short in services]
-        remove_images(session, selected(loaded, shorts, with_dependencies=False), pinned, only_unnamed=rmi == "local")
+    if with_images:
+        remove_images(session, with_images, pinned, only_unnamed=rmi == "local")
     if response.errors:
         raise CliError(" ".join(response.errors))
 
