@@ -25,6 +25,7 @@ from swarm_api.containers_pb2 import (
 )
 from swarm_api.defaults import LOG_WINDOW
 from swarm_api.objects_pb2 import ObjectKind
+from swarm_api.states import is_over
 
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
@@ -92,6 +93,7 @@ class LogCall:
     async def _read(self, read: LogRead, window: asyncio.Semaphore) -> None:
         """Pass on a log, and say how it ended."""
         end = LogEnd(log=read.log)
+        has_lines = False
         try:
             source = self._named.get(read.log)
             if source is None:
@@ -102,10 +104,24 @@ class LogCall:
                 async for chunk in chunks:
                     await window.acquire()
                     await self._parts.send(chunk)
+                    has_lines = True
             end.again = not (read.follow or had_ended)
         except ManagerError as error:
             status = status_of(error)
-            end.problem = str(status)
-            end.again = status is not None and status.code is grpc.StatusCode.UNAVAILABLE
+            code = None if status is None else status.code
+            if has_lines or not self._has_expired(read.log, code):
+                end.problem = str(status)
+                end.again = code is grpc.StatusCode.UNAVAILABLE
         del self._windows[read.log]
         await self._parts.send(ReadLogsResponse(end=end))
+
+    def _has_expired(self, log: str, code: grpc.StatusCode | None) -> bool:
+        """Say whether a log that cannot be read is of a past task that has none any more, or never had one.
+
+        Such a task counts like one that has left the history, unless the caller asked for that very task.
+        """
+        view = self._store.snapshot
+        task = view.tasks.get(log) if log in self._named else None
+        if task is None or not is_over(task) or any(thing.id == log for thing in self._selection.things):
+            return False
+        return code is grpc.StatusCode.NOT_FOUND or task.node_id not in view.nodes

@@ -16,7 +16,7 @@ from swarm_api.containers_pb2 import LogSelection
 from swarm_api.kinds import TASK
 from swarm_api.types_pb2 import TaskState
 from swarm_cli.render.logs import LogWriter
-from swarm_manager.errors import RefusedError, UnavailableError
+from swarm_manager.errors import NotFoundError, RefusedError, UnavailableError
 from swarm_manager.rpc.status import StatusError
 
 from tests.unit.cli.conftest import Run
@@ -255,3 +255,29 @@ def test_lines_are_chosen_by_time(swarm: Run) -> None:
     assert len(swarm(*logs, "--since", "2027-01-15T08:00").out.splitlines()) == 4
     assert len(swarm(*logs, "--since", "1800000000").out.splitlines()) == 4
     assert swarm(*logs, "--since", "1800000001").out == ""
+
+
+def test_a_past_task_without_a_container_is_not_a_missing_log(cluster, swarm):
+    """Its container never ran, or went with a volume that moved."""
+    past, present = cluster.tasks("web")
+    assert swarm("task", "restart", past.id).code == 0
+    gone = NotFoundError("Its container was removed, and its log with it.")
+    write(cluster, past.id)
+    cluster.nodes.failures[past.id] = [gone, gone]
+    done = swarm("service", "logs", "web")
+    assert (done.code, done.err, "two" in done.out) == (0, "", True)
+    assert "was removed" in swarm("task", "logs", past.id).err
+    cluster.nodes.failures[present.id] = [gone]
+    assert swarm("service", "logs", "web").code == 4
+
+
+def test_a_past_task_of_a_removed_node_is_not_a_missing_log(cluster, swarm):
+    cluster.add_node("n2")
+    swarm("service", "scale", "web=3")
+    past = next(task for task in cluster.tasks("web") if task.node_id == "n2")
+    swarm("node", "drain", "n2")
+    write(cluster, past.id)
+    cluster.nodes.failures[past.id] = [UnavailableError("Node n2 is not connected.")]
+    cluster.lose_node("n2")
+    assert swarm("node", "rm", "--force", "n2").code == 0
+    assert swarm("service", "logs", "web").code == 0
