@@ -58,7 +58,7 @@ def values_of(task: Task, node_id: str, node: NodeDescription) -> Values:
     """The values for a task on its node."""
     fields = {
         ".Node.ID": node_id,
-        ".Node.Hostname": node.hostname,
+        ".Node.Hostname": task.node_hostname or node.hostname,
         ".Node.Platform.OS": node.platform.os,
         ".Node.Platform.Architecture": node.platform.architecture,
         ".Service.ID": task.service_id,

@@ -94,7 +94,10 @@ class Assignments:
         tasks = [task for task in assigned if is_live(task)]
         keyed_tasks = {TASK_KEY + task.id: task for task in assigned if is_live(task) or is_kept(task)}
         own = {key: before.own.pieces[key] for key, t in keyed_tasks.items() if before.tasks.get(key) is t}
-        items = [Assignment(key=key, task=as_sent(task)) for key, task in keyed_tasks.items() if key not in own]
+        hostname = machine_hostname(view.nodes[node_id])
+        items = [
+            Assignment(key=key, task=as_sent(task, hostname)) for key, task in keyed_tasks.items() if key not in own
+        ]
         items += _files(view, tasks)
         items += floating_assignments(view, node_id)
         items += _registries(view, tasks)
@@ -143,13 +146,14 @@ class Assignments:
         return part
 
 
-def as_sent(task: Task) -> Task:
+def as_sent(task: Task, hostname: str = "") -> Task:
     """The task as its node is sent it, without `status` and `meta`; of one that has ended, only that."""
     if not is_live(task):
         return Task(id=task.id, desired_state=TASK_STATE_SHUTDOWN, status=TaskStatus(state=task.status.state))
     sent = copy_of(task)
     sent.ClearField("status")
     sent.ClearField("meta")
+    sent.node_hostname = hostname
     return sent
 
 

@@ -17,12 +17,13 @@ from fnmatch import fnmatchcase
 from itertools import islice
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
+from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import OBJECT_KIND_VOLUME, Node, Task, Volume, VolumeMove
 from swarm_api.spec.anonymous_volumes import ENGINE_GIVEN_NAME
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.stack_parts import mounted_by
-from swarm_api.spec.templates import TemplateError, as_pattern, expand, expand_container, values_of
+from swarm_api.spec.templates import TemplateError, as_pattern, expand, expand_container
 from swarm_api.spec.validation_container import VOLUME_NAME
 from swarm_api.spec.written_data import is_local, written_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
@@ -43,6 +44,7 @@ from swarm_manager.core.schedule.folders import folder_copies, held_folders
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.template_values import values_on
 
 MAX_USERS = 10_000  # slots that a volume remembers, beyond one for each node: it must fit into an entry of the log
 
@@ -82,7 +84,7 @@ def _local_mounts(task: Task, node: Node) -> list[Mount]:
     """
     written = ContainerSpec(mounts=filter(is_local, task.spec.container.mounts))
     try:
-        mounts = expand_container(written, values_of(task, node.id, node.description)).mounts if written.mounts else ()
+        mounts = expand_container(written, values_on(task, node)).mounts if written.mounts else ()
     except TemplateError:
         return []
     return [mount for mount in mounts if VOLUME_NAME.fullmatch(mount.source)]
@@ -160,7 +162,7 @@ def _is_of_machine(view: View, copy: Copy, node_id: str) -> bool:
     """Say whether the copy is on this node, or was on a lost one whose hostname it has taken."""
     if copy.node_id == node_id or node_id not in view.nodes:
         return True
-    was_here = copy.node_name == view.nodes[node_id].description.hostname
+    was_here = copy.node_name == machine_hostname(view.nodes[node_id])
     return was_here and holds_data(copy) and view.node_is_gone(copy.node_id)
 
 
@@ -304,7 +306,7 @@ def _possible_names(view: View, task: Task, source: str) -> set[str]:
     names = set()
     for node in nodes:
         with suppress(TemplateError):  # the node refuses the task
-            names.add(expand(source, values_of(task, node.id, node.description)))
+            names.add(expand(source, values_on(task, node)))
     return names
 
 
