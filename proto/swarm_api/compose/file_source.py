@@ -135,6 +135,8 @@ class MemoryFiles(FileSource):
         self._files: dict[Path, MemoryFile] = {}
         self._folders: dict[Path, set[str]] = {self._folder: set()}
         self._kept_folders: dict[Path, MemoryFile] = {}
+        self._read: set[Path] = set()
+        self._missed: set[str] = set()  # the last parts of the paths that were looked for in vain, in lower case
         for name, file in files.items():
             self.add(name, file)
 
@@ -201,10 +203,21 @@ class MemoryFiles(FileSource):
     def read(self, path: str | Path, limit_bytes: int) -> bytes:
         if not self.is_file(path):
             raise OSError(errno.ENODATA, "it is not among the files that were sent")
+        self._read.add(self._absolute(path))
         return within_limit(self._files[self._absolute(path)].data, limit_bytes)
 
     def exists(self, path: str | Path) -> bool:
-        return self.is_file(path) or self._absolute(path) in self._folders
+        is_there = self.is_file(path) or self._absolute(path) in self._folders
+        if not is_there:
+            self._missed.add(Path(path).name.lower())
+        return is_there
+
+    def seems_misnamed(self, name: str) -> bool:
+        """Say whether nothing has read a sent file, whose path is in the style of Windows or like a missing one."""
+        path = self._absolute(self.with_home(name))
+        if path in self._read or path in self._folders:
+            return False
+        return "\\" in name or not self._missed.isdisjoint(name.lower().split("/"))
 
     def is_file(self, path: str | Path) -> bool:
         return self._absolute(path) in self._files

@@ -14,6 +14,7 @@ from swarm_api.spec.validation import problems
 
 _SOURCE = DEFAULT_FILES[0]  # what messages and other files call the request's `source`
 _MAX_PATH_LENGTH = 255
+_MAX_MISNAMED = 10
 
 
 def from_text(
@@ -39,7 +40,7 @@ def from_text(
         kept_builds = {build.service for build in conversion.builds if edit.keeps_image(build)}
         warnings = [*edit.warnings, *conversion.warnings, *_check_builds(project, conversion, kept_builds)]
     except ComposeError as error:
-        raise ComposeError(*map(files.as_written, error.problems)) from error
+        raise ComposeError(*map(files.as_written, error.problems), *_misnamed(request, files)) from error
     loaded = DeployStackRequest()
     loaded.CopyFrom(request)
     loaded.ClearField("compose")
@@ -50,7 +51,16 @@ def from_text(
         loaded.builds.add(service=build.service, may_pull=build.is_named and not build.is_forced)
     if found := problems(loaded):
         raise ComposeError(*found)
-    return loaded, list(map(files.as_written, warnings))
+    return loaded, [*map(files.as_written, warnings), *_misnamed(request, files)]
+
+
+def _misnamed(request: DeployStackRequest, files: MemoryFiles) -> list[str]:
+    """Return a sentence for each of the first few files that seem to be meant for a path that they do not have."""
+    paths = [file.path for file in request.compose.files if files.seems_misnamed(file.path)]
+    return [
+        f"The file {path} was sent, but is not used; name it as the compose file does, with '/' between folders."
+        for path in paths[:_MAX_MISNAMED]
+    ]
 
 
 def _load(

@@ -178,3 +178,23 @@ def test_an_error_names_the_unset_variable_on_its_line(stacks):
     with pytest.raises(RequestError, match=r"compose\.yaml:3: The variable TAG is not set") as refused:
         stacks.deploy_compose("shop", "services:\n  web:\n    image: web:${TAG}\n    user: ${OTHER}\n")
     assert "OTHER" not in str(refused.value)
+
+
+def with_file(mount, path):
+    source = f"services: {{web: {{image: web, volumes: ['{mount}:/conf']}}}}"
+    return DeployStackRequest(name="shop", source=source, compose={"files": [{"path": path, "text": "a=1"}]})
+
+
+@pytest.mark.parametrize("path", [r"conf\app.ini", r"C:\shop\conf\app.ini", "/conf/app.ini", "Conf/app.ini"])
+def test_a_file_that_misses_its_mount_is_named(path):
+    assert f"The file {path} was sent" in " ".join(from_text(with_file("./conf", path))[1])
+
+
+def test_a_refusal_names_it_too():
+    with pytest.raises(ComposeError, match=r"conf\\app.ini was sent"):
+        from_text(with_file("./conf/app.ini", r"conf\app.ini"))
+
+
+@pytest.mark.parametrize("path", [r"conf/odd\name", "README.md"])
+def test_used_and_unrelated_files_are_not_named(path):
+    assert "was sent, but" not in " ".join(from_text(with_file("./conf", path))[1])
