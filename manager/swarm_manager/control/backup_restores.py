@@ -106,7 +106,11 @@ class _Plan:
                 reply.refusals.append(str(error))
         if not reply.restores:
             raise RefusedError(" ".join([*reply.refusals, *reply.warnings][:5]))
-        if request.confirmed and set(request.confirmed) != {planned.record.snapshot_id for planned in reply.restores}:
+        snapshots = {planned.record.snapshot_id for planned in reply.restores}
+        nodes = {planned.series_id: planned.node_name for planned in reply.restores}
+        has_other_snapshots = request.confirmed and set(request.confirmed) != snapshots
+        has_other_nodes = request.confirmed_nodes and dict(request.confirmed_nodes) != nodes
+        if has_other_snapshots or has_other_nodes:
             raise RefusedError("The backups or the nodes have changed since you confirmed the restore; ask again.")
         return reply
 
@@ -206,4 +210,5 @@ class _Plan:
         wanted = target_node(view, self._request.node) if self._request.node else ""
         if not first.copy.node_id and first.series and is_up(view, first.series.spec.node_id):
             wanted = wanted or first.series.spec.node_id
-        return choose_node(view, group, self._taken, wanted)
+        announced = self._request.confirmed_nodes.get(first.series.id, "") if first.series else ""
+        return choose_node(view, group, self._taken, wanted, announced)

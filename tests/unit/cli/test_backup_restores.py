@@ -221,3 +221,26 @@ def test_a_user_restores_only_within_the_namespace(shop, cluster, swarm, tmp_pat
     assert not shop.writes
     assert restore_as("ann", "--all").code == 0
     assert [write.privileged for write in shop.writes] == [False, False]
+
+
+def answer_after(monkeypatch, happening):
+    """Let something happen while the user is asked."""
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    monkeypatch.setattr("click.confirm", lambda *_, **__: happening() or True)
+
+
+def test_a_restore_goes_to_the_node_that_it_announced(shop, cluster, swarm, monkeypatch):
+    shop.start()
+    cluster.lose_node("n2")
+    answer_after(monkeypatch, lambda: cluster.add_node("n0"))
+    done = swarm("backups", "restore", "--all")
+    assert (done.out.count("goes to n3."), shop.places()) == (2, {"n3"})
+
+
+def test_a_restore_is_refused_if_the_announced_node_is_lost(shop, cluster, swarm, monkeypatch):
+    shop.start()
+    cluster.add_node("n4")
+    cluster.lose_node("n2")
+    answer_after(monkeypatch, lambda: cluster.lose_node("n3"))
+    assert "changed since you confirmed" in swarm("backups", "restore", "--all").err
+    assert not shop.writes

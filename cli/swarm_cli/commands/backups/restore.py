@@ -47,6 +47,7 @@ def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chose
     is_harmless = bool(request.as_name) and not request.force
     ask("The services will lack what they wrote after these backups.", yes=yes or is_harmless)
     request.confirmed.extend(planned.record.snapshot_id for planned in plan.restores)
+    request.confirmed_nodes.update({planned.series_id: planned.node_name for planned in plan.restores})
     started = restores.start(request)
     errors = list(started.refusals)
     if detach:

@@ -58,8 +58,13 @@ def destinations(view: View) -> set[tuple[str, str]]:
     return {(restore.volume, restore.node_id) for restore in restores}
 
 
-def choose_node(view: View, group: Sequence[Covered], taken: set[tuple[str, str]], wanted: str = "") -> str:
-    """Return the node for copies of one node, given the `destinations` of other restores, or raise RestoreError."""
+def choose_node(
+    view: View, group: Sequence[Covered], taken: set[tuple[str, str]], wanted: str = "", announced: str = ""
+) -> str:
+    """Return the node for copies of one node, given the `destinations` of other restores, or raise RestoreError.
+
+    `announced` names the node that the user was told of. It comes first, although the loads may have changed since.
+    """
     old = group[0].copy
     if is_up(view, old.node_id) and not wanted:
         wanted = old.node_id
@@ -75,7 +80,8 @@ def choose_node(view: View, group: Sequence[Covered], taken: set[tuple[str, str]
         return has_old_files, node_id not in tried, view.name_of_node(node_id) != place_of(view, old), load, node_id
 
     reasons = []
-    for node_id in sorted((node_id for node_id in view.nodes if not view.facts[node_id].refusal), key=rank):
+    ranked = sorted((node_id for node_id in view.nodes if not view.facts[node_id].refusal), key=rank)
+    for node_id in sorted(ranked, key=lambda node_id: view.name_of_node(node_id) != announced):
         why = next(_conflicts(view, group, taken, node_id), "") or next(misfits(view, group, node_id), "")
         if not why:
             return node_id
