@@ -90,7 +90,12 @@ SECRET = Kind(
 VOLUME = Kind(ObjectKind.OBJECT_KIND_VOLUME, "volume", "volumes", Volume, unique_names=True)
 CONFIG = Kind(ObjectKind.OBJECT_KIND_CONFIG, "config", "configs", Config, unique_names=True)
 STACK = Kind(
-    ObjectKind.OBJECT_KIND_STACK, "stack", "stacks", Stack, unique_names=True, confidential=("history", "variables")
+    ObjectKind.OBJECT_KIND_STACK,
+    "stack",
+    "stacks",
+    Stack,
+    unique_names=True,
+    confidential=("history", "variables", "earlier_folders"),
 )
 SERVICE = Kind(ObjectKind.OBJECT_KIND_SERVICE, "service", "services", Service, unique_names=True)
 USER = Kind(ObjectKind.OBJECT_KIND_USER, "user", "users", User, unique_names=True, confidential=("password_hash",))

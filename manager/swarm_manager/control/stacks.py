@@ -47,6 +47,7 @@ from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.service_updates import restarted, returned_to, run_again_if_due, with_spec
 from swarm_manager.control.services import new_service
+from swarm_manager.control.stack_folders import previous_folder, record_folder
 from swarm_manager.control.stack_plan import add_details
 from swarm_manager.control.stack_source import record_variables, refuse_outdated_plan
 from swarm_manager.control.versions import plan_update
@@ -188,18 +189,12 @@ class Deployment:
             if sees(self._txn)(follower):
                 self._note(follower, StackChange.ACTION_UPDATED)
         response = DeployStackResponse(
-            stack_id=stack_id, changes=self._summary, previous_folder=self._previous_folder()
+            stack_id=stack_id, changes=self._summary, previous_folder=previous_folder(self._before, request)
         )
         response.warnings.extend(warnings)
         response.warnings.extend(orphan_warnings(request, filter(sees(self._txn), members)))
         self._mounts.conclude(self._txn, self._changes, response)
         return response
-
-    def _previous_folder(self) -> str:
-        known = self._before.named(STACK, self._request.name)
-        if known is None or not sees(self._before)(known) or self._request.folder in ("", known.folder):
-            return ""
-        return known.folder
 
     def _deploy_stack(self) -> str:
         """Store the stack's own object, with a new revision if a member has changed; its id."""
@@ -207,7 +202,7 @@ class Deployment:
         known = self._before.named(STACK, request.name)
         stack = Stack(id=new_id()) if known is None else copy_of(known)
         stack.annotations.name, stack.source = request.name, request.source
-        stack.folder = request.folder or stack.folder
+        record_folder(stack, request.folder)
         record_variables(self._before, stack, request)
         # A leader of 0.1 would deploy without adding a revision, and show the others to all who may list stacks.
         keeps_history = cluster_version(self._before.cluster) >= Release(0, 2)

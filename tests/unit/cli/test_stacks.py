@@ -346,3 +346,6 @@ def test_two_folders_of_one_name_are_noticed(folder: Path, cluster: ServedCluste
     assert "last deployed" not in swarm("up").err
     assert f"last deployed from {folder};" in swarm("up", "-f", str(other)).err
     assert "last deployed" not in swarm("up", "-f", str(other)).err
+    assert "last deployed" not in swarm("up").err, "a laptop and CI take turns"
+    other.write_text("services: {unrelated: {image: app}}")
+    assert "last deployed" in swarm("up", "-f", str(other)).err
