@@ -45,10 +45,11 @@ def info() -> None:
         return
     _print_facts(_facts(answer))
     if answer.managers:
-        table = Table([Column(title) for title in ("MANAGER", "ADDRESS", "STATUS", "VOTES")])
+        table = Table([Column(title) for title in ("MANAGER", "ADDRESS", "STATUS", "VOTES", "HOSTNAME")])
         for one in answer.managers:
             mark = " *" if one.node_id == answer.node_id else ""
-            table.add(f"{short_id(one.node_id)}{mark}", one.address, _status(one), "yes" if one.voter else "no")
+            votes = "yes" if one.voter else "no"
+            table.add(f"{short_id(one.node_id)}{mark}", one.address, _status(one), votes, one.hostname)
         echo()
         print_table(table)
     for warning in (*answer.warnings, *_own_trouble(answer)):

@@ -1,6 +1,7 @@
 """`swarm-cli volume`: the data of tasks, and the nodes that have them."""
 
 import sys
+from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 from functools import cache
 from itertools import chain
@@ -13,6 +14,7 @@ from swarm_api.client.errors import DeniedError, RequestError, StreamBrokenError
 from swarm_api.control_pb2 import ListVolumesResponse
 from swarm_api.kinds import name_of
 from swarm_api.naming import LOCAL_VOLUME_DRIVERS, node_name
+from swarm_api.releases import Release
 from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.streams.volume_file import DamagedArchiveError, read_archive, write_archive
 from swarm_api.types_pb2 import Annotations
@@ -97,8 +99,19 @@ def list_(filters: dict[str, list[str]], size: bool) -> None:
     else:
         current().show(
             ListVolumesResponse(volumes=volumes),
-            lambda: volume_table(volumes, nodes(), absences(listed_nodes()), _backups()),
+            lambda: volume_table(volumes, nodes(), absences(listed_nodes()), _backups(), _services()),
         )
+
+
+def _services() -> dict[str, Sequence[str]] | None:
+    """Return the services that use each volume; None if the cluster or the user's role does not tell."""
+    client = current().client
+    if not client.connection.has_version(Release(0, 3)):
+        return None
+    try:
+        return client.volumes.services()
+    except DeniedError:
+        return None
 
 
 def _backups() -> list[BackupStatus]:

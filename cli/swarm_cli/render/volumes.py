@@ -32,15 +32,23 @@ def volume_table(
     nodes: Mapping[str, str],
     absent: Mapping[str, str] | None = None,
     backups: Sequence[BackupStatus] = (),
+    services: Mapping[str, Sequence[str]] | None = None,
 ) -> Table:
-    """One row for each volume; `nodes` are names by id, and `absent` their `absences`."""
+    """One row for each volume; `nodes` are names by id, and `absent` their `absences`.
+
+    `services` are those that use each volume now, by its id. Without them, the rows name all that ever did.
+    """
     table = Table([*_COLUMNS, Column("LAST BACKUP")] if backups else _COLUMNS)
     recorded = sorted((one.series for one in backups if one.series.records), key=lambda one: one.records[-1].taken_s)
     taken_s = {(name_of(series), series.spec.node_id): series.records[-1].taken_s for series in recorded}
     for one in volumes:
-        users = ", ".join(sorted(volume_users(one)))
+        names = volume_users(one)
+        if services is not None and not one.HasField("anonymous"):  # that one has no other name than its service's
+            names = {_RUN_SUFFIX.sub("", name) for name in services.get(one.id, ())}
+        users = ", ".join(sorted(names))
         if one.HasField("anonymous"):
-            users += f" at {one.anonymous.target}{'' if one.anonymous.heir else ', formerly'}"
+            is_in_use = bool(one.anonymous.heir) if services is None else one.id in services
+            users += f" at {one.anonymous.target}{'' if is_in_use else ', formerly'}"
         driver = f"{one.spec.driver or 'local'} {one.spec.driver_opts.get('type', '')}".strip()
         cells = [name_of(one), _places(one, nodes, absent or {}), users, driver, ago(one.meta.created_at)]
         if backups:  # of several copies, the one that would lose the most counts

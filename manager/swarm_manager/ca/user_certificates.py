@@ -132,5 +132,17 @@ def refusal(view: View, user_name: str, certificate_fingerprint: str) -> DeniedE
     if known is None:
         return DeniedError(f"the cluster did not issue this certificate of {user_name}, or has forgotten it:", _CREATE)
     if known.HasField("revoked_at"):
-        return DeniedError(f"this certificate of {user_name} was revoked:", _CREATE)
+        return _revoked(user_name, known)
     return None
+
+
+def _revoked(user_name: str, certificate: UserCertificate) -> DeniedError:
+    """Advise the way by which the user got what was revoked."""
+    if certificate.name.partition(" ")[0] == "token":  # as `token create` names it
+        cli = f"have a new one made with 'swarm-cli token create --user {user_name}'"
+        remedy = Remedy(action="Have a new token made.", cli=cli, rpc="IssueUserCertificate")
+        return DeniedError(f"this token of {user_name} was revoked:", remedy)
+    remedy = _CREATE
+    if certificate.by_password:
+        remedy = Remedy(action="Log in again.", cli=f"log in again with 'swarm-cli login --user {user_name} MANAGER'")
+    return DeniedError(f"this certificate of {user_name} was revoked:", remedy)

@@ -18,7 +18,7 @@ from swarm_api.control_pb2 import (
     UpdateClusterRequest,
     UpdateClusterResponse,
 )
-from swarm_api.kinds import SERVICE, TASK, redacted
+from swarm_api.kinds import NODE, SERVICE, TASK, redacted
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.releases import RELEASE, VERSION
@@ -74,6 +74,9 @@ class ClusterRpcs(ServicerBase):
             info.warnings.append(shortage_warning(view, shortage))
             if any(receivers(view, shortage)):
                 info.services_awaiting_spare.extend(sorted(shortage.service_ids))
+        hostnames = {node.id: node_name(node) for node in visible(view, NODE)}
+        for manager in info.managers:
+            manager.hostname = hostnames.get(manager.node_id, "")
         info.nodes = len(view.nodes)
         info.nodes_ready = sum(node.status.state == NodeState.NODE_STATE_READY for node in view.nodes.values())
         info.services = sum(not service.pending_delete for service in visible(view, SERVICE))

@@ -35,6 +35,11 @@ class Volumes(Collection[Volume, VolumeSpec]):
         unused = set(response.unused_ids)
         return [volume for volume in response.volumes if volume.id in unused]
 
+    def services(self) -> dict[str, Sequence[str]]:
+        """Return the names of the services that use each volume now, by its id. Other objects are listed too."""
+        uses = self._connection.call(lambda stub: stub.ListUses, api.ListUsesRequest()).uses
+        return {object_id: use.services for object_id, use in uses.items()}
+
     def place(self, name: str, node: str = "") -> None:
         """Prepare a cluster at 0.2 for `restore`: it needs the volume to exist, and to have a node."""
         if not self._connection.has_version(Release(0, 3)):

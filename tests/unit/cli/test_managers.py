@@ -102,3 +102,9 @@ def test_autopilot_is_a_setting_of_the_cluster(text: str, seconds: int, cluster:
     assert swarm("cluster", "update", "--autopilot", text).code == 0
     assert cluster.cluster.spec.remove_dead_managers_after.seconds == seconds
     assert swarm("cluster", "update", "--autopilot", "soon").code == 2
+
+
+def test_info_names_the_managers(cluster, swarm):
+    swarm("node", "update", "--hostname", "boss", "n1")
+    (row,) = (line for line in swarm("info").out.splitlines() if "10.0.0.1:2377" in line)
+    assert row.split()[-1] == "boss"

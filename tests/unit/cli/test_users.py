@@ -129,6 +129,7 @@ def test_a_token_is_its_user_until_it_is_revoked(
     assert "is damaged or cut off" in as_ci("auth", "whoami", value=token[:-9])[1]
     assert swarm("token", "rm", shown.split()[0]).code == 0
     assert "was revoked" in as_ci("auth", "whoami")[1]
+    assert "'swarm-cli token create --user ci'" in as_ci("auth", "whoami")[1]
 
 
 def test_a_context_of_a_user_ends_with_the_user(cluster: ServedCluster, swarm: Run, port: str) -> None:

@@ -38,6 +38,7 @@ def test_a_volume_is_listed_with_its_node_and_kept_while_it_is_used(cluster: Ser
 def test_a_volume_stays_without_its_stack(swarm: Run) -> None:
     assert swarm("down", "-p", "shop").code == 0
     assert "shop_data" in swarm("volume", "ls").out
+    assert "shop_db" not in swarm("volume", "ls").out
     wrong = swarm("down", "-p", "shop", "--rmi", "all", "--detach")
     assert (wrong.code, "leave out --detach" in wrong.err) == (2, True)
 
