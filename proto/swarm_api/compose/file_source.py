@@ -136,7 +136,7 @@ class MemoryFiles(FileSource):
         self._folders: dict[Path, set[str]] = {self._folder: set()}
         self._kept_folders: dict[Path, MemoryFile] = {}
         self._read: set[Path] = set()
-        self._missed: set[str] = set()  # the last parts of the paths that were looked for in vain, in lower case
+        self._missed: set[str] = set()  # the last parts of the paths that were not found, in lower case
         for name, file in files.items():
             self.add(name, file)
 

@@ -63,7 +63,7 @@ def choose_node(
 ) -> str:
     """Return the node for copies of one node, given the `destinations` of other restores, or raise RestoreError.
 
-    `announced` names the node that the user was told of. It comes first, although the loads may have changed since.
+    `announced` names the node that the user has confirmed. It comes first, although the loads may have changed since.
     """
     old = group[0].copy
     if is_up(view, old.node_id) and not wanted:

@@ -41,10 +41,10 @@ from swarm_manager.core.schedule.copies import (
     is_usable,
 )
 from swarm_manager.core.schedule.folders import folder_copies, held_folders
+from swarm_manager.core.schedule.template_values import values_on
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.template_values import values_on
 
 MAX_USERS = 10_000  # slots that a volume remembers, beyond one for each node: it must fit into an entry of the log
 
