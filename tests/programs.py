@@ -1,4 +1,4 @@
-"""Marks the local tests that run a program which a machine with only Python lacks."""
+"""Marks the local tests that need more than Python: another program, or root."""
 
 import os
 import shutil
@@ -14,3 +14,6 @@ def needs(program: str) -> pytest.MarkDecorator:
     may_skip = not os.environ.get("RAFTSWARM_PROGRAMS_INSTALLED")
     is_missing = shutil.which(program) is None
     return pytest.mark.skipif(may_skip and is_missing, reason=f"{program} is missing: sudo scripts/test installs it")
+
+
+gives_files_away = pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files to other users")

@@ -1,6 +1,6 @@
 """The disk of a manager of an earlier build: today's reads it and continues with it."""
 
-import subprocess
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -20,7 +20,8 @@ RECORDED = sorted(folder.name for folder in DATA.glob("schema*"))
 
 def unpack(name: str, folder: Path) -> bytes:
     """The manager's `keys` and `raft` below the folder; the state that they hold, as it was written."""
-    subprocess.run(["tar", "-xf", DATA / name / "manager.tar.xz", "-C", folder], check=True)
+    with tarfile.open(DATA / name / "manager.tar.xz") as archive:
+        archive.extractall(folder)
     return (folder / "state").read_bytes()
 
 

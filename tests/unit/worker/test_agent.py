@@ -24,6 +24,7 @@ from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.executor import PinCopy, ProvideImage, no_copy, only_pull
 from swarm_worker.tasks.runtime import UnavailableError
 
+from tests.programs import gives_files_away
 from tests.unit.worker.fakes import FakeEngine, FakeNetwork, FilesOnDisk
 from tests.unit.worker.story import make_task
 from tests.unit.worker.waiting import until
@@ -260,6 +261,7 @@ async def test_a_mount_that_a_link_leads_to_the_engine_is_rejected(tmp_path: Pat
 
 
 @pytest.mark.parametrize("ends", [True, False])
+@gives_files_away
 async def test_secrets_are_files_in_memory_until_the_container_ends_or_the_task_is_dropped(
     tmp_path: Path, ends: bool
 ) -> None:
@@ -353,6 +355,7 @@ async def test_an_unknown_template_rejects_the_task(tmp_path: Path) -> None:
         assert "{{.Nodes}} is not a template" in worker.error()
 
 
+@gives_files_away
 async def test_templates_in_a_config_are_expanded_if_it_enables_them(tmp_path: Path) -> None:
     async with at_work(tmp_path) as worker:
         task, text = make_task(), b"{{.Node.Hostname}}"

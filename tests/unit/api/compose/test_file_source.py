@@ -1,5 +1,6 @@
 """A project in memory means what it means on disk, and reaches nothing of the machine that loads it."""
 
+import os
 import re
 from pathlib import Path
 
@@ -37,7 +38,8 @@ secrets: {key: {file: ./key}}
 
 
 def from_memory(texts, **environ):
-    files = MemoryFiles({path: MemoryFile(text.encode()) for path, text in texts.items()}, environ)
+    owner = os.geteuid(), os.getegid()
+    files = MemoryFiles({path: MemoryFile(text.encode(), owner=owner) for path, text in texts.items()}, environ)
     try:
         return convert(load(["compose.yaml"], name="app", files=files), "app").request
     except ComposeError as error:
