@@ -4,7 +4,8 @@ from collections.abc import Callable, Iterator
 from subprocess import CompletedProcess
 
 import pytest
-from swarm_api.client import PreconditionError, replicated
+from swarm_api.client import PreconditionError
+from swarm_api.control_pb2 import PreviewServiceChangeRequest
 from swarm_api.releases import VERSION
 from swarm_api.types_pb2 import UpdateConfig
 
@@ -28,7 +29,9 @@ services:
   app: {<<: *idle, depends_on: {migrate: {condition: service_completed_successfully}}}
 volumes: {named: {}}
 """
-NEW_SETTING = UpdateConfig(order=UpdateConfig.ORDER_START_FIRST, allow_overlap=True)
+#: One of `NEW_FEATURES`, and a setting that was new in the previous release.
+NEW_REQUEST = PreviewServiceChangeRequest(id="kept_db", replicas=2)
+PREVIOUS_SETTING = UpdateConfig(order=UpdateConfig.ORDER_START_FIRST, allow_overlap=True)
 FILES = "/named/a /relative/b /nested/c"
 EVERYDAY = ("up -d --wait", "scale app=2", "stop", "start", "restart app", "ps", "logs", "down -v")
 
@@ -39,6 +42,10 @@ def compose(cluster: Upgrading, cli: Callable[..., CompletedProcess[str]], proje
     (file := folder / "compose.yaml").write_text(COMPOSE)
     for line in lines:
         checked(cli("-f", str(file), *line.split()), line)
+
+
+def send_new_request(cluster: Upgrading) -> None:
+    cluster.client.connection.call(lambda stub: stub.PreviewServiceChange, NEW_REQUEST)
 
 
 @pytest.fixture(scope="module")
@@ -59,10 +66,8 @@ def swarm(cluster: Upgrading) -> Swarm:
 
 def test_a_new_client_asks_old_managers_for_nothing_that_they_would_ignore(cluster: Upgrading, swarm: Swarm) -> None:
     assert swarm.ask("version")["manager"] == releases.PREVIOUS_VERSION
-    spec = replicated("overlapping", "busybox:local")
-    spec.update.MergeFrom(NEW_SETTING)
     with pytest.raises(PreconditionError, match="needs cluster version"):
-        cluster.client.services.create(spec)
+        send_new_request(cluster)
 
 
 @pytest.mark.usefixtures("swarm")
@@ -91,6 +96,13 @@ def test_a_service_update_continues_through_the_upgrade(cluster: Upgrading, new:
         cluster.roll(new)
 
 
+@pytest.mark.usefixtures("swarm")
+def test_only_new_features_wait_for_finalize(cluster: Upgrading) -> None:
+    cluster.client.services.edit("web", lambda spec: spec.update.MergeFrom(PREVIOUS_SETTING))
+    with pytest.raises(PreconditionError, match="needs cluster version"):
+        send_new_request(cluster)
+
+
 def test_an_unchanged_file_keeps_its_tasks_and_data(cluster: Upgrading, swarm: Swarm) -> None:
     def tasks() -> set[str]:
         return {task["id"] for task in swarm.ask("stack", "ps", "kept")["tasks"]}
@@ -116,9 +128,9 @@ def test_an_old_container_hands_on_its_anonymous_volume(swarm: Swarm) -> None:
 def test_an_old_client_does_its_everyday_work_with_new_managers(cluster: Upgrading, swarm: Swarm) -> None:
     swarm.cli("cluster", "finalize", "--yes")
     compose(cluster, cluster.old_cli, "late", *EVERYDAY)
-    cluster.client.services.edit("web", lambda spec: spec.update.MergeFrom(NEW_SETTING))
+    send_new_request(cluster)
     cluster.old_cli("service", "update", "-d", "--label-add", "a=b", "web").check_returncode()
-    assert cluster.client.services.get("web").spec.update.allow_overlap, "an old client keeps unknown fields"
+    assert cluster.client.services.get("web").spec.update.allow_overlap, "an old client keeps what a new one has set"
 
 
 def test_root_on_a_manager_names_another_one(swarm: Swarm) -> None:

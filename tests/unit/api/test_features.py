@@ -3,6 +3,7 @@
 After a release, `python -m tests.unit.api.test_features` records what its requests have.
 """
 
+import re
 import tomllib
 from pathlib import Path
 
@@ -41,6 +42,13 @@ def test_every_new_field_of_an_old_request_is_accounted_for() -> None:
     new = {name for name in names - previous if "." in name and name.partition(".")[0] in old_types}
     assert new - NEW_FEATURES.keys() == HARMLESS, "add it to swarm_api/features.py, unless old nodes may ignore it"
     assert NEW_FEATURES.keys() <= set().union(*present.values()) - previous
+
+
+def test_no_feature_depends_on_whether_the_latest_upgrade_is_finalized() -> None:
+    """The next release would turn such a feature off during its own upgrade."""
+    files = ROOT.glob("[a-z]*/swarm_*/**/*.py")
+    asking = {"/".join(file.parts[-2:]) for file in files if re.search(r"(?<!def )is_finalized\(", file.read_text())}
+    assert asking == {"control/cluster.py", "cluster/warnings.py"}, "compare the cluster's version with a named release"
 
 
 @pytest.mark.usefixtures("sample_features")

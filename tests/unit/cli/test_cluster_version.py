@@ -103,6 +103,19 @@ def test_the_manager_refuses_features_to_a_client_that_does_not_ask_first(client
         next(ContainersStub(client.connection.channel(0)).Exec(iter([ExecRequest(start=ExecStart(detach=True))])))
 
 
+def test_a_feature_needs_only_the_version_that_brought_it(cluster: ServedCluster, client: Client) -> None:
+    spec = replicated("web", "web:1")
+    spec.update.order = spec.update.ORDER_START_FIRST
+    spec.update.allow_overlap = True
+    set_cluster_version(cluster, releases.Release(0, 2))
+    with pytest.raises(PreconditionError, match=r"needs cluster version 0\.3, and this cluster is at 0\.2"):
+        client.services.create(spec)
+    set_cluster_version(cluster, releases.Release(0, 3))
+    client.services.create(spec)
+    assert client.connection.has_version(releases.Release(0, 3))
+    assert not client.connection.is_finalized()
+
+
 def test_the_state_keeps_the_previous_format_until_then(cluster: ServedCluster, client: Client) -> None:
     def after_deploy(image: str) -> tuple[int, int, int]:
         client.stacks.deploy(DeployStackRequest(name="shop", services=[replicated("shop_web", image)]))
