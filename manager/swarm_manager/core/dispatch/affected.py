@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from swarm_api.images.registry_logins import REGISTRY_LABEL
+from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Cluster, Config, Network, Node, Secret, Service, Task
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.types_pb2 import TASK_STATE_STARTING
@@ -31,7 +32,7 @@ def affected_nodes(old: View, new: View, events: Iterable[Event]) -> set[str]:
             networks |= _networks_of_task(before, after)  # type: ignore[arg-type]
         elif isinstance(obj, Node):
             networks |= _networks_of_node(old, new, before, after)  # type: ignore[arg-type]  # both are nodes or None
-            if before and after and is_routing(old, event.id) != is_routing(new, event.id):
+            if before and after and _about_node(old, event.id) != _about_node(new, event.id):
                 nodes.add(event.id)
         elif isinstance(obj, Service):
             networks |= _networks_of_service(new, before, after)  # type: ignore[arg-type]  # both are services or None
@@ -66,6 +67,11 @@ def nodes_awaited_by_starts(view: View, node_id: str) -> set[str]:
     new = (task for task in view.tasks_on_node(node_id).values() if task.status.state < TASK_STATE_STARTING)
     networks = map(view.networks.get, {attachment.network_id for task in new for attachment in task.networks})
     return {node_id}.union(*(_members(view, one.id) for one in networks if one is not None and not one.spec.ingress))
+
+
+def _about_node(view: View, node_id: str) -> object:
+    """Return what a node's own assignments take from its record."""
+    return is_routing(view, node_id), machine_hostname(view.nodes.get(node_id, Node()))
 
 
 def _about_registries(obj: object) -> object:

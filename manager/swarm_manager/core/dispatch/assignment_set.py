@@ -60,6 +60,7 @@ class NodeAssignments(Mapping[str, Assignment]):
     shared: Mapping[str, Part]  # by network, and those of routes.py
     tasks: Mapping[str, Task]  # the tasks that `own` was computed from, by key
     excluded: frozenset[str]  # keys of the shared parts that this node is not sent
+    hostname: str = ""  # which the tasks in `own` carry
 
     @property
     def parts(self) -> dict[str, Part]:

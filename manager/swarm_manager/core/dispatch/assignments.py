@@ -93,8 +93,9 @@ class Assignments:
         assigned = [task for task in view.tasks_on_node(node_id).values() if is_assigned(task)]
         tasks = [task for task in assigned if is_live(task)]
         keyed_tasks = {TASK_KEY + task.id: task for task in assigned if is_live(task) or is_kept(task)}
-        own = {key: before.own.pieces[key] for key, t in keyed_tasks.items() if before.tasks.get(key) is t}
         hostname = machine_hostname(view.nodes[node_id])
+        reusable = before.tasks if before.hostname == hostname else {}
+        own = {key: before.own.pieces[key] for key, t in keyed_tasks.items() if reusable.get(key) is t}
         items = [
             Assignment(key=key, task=as_sent(task, hostname)) for key, task in keyed_tasks.items() if key not in own
         ]
@@ -115,7 +116,7 @@ class Assignments:
         routing = {name: part for name, part in self._routing.items() if part.pieces}
         if routing and is_routing(view, node_id):
             shared.update(routing)
-        return NodeAssignments(Part(own), shared, keyed_tasks, excluded)
+        return NodeAssignments(Part(own), shared, keyed_tasks, excluded, hostname)
 
     def recognized(self, wanted: NodeAssignments, digests: Mapping[str, bytes]) -> NodeAssignments:
         """What a returning node holds of the parts that it should have, as far as its digests tell.

@@ -5,6 +5,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from swarm_api.kinds import NODE, SERVICE, Stored, name_of
+from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Node, Service, Task, Volume
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job, is_on_every_node
@@ -17,6 +18,7 @@ from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.reconciler import restart_policy
 from swarm_manager.core.schedule.copies import Copy, holds_data, is_lost
 from swarm_manager.core.schedule.folders import recorded_nodes
+from swarm_manager.core.schedule.volumes import records_of
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.transaction import Transaction
@@ -98,7 +100,11 @@ def _stranded(view: View, after: View, changes: NodeChanges) -> Iterator[Strande
     for volume in sorted(view.volumes.values(), key=name_of):
         for copy in volume.data:
             if copy.node_id in changes and holds_data(copy) and not is_lost(view, copy):
-                waiting = [user for user in _users(view, volume, copy) if not _reaches(after, user, volume, copy)]
+                waiting = [
+                    user
+                    for user in _users(view, volume, copy)
+                    if not _reaches(after, user, volume, copy) or _gets_other_name(view, after, user, volume, copy)
+                ]
                 if waiting or changes[copy.node_id] is None:
                     yield Stranded(volume, copy.node_id, waiting)
 
@@ -122,6 +128,15 @@ def _reaches(view: View, service: Service, volume: Volume, copy: Copy) -> bool:
     """Say whether the service may start where the copy is.  Of a folder, it takes any that is recorded for it."""
     places = recorded_nodes(view, name_of(volume), name_of(service)) if is_folder(volume) else {copy.node_id}
     return any(_admits(view.nodes[node_id], service) for node_id in places if node_id in view.nodes)
+
+
+def _gets_other_name(view: View, after: View, service: Service, volume: Volume, copy: Copy) -> bool:
+    """Say whether the service names the volume after its machine, and the change accepts another host name."""
+    old, node = machine_hostname(view.nodes[copy.node_id]), after.nodes.get(copy.node_id)
+    if node is None or machine_hostname(node) == old or old not in name_of(volume):
+        return False
+    mounts = (mount for mount in service.spec.task.container.mounts if ".Node.Hostname" in mount.source)
+    return any(volume in records_of(view, mount) for mount in mounts)
 
 
 def _admits(node: Node, service: Service) -> bool:
