@@ -71,7 +71,7 @@ def show_logs(
     for lines in stream:
         writer.write(lines)
     if stream.missing:
-        count, noun = len(stream.missing), "node" if selection.HasField("routes") else "task"
+        count, noun = len(stream.missing), "node" if selection.nodes or selection.HasField("routes") else "task"
         raise IncompleteError(f"The lines of {count} {noun}{'' if count == 1 else 's'} are missing; see the warnings.")
 
 

@@ -205,8 +205,8 @@ def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -
         raise RefusedError(
             f"Service {name} asks for {shown}, which the policy {label(PrivilegePolicy, policy)} does not allow",
             Remedy(
-                action="Have an admin allow it in the namespace's policy.",
-                cli=f"'swarm-cli cluster update --policy {enough} --namespace "
+                action="Do without it, or have an admin allow it in the namespace's policy.",
+                cli=f"do without it, or ask an admin: 'swarm-cli cluster update --policy {enough} --namespace "
                 f"{namespace_to_allow(view, name)}' allows it",
                 rpc="UpdateCluster",
             ),

@@ -17,6 +17,7 @@ from swarm_manager.control.volume_restores import leave_behind
 from swarm_manager.core.orchestrate.lost_copies import out_of_reach, without_copy
 from swarm_manager.core.orchestrate.volume_removal import holders, is_made_again, nodes_to_clear
 from swarm_manager.core.schedule.copies import copies_of, copy_on, note_given_up, place_of
+from swarm_manager.core.schedule.copy_backups import services_of
 from swarm_manager.core.schedule.ways_out import give_up_command, restore_recorded
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -44,7 +45,7 @@ def delete_volume(
         users = _users(view, volume, node_ids or view.nodes, removed_services)
         refuse_users(view, volume, users, _only_the_lost_copy(view, volume))
     if not force:
-        _refuse_unreachable_copies(view, volume, node_ids)
+        _refuse_unreachable_copies(view, volume, node_ids, _safer_ways(view, volume, removed_services))
     if is_folder(volume) or not node_ids:  # a folder belongs to the machine, so it is only forgotten
         changes.delete(volume)
     else:
@@ -70,7 +71,12 @@ def delete_copy(view: View, changes: ChangeSetBuilder, volume: Volume, node: str
         refuse_removed(volume)
     if node_id in view.nodes and view.node_is_gone(node_id) and not force:
         node = view.name_of_node(node_id)
-        raise _kept(view, volume, f"{node} is down", f"swarm-cli volume rm --force --node {node} {quote(name)}")
+        raise _kept(
+            volume,
+            f"{node} is down",
+            _safer_ways(view, volume),
+            f"swarm-cli volume rm --force --node {node} {quote(name)}",
+        )
     if is_folder(volume) or view.node_is_gone(node_id):
         changed = without_copy(volume, node_id)
         note_given_up(view, changed, copy_on(volume, node_id))
@@ -136,7 +142,7 @@ def _only_the_lost_copy(view: View, volume: Volume) -> Remedy | None:
     )
 
 
-def _refuse_unreachable_copies(view: View, volume: Volume, node_ids: Iterable[str]) -> None:
+def _refuse_unreachable_copies(view: View, volume: Volume, node_ids: Iterable[str], safer: str) -> None:
     name = name_of(volume)
     down = [
         f"{view.name_of_node(node_id)}, which has data of it, is down"
@@ -149,14 +155,22 @@ def _refuse_unreachable_copies(view: View, volume: Volume, node_ids: Iterable[st
     ]
     if obstacles := down or busy:
         raise _kept(
-            view, volume, obstacles[0], f"swarm-cli volume rm --force {quote(name)}", _only_the_lost_copy(view, volume)
+            volume, obstacles[0], safer, f"swarm-cli volume rm --force {quote(name)}", _only_the_lost_copy(view, volume)
         )
 
 
-def _kept(view: View, volume: Volume, obstacle: str, command: str, milder: Remedy | None = None) -> RefusedError:
+def _safer_ways(view: View, volume: Volume, removed_services: Collection[str] = ()) -> str:
+    """List the ways that keep the data of a node that is down. A restore is one only for a service that stays."""
+    ways = ["wait for it"]
+    for copy in out_of_reach(view, volume):
+        staying = (name for name in services_of(copy) if name not in removed_services)
+        if any(view.named(SERVICE, name) for name in staying):
+            ways.append(restore_recorded(view, volume, copy))
+    return ", ".join(filter(None, ways))
+
+
+def _kept(volume: Volume, obstacle: str, safer: str, command: str, milder: Remedy | None = None) -> RefusedError:
     others = "" if milder is None else f", which deletes the other copies; {milder.cli}"
-    restores = (restore_recorded(view, volume, copy) for copy in out_of_reach(view, volume))
-    safer = ", ".join(["wait for it", *filter(None, restores)])
     remedy = Remedy(
         action="Wait for the node, or force the removal, which leaves that copy on its disk.",
         cli=f"{safer}, or leave that copy on its disk with '{command}'{others}",

@@ -100,7 +100,8 @@ class VolumeRpcs(PreparingServicer):
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> CancelVolumeMoveResponse:
             named = find(view, VOLUME, request.volume)
             if not is_moving(named):
-                raise RefusedError(f"Volume {name_of(named)} is not being moved.")
+                remedy = Remedy(action="Look where it is now.", cli="'swarm-cli volume ls' shows where it is")
+                raise RefusedError(f"Volume {name_of(named)} is not being moved", remedy)
             for volume in map(copy_of, volumes_of_move(view, named.move.id)):
                 fail(volume, "The move was cancelled.")
                 changes.update(volume)

@@ -42,6 +42,7 @@ from swarm_api.objects_pb2 import Service, Task
 from swarm_api.runtime.background_tasks import BackgroundTasks
 from swarm_api.states import has_options, message_of
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import find, require
 from swarm_manager.control.volume_checks import refuse_used_volume
@@ -293,7 +294,11 @@ class ContainerRpcs:
             why = task.status.err or message_of(task.status) or "it was just created"
             raise RefusedError(f"Task {task_name(task, node)} is on no node yet: {why}")
         if view.node_is_gone(task.node_id):
-            raise RefusedError(f"Task {task_name(task, node)} is on node {node}, which is down.")
+            remedy = Remedy(
+                action="Bring the node back, or use the task that replaces this one.",
+                cli=f"bring it back, or see 'swarm-cli service ps {permission_name(task)}' for what replaces the task",
+            )
+            raise RefusedError(f"Task {task_name(task, node)} is on node {node}, which is down", remedy)
         return task
 
     async def _relay(

@@ -15,6 +15,7 @@ from swarm_manager.core.backups.policies import Covered, is_restoring
 from swarm_manager.core.backups.timing import kept_ids
 from swarm_manager.core.schedule.copies import BLOCKED, place_of
 from swarm_manager.core.schedule.volumes import local_data
+from swarm_manager.core.schedule.ways_out import restore_recorded
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import Zones
@@ -40,9 +41,11 @@ def obstacles(view: View, covered: Covered) -> Iterator[str]:
     """Yield a sentence for each reason why the copy cannot be backed up now."""
     node = place_of(view, covered.copy)
     if view.node_is_gone(covered.copy.node_id):
-        yield f"Node {node} is down; bring it back, or restore its data elsewhere."
+        restore = restore_recorded(view, covered.volume, covered.copy) or "restore its data elsewhere"
+        yield f"Node {node} is down; bring it back, or {restore}."
     if covered.copy.state in BLOCKED:
-        yield f"Node {node} no longer has the data; restore them."
+        restore = restore_recorded(view, covered.volume, covered.copy) or "restore them"
+        yield f"Node {node} no longer has the data; {restore}."
     if is_moving(covered.volume):
         yield "The volume is being moved; wait for the end of that."
     if covered.series is not None and is_restoring(covered.series):

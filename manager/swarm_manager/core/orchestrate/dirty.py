@@ -8,6 +8,8 @@ replaces, an update, or a service that depends on its own.
 from collections.abc import Iterable
 
 from swarm_api.objects_pb2 import (
+    OBJECT_KIND_BACKUP_SERIES,
+    OBJECT_KIND_BACKUP_TARGET,
     OBJECT_KIND_CLUSTER,
     OBJECT_KIND_NETWORK,
     OBJECT_KIND_NODE,
@@ -39,6 +41,7 @@ from swarm_manager.core.state.snapshot import View
 FREED = "freed"
 
 _PLANNED = frozenset({OBJECT_KIND_NODE, OBJECT_KIND_SERVICE, OBJECT_KIND_NETWORK, OBJECT_KIND_CLUSTER})
+_OF_BACKUPS = frozenset({OBJECT_KIND_BACKUP_SERIES, OBJECT_KIND_BACKUP_TARGET})
 _NO_UPDATE = frozenset({UpdateStatus.STATE_NONE, UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
 
 
@@ -61,6 +64,8 @@ def dirty_ids(events: Iterable[Event], view: View) -> set[str]:
             dirty.update(view.route_services)
         if _changes_stop_order(event):
             dirty.add(FREED)
+        if event.kind in _OF_BACKUPS and view.unassigned:
+            dirty.add(FREED)  # a task that waits for its data names their backup
         if isinstance(event.old, Volume):
             dirty |= _opened_or_closed(event.old, event.new if isinstance(event.new, Volume) else Volume())
         if isinstance(event.old, Task):
