@@ -85,8 +85,11 @@ def when_copied(nodes: NodesWithVolumes, action: Callable[[], object]) -> None:
 
 
 def archive(folder: Path) -> str:
+    entry = tarfile.TarInfo("new")
+    entry.uid = os.geteuid()  # only root can restore another user's file
+    entry.gid = os.getegid()
     with tarfile.open(folder / "new.tar.gz", "w:gz") as made:
-        made.addfile(tarfile.TarInfo("new"), io.BytesIO())
+        made.addfile(entry, io.BytesIO())
     return str(folder / "new.tar.gz")
 
 
