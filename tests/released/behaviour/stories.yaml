@@ -1,0 +1,310 @@
+# Everyday command lines, as the manual of the release `since` writes them. Each later release records them too.
+#
+# After `=>` comes a probe: a shell command that prints the line's effect. It asks the engine, or reads the line's
+# output from the file `out`; stories.py has its functions. A comment tells equal lines of a story apart.
+#
+# All stories share one node, so each uses names of its own and removes its services. Do not change a recorded story:
+# add another, and record the releases again.
+
+cluster:
+  since: "0.1"
+  files: {passphrase: a passphrase for tests only, short: abc}
+  lines: |
+    swarm-cli version
+    swarm-cli info
+    swarm-cli completion bash  => printed swarm-cli
+    swarm-cli node ls  => printed n1 Ready Active Leader
+    swarm-cli node ls --format json  => grep -oi '"ready[_a-z]*"' out
+    swarm-cli node update --label-add disk=ssd n1
+    swarm-cli node inspect n1  => printed ssd
+    swarm-cli node update --label-rm disk n1
+    swarm-cli node inspect n1 # without the label  => printed n1 ssd
+    swarm-cli node inspect --format json n1  => head -c1 out
+    swarm-cli node update --availability pause n1
+    swarm-cli node ls # paused  => printed Pause Active
+    swarm-cli node activate n1
+    swarm-cli node inspect n9
+    swarm-cli node rm n1
+    swarm-cli join-token worker  => printed 'swarm-cli join' --token
+    swarm-cli join-token -q manager  => wc -w < out
+    swarm-cli join-token --rotate worker
+    swarm-cli cluster update --task-history-limit 7
+    swarm-cli cluster update --autopilot 24h
+    swarm-cli cluster inspect --format json  => grep -o 'history[a-z_]*": [0-9"]*' out
+    swarm-cli backup --passphrase-file passphrase cluster.backup  => ls *.backup
+    swarm-cli backup --check --passphrase-file passphrase cluster.backup
+    swarm-cli backup --passphrase-file short weak.backup  => ls *.backup
+    swarm-cli no-such-command
+
+contexts:
+  since: "0.1"
+  lines: |
+    swarm-cli context create laptop
+    swarm-cli context create laptop # again
+    swarm-cli context export laptop laptop.json
+    swarm-cli context import work laptop.json
+    swarm-cli --context work node ls  => printed n1
+    swarm-cli context rm work
+    swarm-cli context ls  => printed laptop work
+
+services:
+  since: "0.1"
+  files: {first.txt: first, second.txt: second}
+  lines: |
+    swarm-cli network create --subnet 10.77.0.0/24 front
+    swarm-cli network create front
+    swarm-cli network ls  => printed front overlay
+    swarm-cli network inspect front  => printed 10.77.0.0/24
+    printf hush | swarm-cli secret create password -
+    swarm-cli secret ls  => printed password
+    swarm-cli secret inspect password  => printed password hush
+    swarm-cli config create page ./first.txt
+    swarm-cli config ls  => printed page
+    swarm-cli service create --name web --init --network front --secret password --config source=page,target=/www/index.html -e 'NODE={{.Node.Hostname}}' -p 8080:80 --update-monitor 100ms busybox:local httpd -f -h /www  => inside web env | grep NODE; inside web cat /run/secrets/password
+    swarm-cli service create --name web busybox:local
+    swarm-cli service create --name other -p 8080:80 busybox:local
+    swarm-cli service ls  => printed web replicated 1/1 8080 other
+    swarm-cli service ps web  => printed web.1 n1 Running
+    swarm-cli node ps n1  => printed web.1
+    swarm-cli service inspect web  => printed busybox:local
+    swarm-cli service update --env-add COLOUR=red web  => inside web env | grep -e NODE -e COLOUR | sort
+    swarm-cli service history web
+    swarm-cli service rollback web  => inside web env | grep -e NODE -e COLOUR | sort
+    swarm-cli config update page ./second.txt  => inside web wget -qO- 127.0.0.1
+    swarm-cli service scale web=2  => running web
+    swarm-cli service scale web=many
+    swarm-cli service resume web
+    swarm-cli secret rm password # in use
+    swarm-cli network rm front # in use
+    swarm-cli service rm web  => running web
+    swarm-cli service rm web # again
+    swarm-cli secret rm password
+    swarm-cli config rm page
+    swarm-cli network rm front
+
+jobs:
+  since: "0.1"
+  lines: |
+    swarm-cli service create --mode replicated-job --replicas 2 --max-concurrent 2 --name batch busybox:local true
+    swarm-cli service ps batch  => grep -c Complete out
+    swarm-cli service create --mode global-job --restart-condition none --name scan busybox:local false
+    swarm-cli service create --mode replicated-job --schedule '0 3 29 2 *' --time-zone Europe/Berlin --name leap busybox:local true
+    swarm-cli service runs leap
+    swarm-cli service create --timeout 1 --constraint node.labels.zone==none --name waiting busybox:local true
+    swarm-cli service rm batch scan leap waiting
+
+stacks:
+  since: "0.1"
+  files:
+    compose.yaml: &application |
+      x-server: &server
+        image: busybox:local
+        command: sh -c 'echo begun; exec httpd -f'
+        stop_signal: SIGKILL
+        deploy: {update_config: {monitor: 100ms}}
+      services:
+        db: {<<: *server, volumes: ["data:/data"]}
+        web: {<<: *server, depends_on: [db], tmpfs: [/scratch], environment: {COLOUR: "${COLOUR:-red}"}}
+      volumes: {data: {}}
+    broken.yaml: "services: ["
+  lines: |
+    swarm-cli stack config -c compose.yaml  => printed red busybox:local
+    swarm-cli stack deploy -c broken.yaml stacks
+    swarm-cli stack deploy --dry-run -c compose.yaml stacks  => running stacks
+    swarm-cli stack deploy -c compose.yaml stacks  => running stacks; docker ps -q -f name=stacks > before
+    swarm-cli up  => docker ps -q -f name=stacks | cmp - before && echo same containers
+    swarm-cli up --dry-run
+    swarm-cli stack ls  => printed stacks
+    swarm-cli stack services stacks  => printed stacks_db stacks_web 1/1
+    swarm-cli stack ps stacks  => printed db.1 web.1
+    swarm-cli ps  => printed db.1 web.1
+    swarm-cli scale web=2  => running stacks
+    swarm-cli down  => running stacks; volumes stacks
+    swarm-cli stack rm stacks
+
+values:
+  since: "0.1"
+  lines: |
+    swarm-cli service create --name 'no name' busybox:local
+    swarm-cli service create --name relative --workdir srv busybox:local
+    swarm-cli network create --subnet 10.0.0.0/33 wide
+    swarm-cli network create --opt foo=bar optioned
+    swarm-cli service create -d --replicas 0 --name port-ingress --network ingress busybox:local
+    swarm-cli service create -d --replicas 0 --name port-ssh -p 22:80 busybox:local
+    swarm-cli service create -d --replicas 0 --name port-page -p 8377:80 busybox:local
+    swarm-cli service create -d --replicas 0 --name port-http -p 80:80 busybox:local
+    swarm-cli service rm $(swarm-cli service ls | grep -o 'port-[a-z]*')
+
+keys:
+  since: "0.1"
+  files:
+    outside.yaml: |
+      services:
+        dns: {image: "busybox:local", command: httpd -f, init: true, networks: {lan: {ipv4_address: 172.30.6.5}}}
+      networks: {lan: {ipam: {config: [{subnet: 172.30.5.0/24}]}}}
+    no-subnet.yaml: |
+      services:
+        dns: {image: "busybox:local", command: httpd -f, init: true, networks: {default: {ipv4_address: 172.30.7.5}}}
+    own-backup.yaml: |
+      services: {db: {image: "busybox:local", deploy: {replicas: 0}, volumes: ["data:/data"]}}
+      volumes: {data: {x-backup: nightly}}
+    no-target.yaml: |
+      services: {db: {image: "busybox:local", deploy: {replicas: 0}, volumes: ["data:/data"]}}
+      volumes: {data: {x-backup: true}}
+    mixed-backup.yaml: |
+      services: {db: {image: "busybox:local", deploy: {replicas: 0}, volumes: ["data:/data"]}}
+      volumes: {data: {x-backup: {schedule: nightly, tool: borg}}}
+    own-routes.yaml: |
+      services: {web: {image: "busybox:local", deploy: {replicas: 0}, x-routes: {gateway: east}}}
+    plain.yaml: |
+      services: {web: {image: "busybox:local", deploy: {replicas: 0}}}
+  lines: |
+    swarm-cli stack deploy -c outside.yaml keys-a  => running keys-a
+    swarm-cli stack deploy -c no-subnet.yaml keys-b  => running keys-b
+    swarm-cli stack deploy -c own-backup.yaml keys-c
+    swarm-cli stack deploy -c no-target.yaml keys-c
+    swarm-cli stack deploy -c mixed-backup.yaml keys-c
+    swarm-cli stack deploy -c own-routes.yaml keys-c
+    swarm-cli stack deploy -c plain.yaml keys-c
+    swarm-cli stack rm $(swarm-cli stack ls | grep -o 'keys-[a-z]')  => running keys
+
+project:
+  since: "0.2"
+  files: {compose.yaml: *application, note: remember, names: "ann\nbob\n"}
+  lines: |
+    swarm-cli config --services  => sort out
+    swarm-cli stack plan
+    swarm-cli up  => running project
+    swarm-cli ls  => printed project
+    swarm-cli images  => printed busybox
+    swarm-cli logs --tail 2 web  => printed begun
+    swarm-cli service logs project_db  => printed begun
+    swarm-cli service ls --filter name=project --format '{{.Name}}: {{.Replicas}}'  => sort out
+    swarm-cli top
+    swarm-cli events --since 1h --until 0s  => printed project_web
+    swarm-cli exec -u root -w /scratch -e DEBUG=1 web env  => printed DEBUG=1 COLOUR=red
+    swarm-cli exec web sh -c 'exit 7'
+    swarm-cli exec -i web cat < note  => cat out
+    while read name; do swarm-cli exec web echo $name; done < names  => cat out
+    swarm-cli cp note db:/data  => inside project_db cat /data/note
+    swarm-cli cp db:/data/note copy  => cat copy
+    swarm-cli cp note web:/scratch  => inside project_web ls /scratch
+    swarm-cli run web env  => printed COLOUR=red
+    swarm-cli pause web  => docker ps -q -f status=paused | wc -l
+    swarm-cli up # paused  => docker ps -q -f status=paused | wc -l
+    swarm-cli scale web=1 # paused
+    swarm-cli start web # paused
+    swarm-cli unpause web  => docker ps -q -f status=paused | wc -l
+    swarm-cli stop web  => running project
+    swarm-cli start web  => running project
+    COLOUR=blue swarm-cli up  => inside project_web env | grep COLOUR
+    swarm-cli stack history project
+    swarm-cli stack rollback project  => inside project_web env | grep COLOUR
+    swarm-cli volume ls  => printed project_data
+    swarm-cli down db  => running project
+    swarm-cli down --volumes -p project  => running project
+
+renames:
+  since: "0.2"
+  files:
+    compose.yaml: &writer |
+      services:
+        db:
+          image: busybox:local
+          command: sh -c 'touch /data/rows; exec httpd -f'
+          stop_signal: SIGKILL
+          volumes: ["old:/data"]
+          deploy: {update_config: {monitor: 100ms}}
+      volumes: {old: {}}
+  lines: |
+    swarm-cli up  => volumes renames
+    sed s/old/new/ compose.yaml > volume.yaml; sed s/db/store/ compose.yaml > service.yaml
+    swarm-cli up -f service.yaml  => running renames
+    swarm-cli up -f volume.yaml --dry-run
+    swarm-cli up -f volume.yaml  => volumes renames
+    swarm-cli service update --mount-rm /data renames_db  => inside renames_db grep -c ' /data ' /proc/mounts
+    swarm-cli stack rm renames  => running renames
+
+orphans:
+  since: "0.2"
+  files:
+    compose.yaml: |
+      services: {web: {image: "busybox:local", deploy: {replicas: 0}}}
+    more.yaml: |
+      services: {extra: {image: "busybox:local", deploy: {replicas: 0}}}
+  lines: |
+    swarm-cli up -f compose.yaml -f more.yaml
+    swarm-cli down
+    swarm-cli service ls  => printed orphans_web orphans_extra
+    swarm-cli down --remove-orphans
+    swarm-cli service ls # at the end  => printed orphans_web orphans_extra
+
+# With one node the task has nowhere to go. Whether it would take its data along shows when the node is back.
+drain:
+  since: "0.2"
+  lines: |
+    docker create --name base busybox:local && docker commit -c 'VOLUME /data' base with-volume:local
+    swarm-cli service create --name cache --init with-volume:local sh -c 'echo begun >> /data/starts; exec httpd -f'  => running cache
+    swarm-cli node drain --wait n1  => running cache
+    swarm-cli node activate n1
+    swarm-cli service scale cache=1  => inside cache cat /data/starts
+    swarm-cli service rm cache  => running cache
+
+access:
+  since: "0.2"
+  lines: |
+    swarm-cli user create bob --role deployer --namespace shop
+    swarm-cli user create 'no name'
+    swarm-cli role create restarter --allow 'get,update service web-*'
+    swarm-cli group create support --role restarter --namespace shop
+    swarm-cli user create carol --group support
+    swarm-cli user ls  => printed admin bob carol
+    swarm-cli auth can-i update service shop_web-1 --user carol  => printed yes
+    swarm-cli auth can-i update node --user carol
+    swarm-cli context create bob-laptop --user bob
+    swarm-cli --context bob-laptop auth whoami  => printed bob deployer
+    swarm-cli --context bob-laptop network create foreign
+    swarm-cli token create --user bob --for 30d --name pipeline  => wc -w < out
+    swarm-cli token ls  => printed pipeline
+    swarm-cli user update bob --disable
+    swarm-cli --context bob-laptop service ls
+    swarm-cli user rm bob
+    swarm-cli join-token create --role worker --for 2h --uses 3
+    swarm-cli cluster update --policy restricted --bind-root /srv/shop --namespace shop
+    swarm-cli cluster update --policy restricted --bind-root srv --namespace shop
+    swarm-cli audit --since 1d --kind user  => printed carol
+    swarm-cli audit verify
+    swarm-cli cluster versions
+
+consent:
+  since: "0.3"
+  files: {compose.yaml: *writer, names: "ann\nbob\n"}
+  lines: |
+    swarm-cli up  => running consent
+    swarm-cli exec db cat < names  => cat out
+    while read name; do swarm-cli exec --no-stdin db echo $name; done < names  => cat out
+    sed -i s/db/store/ compose.yaml
+    swarm-cli up --remove-orphans  => running consent
+    sed -i s/old/new/ compose.yaml
+    swarm-cli up --allow-mount-changes  => volumes consent
+    swarm-cli down -v  => volumes consent
+
+sites:
+  since: "0.3"
+  lines: |
+    swarm-cli service create -d --replicas 0 --name site --route shop.test,port=80 busybox:local
+    swarm-cli service update --route-add shop.test/api,port=80,strip_prefix site
+    swarm-cli route ls  => printed shop.test /api
+    swarm-cli service update --route-rm shop.test/api site
+    swarm-cli route inspect shop.test  => printed site /api
+    swarm-cli service create -d --replicas 0 --name proxy -p 80:80 busybox:local
+    swarm-cli route address ls
+    swarm-cli web  => printed https:// :8377/login
+    swarm-cli cluster update --web off
+    swarm-cli service rm site
+    swarm-cli cluster update --web on
+    swarm-cli alert ls
+    swarm-cli alert silence n1 --for 4h --comment 'new disks'
+    swarm-cli backup-target ls
+    swarm-cli backups ls
+    swarm-cli backups default --target offsite --keep daily=7,weekly=4

@@ -1,0 +1,38 @@
+"""The records of behaviour are complete, and the manual names each difference between them.
+
+tests/e2e/test_released_behaviour.py runs the lines.
+"""
+
+import pytest
+from swarm_api.releases import Release
+
+from testbed.layout import CHECKOUT
+from tests.released.behaviour.outcomes import differences, promised, recorded
+from tests.released.behaviour.stories import read_stories
+from tests.released.records import releases_with
+
+
+@pytest.mark.parametrize("release", releases_with("surface.txt"))
+def test_a_release_has_recorded_each_line_of_its_time(release):
+    stories = [story for story in read_stories() if Release.of(story.since) <= Release.of(release)]
+    assert sorted(recorded(release)) == sorted(line.name for story in stories for line in story.lines)
+
+
+def test_the_releases_agree_except_for_the_listed_differences():
+    disputed = {name: outcomes for name, outcomes in promised().items() if len(set(outcomes.values())) != 1}
+    assert not disputed
+
+
+def test_each_listed_difference_is_one():
+    outcomes = promised()
+    for difference in differences():
+        for release in difference.releases:
+            for name in difference.lines:
+                assert recorded(release)[name] not in outcomes[name].values(), (release, name)
+
+
+def test_the_manual_names_each_difference_once():
+    page = (CHECKOUT / "docs" / "upgrading.md").read_text()
+    section = page.partition("\n## Incompatible changes\n")[2].partition("\n## ")[0]
+    text = " ".join(section.split())
+    assert [difference.manual for difference in differences() if text.count(difference.manual) != 1] == []
