@@ -11,6 +11,18 @@ from testbed.swarm import STATE_DIR, Swarm
 from tests.released.documents import losses, shape
 from tests.released.records import RECORDS, exceptions, listings_of, releases_with, unexcused
 from tests.released.sample import ADDRESS, IMAGE, LISTINGS, SECRET, STORED, Sample
+from tests.released.site import ALERT_PATHS, FOLDER, TARGET, Site
+
+pytestmark = pytest.mark.timeout(300)
+
+#: What changes by itself when a recorded cluster runs again, later, and on a host that lacks its volumes.
+MOVING = (
+    "alert channel ls: *.delivered was *",
+    "backup-target inspect: *.state.*",
+    "backups ls *.last.*",
+    "backups ls *.next_s was *",
+    "volume ls: *.state was 'present' and is 'missing'",
+)
 
 
 @pytest.fixture
@@ -27,6 +39,7 @@ def swarm(sample: Sample) -> Swarm:
 @pytest.mark.usefixtures("swarm")
 def test_scripts_and_programs_of_all_releases_work(sample: Sample) -> None:
     sample.make()
+    Site(sample).make()
     present = set().union(*(shape(sample.listing(line), f"{line}: ") for line in LISTINGS))
     gone = []
     for release in releases_with("surface.txt"):
@@ -42,22 +55,68 @@ def test_scripts_and_programs_of_all_releases_work(sample: Sample) -> None:
         assert "slot 1: running on n1" in sample.host.run([sys.executable, example, *flags]).stdout
 
 
+@pytest.fixture
+def site(sample: Sample, release: str) -> Site | None:
+    """What the release's cluster had around it; None before 0.3."""
+    if release not in releases_with("site.tar.xz"):
+        return None
+    unpacked = Site(sample)
+    unpacked.unpack(RECORDS / release / "site.tar.xz")
+    return unpacked
+
+
 @pytest.mark.parametrize("release", releases_with("node.tar.xz"))
-def test_a_nodes_folder_opens(sample: Sample, swarm: Swarm, release: str) -> None:
+def test_a_nodes_folder_opens(sample: Sample, swarm: Swarm, site: Site | None, release: str) -> None:
     sample.host.run(["tar", "-xf", RECORDS / release / "node.tar.xz", "-C", STATE_DIR])
     swarm.start_daemon(sample.host)
     assert_is_whole(sample, release)
-    assert_works(sample)
+    if site:
+        assert_site_works(sample, site)
+    assert_works(sample, had_page=site is not None)
 
 
 @pytest.mark.parametrize("release", releases_with("cluster.backup"))
-def test_a_backup_is_restored(sample: Sample, swarm: Swarm, release: str) -> None:
-    backup = RECORDS / release / "cluster.backup"
-    swarm.cli("restore", backup, "--passphrase-file", "/run/shop/secret", "--advertise-addr", ADDRESS)
+@pytest.mark.usefixtures("swarm")
+def test_a_backup_is_restored(sample: Sample, site: Site | None, release: str) -> None:
+    restore(sample, release, str(RECORDS / release / "cluster.backup"))
+    remove_old_node(sample, release)
+    assert_works(sample, had_page=site is not None)
+
+
+@pytest.mark.parametrize("release", releases_with("site.tar.xz"))
+@pytest.mark.usefixtures("swarm")
+def test_a_cluster_and_its_data_come_back_from_a_target(sample: Sample, site: Site, release: str) -> None:
+    restore(sample, release, "--from", TARGET)
+    sample.run("backups restore --all --yes")
+    remove_old_node(sample, release)
+    (node,) = sample.swarm.nodes()
+    sample.run(f"volume restore --node {node['id']} unpacked {FOLDER}/files.tar.gz")
+    for volume, original in (("site_files", "files"), ("site_rows", "rows"), ("unpacked", "files")):
+        assert site.contents(site.folder_of(volume)) == site.contents(f"{FOLDER}/data/{original}")
+    assert_site_works(sample, site)
+
+
+def restore(sample: Sample, release: str, *source: str) -> None:
+    """Restore the cluster, and assert that only its former manager has changed."""
+    sample.swarm.cli("restore", *source, "--passphrase-file", "/run/shop/secret", "--advertise-addr", ADDRESS)
     demoted = ["node ls: *.role was 'manager' and is 'worker'", "node ls: *.manager_address was *"]
     assert_is_whole(sample, release, *demoted)
-    swarm.cli("node", "rm", "--force", listings_of(release)["node ls"]["nodes"][0]["id"])
-    assert_works(sample)
+
+
+def remove_old_node(sample: Sample, release: str) -> None:
+    sample.swarm.cli("node", "rm", "--force", listings_of(release)["node ls"]["nodes"][0]["id"])
+
+
+def assert_site_works(sample: Sample, site: Site) -> None:
+    """The stored keys and secrets, which no listing shows, still do their jobs, also before the upgrade ends."""
+    site.wait_for_pages()
+    site.sign_on()
+    assert site.call_json_api("Control/ListNodes")["nodes"]
+    sample.run("alert test")
+    assert site.alerted_paths() >= ALERT_PATHS
+    settings = site.docker("inspect -f '{{.HostConfig.RestartPolicy.Name}} {{.Config.Labels.team}}' solo")
+    assert settings.split() == ["always", "x"]
+    sample.swarm.wait(lambda: "COLOUR=green" in site.docker("exec solo env"), "the container", 60)
 
 
 def assert_is_whole(sample: Sample, release: str, *expected: str) -> None:
@@ -68,15 +127,16 @@ def assert_is_whole(sample: Sample, release: str, *expected: str) -> None:
     for line, stored in listings_of(release).items():
         if line in STORED:
             found += losses(stored, sample.listing(f"--context laptop {line}"), f"{line}: ")
-    assert not (lost := unexcused(found, list(expected))), "\n".join(lost)
+    assert not (lost := unexcused(found, [*MOVING, *expected])), "\n".join(lost)
 
 
-def assert_works(sample: Sample) -> None:
+def assert_works(sample: Sample, *, had_page: bool) -> None:
     """A task runs with its secret, the upgrade ends, the context outlives a new user, and the page is opt-in."""
     sample.swarm.wait(lambda: sample.run("exec api cat /run/secrets/token") == SECRET, "a task of api", 120)
     assert str(RELEASE) in sample.run("cluster finalize --yes")
     sample.run("user create bob")
+    sample.run("context create later")
     sample.run("--context laptop network create another")
-    assert f":{WEB_PORT} " not in sample.host.run(["ss", "-ltn"]).stdout
+    assert (f":{WEB_PORT} " in sample.host.run(["ss", "-ltn"]).stdout) == had_page
     sample.run("cluster update --web on")
     sample.swarm.wait(lambda: f":{WEB_PORT} " in sample.host.run(["ss", "-ltn"]).stdout, "the web page's port", 60)

@@ -26,7 +26,7 @@ _VOLATILE = frozenset(
 def shape(document: Any, path: str) -> set[str]:
     """What a script relies on: each path into the document, with the type of what is there."""
     if isinstance(document, dict):
-        inner = (shape(value, f"{path}.{'ID' if _ID.fullmatch(key) else key}") for key, value in document.items())
+        inner = (shape(value, f"{path}.{_key_in_shape(path, key)}") for key, value in document.items())
         return {f"{path} is an object"}.union(*inner)
     if isinstance(document, list):
         return {f"{path} is a list"}.union(*(shape(item, f"{path}.N") for item in document))
@@ -51,6 +51,13 @@ def in_present_form(command: str, document: Any) -> Any:
     """Translate output of 0.1.0, where enum values are in capitals and `inspect` of one object prints no list."""
     is_single = " inspect " in command
     return _lowered([document] if is_single else document)
+
+
+def _key_in_shape(path: str, key: str) -> str:
+    """Replace a key that is data: an id, or one of the changed fields, of which an audit line has only the first."""
+    if path.endswith(".objects.N.changed"):
+        return "FIELD"
+    return "ID" if _ID.fullmatch(key) else key
 
 
 def _lowered(document: Any) -> Any:

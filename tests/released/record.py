@@ -15,6 +15,7 @@ from testbed.process import run
 from testbed.swarm import STATE_DIR
 from tests.released.records import RECORDS
 from tests.released.sample import IMAGE, LISTINGS, Sample
+from tests.released.site import FOLDER, Site
 
 
 def record_surface(build: releases.Build, record: Path) -> None:
@@ -31,13 +32,16 @@ def record_state(build: releases.Build, record: Path) -> None:
         build.install(host)
         sample = Sample(host, may_lack_commands=True)
         sample.make()
+        Site(sample).make()
         listings = {line: found for line in LISTINGS if (found := sample.listing(line)) is not None}
         (record / "listings.json.xz").write_bytes(lzma.compress(json.dumps(listings, indent=1).encode()))
         sample.swarm.cli("backup", host.folder / "cluster.backup", "--passphrase-file", "/run/shop/secret")
         shutil.copyfile(host.folder / "cluster.backup", record / "cluster.backup")
+        sample.run("backup-target sync")
         host.power_off()  # nothing may write while the files are read
         host.power_on()
         host.run(["tar", "-cJf", record / "node.tar.xz", "-C", STATE_DIR, "--exclude=./log", "."])
+        host.run(["tar", "-cJf", record / "site.tar.xz", "-C", FOLDER, "."])
         host.run(["tar", "-cJf", record / "context.tar.xz", "-C", host.environment()["HOME"], ".config/raftswarm"])
 
 

@@ -8,8 +8,9 @@ import pytest
 from swarm_api.client import Client, errors
 from swarm_cli.commands.events import events
 
+from testbed.releases import PREVIOUS_VERSION
 from tests.released.records import RECORDS, exceptions, releases_with, unexcused
-from tests.released.surface import library, programs, protocol
+from tests.released.surface import http, library, programs, protocol
 from tests.released.surface.facts import breaks, from_text
 
 pytestmark = pytest.mark.long
@@ -18,7 +19,7 @@ pytestmark = pytest.mark.long
 def breaks_of(release: str) -> list[str]:
     released = from_text((RECORDS / release / "surface.txt").read_text())
     paths = [name.removeprefix("python ") for name in released if name.startswith("python ")]
-    return list(breaks(released, dict([*protocol.facts(), *programs.facts(), *library.facts(paths)])))
+    return list(breaks(released, dict([*protocol.facts(), *http.facts(), *programs.facts(), *library.facts(paths)])))
 
 
 @pytest.mark.parametrize("release", releases_with("surface.txt"))
@@ -29,18 +30,27 @@ def test_the_surface_is_kept(release: str) -> None:
 
 
 def test_removals_and_new_demands_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    before = set(breaks_of("0.2.0"))
+    before = set(breaks_of(PREVIOUS_VERSION))
     kept = [option for option in events.params if option.name != "limit"]
     monkeypatch.setattr(events, "params", [*kept, click.Option(["--must"], required=True), click.Option(["--may"])])
     monkeypatch.setattr(Client, "unlock", lambda self, force, unlock_key, wait=False: None)
     monkeypatch.delattr(errors, "FullError")
-    assert set(breaks_of("0.2.0")) - before == {
+    monkeypatch.setattr(http, "ROUTES", [route for route in http.ROUTES if route.name != "GET /info"])
+    monkeypatch.setattr("swarm_manager.http.login.oidc.CALLBACK_PATH", "/auth/back")
+    found = set(breaks_of(PREVIOUS_VERSION)) - before
+    assert "member swarm_api.client.errors:FullError.code is gone" in found
+    assert {line for line in found if "FullError." not in line} == {
+        "docker GET /info is gone",
+        "http GET /auth/oidc/callback is gone",
+        "http HEAD /auth/oidc/callback is gone",
+        "python swarm_api.client:FullError is gone",
+        "member swarm_api.client:Client.unlock lost 0:unlock_key",
+        "member swarm_api.client:Client.unlock now needs:force",
         "flag swarm-cli events --limit is gone",
         "command swarm-cli events now needs:--must",
         "member swarm_api.client.client:Client.unlock lost 0:unlock_key",
         "member swarm_api.client.client:Client.unlock now needs:force",
         "python swarm_api.client.errors:FullError is gone",
-        "member swarm_api.client.errors:FullError.code is gone",
     }
 
 

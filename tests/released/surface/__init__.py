@@ -1,1 +1,1 @@
-"""The public surface as facts: the protocol, the Python package, and the command lines."""
+"""The public surface as facts: the protocol, the HTTP APIs, the Python package, and the command lines."""

@@ -17,13 +17,20 @@ from tests.released.surface.facts import Fact
 _PROTOCOLS = ("__call__", "__enter__", "__aenter__", "__iter__", "__aiter__", "__len__")
 
 
-def public_paths() -> Iterator[str]:
-    """Yield `MODULE:NAME` for all that the package defines, except what serves earlier releases."""
+def public_modules() -> Iterator[str]:
+    """Yield the package's modules, except inner ones and those that serve earlier releases."""
     for found in pkgutil.walk_packages(swarm_api.__path__, "swarm_api."):
-        if "compat" not in found.name.split("."):
-            module = import_module(found.name)
-            names = _enum_values(module) if found.name.endswith("_pb2") else _defined(module)
-            yield from (f"{found.name}:{name}" for name in names if not name.startswith("_"))
+        if not any(part == "compat" or part.startswith("_") for part in found.name.split(".")):
+            yield found.name
+
+
+def public_paths() -> Iterator[str]:
+    """Yield each public module, and `MODULE:NAME` for all that it defines."""
+    for path in public_modules():
+        yield path
+        module = import_module(path)
+        names = _enum_values(module) if path.endswith("_pb2") else _defined(module)
+        yield from (f"{path}:{name}" for name in names if not name.startswith("_"))
 
 
 def facts(paths: Iterable[str]) -> Iterator[Fact]:
