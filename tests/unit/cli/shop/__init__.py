@@ -1,0 +1,1 @@
+"""examples/shop on a cluster in this process: every command against it, and the advice that commands give."""
