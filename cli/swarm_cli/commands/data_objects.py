@@ -16,7 +16,7 @@ from swarm_cli.errors import InputError
 from swarm_cli.flags.common import list_options, object_filter, wait_options
 from swarm_cli.flags.object_names import CONFIG, SECRET, ObjectName
 from swarm_cli.flags.param_type import PAIR
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.render.text import Column, Table
 from swarm_cli.render.units import ago
 from swarm_cli.session import current
@@ -99,6 +99,8 @@ def _update(kind: _Kind) -> click.Command:
         spec.annotations.labels.update({key: value for key, value in labels.items() if key not in label_rm})
         updated = kind.requests.update(name, spec)
         echo(getattr(updated, kind.noun).id)
+        for warning in updated.warnings:
+            warn(warning)
         wait_for(current(), updated.service_ids, Wait(detach, quiet, timeout_s))
 
     return command

@@ -26,7 +26,7 @@ from swarm_api.control_pb2 import (
     UpdateSecretResponse,
 )
 from swarm_api.ids import new_id
-from swarm_api.kinds import CONFIG, SECRET, Kind, kind_of
+from swarm_api.kinds import CONFIG, SECRET, Kind, kind_of, name_of
 from swarm_api.objects_pb2 import Config, Secret
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 
@@ -93,17 +93,27 @@ class DataObjectRpcs(ResourceServicer):
             existing = find(snapshot, kind, request.id)
             require_comparison(snapshot, existing)
             spec = updated_spec(existing, request.spec)
+            warnings = _left_behind(snapshot, existing) if request.spec.data else []
             if spec == existing.spec:
-                return reply_with(reply_type, existing)
+                return reply_with(reply_type, existing, warnings=warnings)
             update = plan_update(snapshot, existing, spec, changes.now)
             update.record(changes, snapshot)
             for service in update.users:
                 changes.follow(service)
-            return reply_with(
-                reply_type, update.current, service_ids=[user.id for user in filter(sees(snapshot), update.users)]
-            )
+            service_ids = [user.id for user in filter(sees(snapshot), update.users)]
+            return reply_with(reply_type, update.current, service_ids=service_ids, warnings=warnings)
 
         return await write(self._store, request, reply_type, decide)
+
+
+def _left_behind(view: View, current: Secret | Config) -> list[str]:
+    """Warn of each service that has an old version, and so does not get new data."""
+    return [
+        f"Service {name_of(user)} keeps the old version {name_of(old)}, to which it was rolled back or pinned; "
+        f"deploy or update it with {name_of(current)} to change that."
+        for old in versions_of(view, current)
+        for user in filter(sees(view), users_of(view, old.id))
+    ]
 
 
 def new_data_object(view: View, spec: SecretSpec | ConfigSpec) -> Secret | Config:

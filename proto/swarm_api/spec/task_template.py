@@ -1,5 +1,6 @@
 """The fields of a task's spec that its container depends on: a change to them replaces running tasks."""
 
+from swarm_api.naming import VERSION_SEPARATOR
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import without_inherited
 
@@ -9,6 +10,18 @@ _MANAGEMENT_FIELDS = ("restart", "placement", "on_disconnect")
 
 def container_fields(spec: TaskSpec) -> TaskSpec:
     """A copy with only the fields that the container depends on."""
+    kept = _without_management(spec)
+    # An update renames the old secret or config to NAME@VERSION. With the same id and target it is the same file.
+    for secret in kept.container.secrets:
+        if secret.secret_id and secret.target.name:
+            secret.secret_name = secret.secret_name.partition(VERSION_SEPARATOR)[0]
+    for config in kept.container.configs:
+        if config.config_id and config.target.name:
+            config.config_name = config.config_name.partition(VERSION_SEPARATOR)[0]
+    return kept
+
+
+def _without_management(spec: TaskSpec) -> TaskSpec:
     kept = without_inherited(spec)
     for name in _MANAGEMENT_FIELDS:
         kept.ClearField(name)  # type: ignore[arg-type]  # they are fields of a TaskSpec
@@ -17,7 +30,7 @@ def container_fields(spec: TaskSpec) -> TaskSpec:
 
 def merge_container_fields(spec: TaskSpec, other: TaskSpec) -> TaskSpec:
     """A copy with the container-relevant fields of `other`."""
-    merged = container_fields(other)
+    merged = _without_management(other)
     management = TaskSpec()
     management.CopyFrom(spec)
     for field in TaskSpec.DESCRIPTOR.fields:

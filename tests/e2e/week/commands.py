@@ -46,6 +46,9 @@ def release_and_roll_back_web(week: Week) -> None:
     release(week)
     week.shop.cli("service", "rollback", "shop_web")
     week.shop.note_live(before)
+    week.judge.eventually(week.judge.web_is_whole)
+    week.shop.up(before)  # the rollback has pinned web to its old key, which `secret update` would leave alone
+    week.shop.note_deployed(before)
 
 
 # -- after a failed deploy
