@@ -73,6 +73,7 @@ from swarm_manager.leader.loops import LeaderLoops
 from swarm_manager.leader.node_monitor import NodeMonitor
 from swarm_manager.leader.planner_loop import PlannerLoop
 from swarm_manager.leader.restore_runner import RestoreRunner
+from swarm_manager.leader.revision_judge import judge_revisions
 from swarm_manager.leader.state_copier import StateCopier
 from swarm_manager.leader.volume_mover import VolumeMover
 from swarm_manager.membership.admission import Admission
@@ -374,6 +375,7 @@ class Manager:
                 "reports": self._reports.run,
                 "autopilot": Autopilot(store).run,
                 "volumes": VolumeMover(store, self._tunnels).run,
+                "revisions": partial(judge_revisions, store),
                 "data": DataFinder(store, self._tunnels).run,
                 "backups": BackupRunner(store, self._tunnels).run,
                 "restores": RestoreRunner(store, self._tunnels).run,

@@ -2013,6 +2013,7 @@ class StackRevision(_message.Message):
     DATA_IDS_FIELD_NUMBER: _builtins.int
     OUTCOME_FIELD_NUMBER: _builtins.int
     FAILED_SERVICE_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """from 1"""
     changed_by: _builtins.str
@@ -2023,6 +2024,8 @@ class StackRevision(_message.Message):
     outcome: Global___StackRevision.Outcome.ValueType
     failed_service: _builtins.str
     """the name of the first service that failed"""
+    version: _builtins.int
+    """of the state when it was deployed; recorded with its outcome"""
     @_builtins.property
     def created_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -2040,10 +2043,11 @@ class StackRevision(_message.Message):
         data_ids: _abc.Iterable[_builtins.str] | None = ...,
         outcome: Global___StackRevision.Outcome.ValueType = ...,
         failed_service: _builtins.str = ...,
+        version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed_by", b"changed_by", "created_at", b"created_at", "data_ids", b"data_ids", "failed_service", b"failed_service", "number", b"number", "outcome", b"outcome", "request", b"request", "summary", b"summary"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed_by", b"changed_by", "created_at", b"created_at", "data_ids", b"data_ids", "failed_service", b"failed_service", "number", b"number", "outcome", b"outcome", "request", b"request", "summary", b"summary", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

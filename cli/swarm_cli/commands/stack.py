@@ -132,7 +132,7 @@ def history(name: str | None) -> None:
 @stack.command("rollback")
 @click.argument("name", type=STACK, metavar="[STACK]", required=False)
 @click.option(
-    "--to", type=Number(min=1), help="Revision to roll back to; see 'stack history'. Default: the previous one."
+    "--to", type=Number(min=1), help="Revision to roll back to; see 'stack history'. Default: the last that worked."
 )
 @click.option("--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them.")
 @format_option

@@ -65,8 +65,15 @@ def _task_line(service: str, task: TaskChange) -> str:
 
 def history_table(revisions: Sequence[StackRevision]) -> Table:
     """A line for each revision; the first is the current one."""
-    table = Table([Column("REVISION"), Column("CREATED"), Column("BY", rank=1), Column("CHANGES", may_wrap=True)])
+    columns = [Column("REVISION"), Column("CREATED"), Column("BY", rank=1), Column("OUTCOME")]
+    table = Table([*columns, Column("CHANGES", may_wrap=True)])
     for one in revisions:
         number = Cell(str(one.number)) if table.rows else Cell(f"{one.number} (current)", "green")
-        table.add(number, ago(one.created_at), one.changed_by, one.summary, of=one)
+        table.add(number, ago(one.created_at), one.changed_by, _outcome(one), one.summary, of=one)
     return table
+
+
+def _outcome(revision: StackRevision) -> Cell:
+    if revision.outcome == StackRevision.OUTCOME_FAILED:
+        return Cell(f"failed ({revision.failed_service})", "red")
+    return Cell(label(StackRevision.Outcome, revision.outcome))

@@ -38,7 +38,7 @@ _MAX_TEXT = 200
 #: Fields of an object that follow from its spec, or are what its nodes report.
 _DERIVED = frozenset({
     "id", "meta", "status", "description", "certificate_ends", "endpoint", "spec_version", "spec_changed_by",
-    "previous_spec", "history", "job_iteration", "schedule_status",
+    "previous_spec", "history", "job_iteration", "schedule_status", "rollout", "deployed_version",
 })  # fmt: skip
 
 #: A value as the log's JSON has it.

@@ -11,6 +11,7 @@ from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.text.similar_names import did_you_mean
 
 from swarm_manager.control.permitted import described, sees, visible
+from swarm_manager.core.orchestrate.releases import held_revisions
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
 from swarm_manager.core.routes.declared import secret_names
 from swarm_manager.core.state.objects import copy_of, data_references
@@ -67,12 +68,17 @@ def members_of(objects: Iterable[Any], stack: str) -> list[Any]:
 
 
 def users_of(view: View, object_id: str) -> list[Service]:
-    """The services whose spec refers to this network, secret or config; without those that were removed."""
-    return [
-        service
-        for service in view.services.values()
-        if not service.pending_delete and object_id in (*references(service.spec.task), *route_secrets(view, service))
-    ]
+    """The services whose next tasks may need this network, secret or config; without those that were removed."""
+    present = (service for service in view.services.values() if not service.pending_delete)
+    return [service for service in present if object_id in _needed_by(view, service)]
+
+
+def _needed_by(view: View, service: Service) -> Iterator[str]:
+    yield from references(service.spec.task)
+    yield from route_secrets(view, service)
+    if service.rollout.stalled:
+        for revision in held_revisions(service).values():
+            yield from references(revision.spec.task)
 
 
 def route_secrets(view: View, service: Service) -> list[str]:

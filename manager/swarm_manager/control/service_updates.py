@@ -46,7 +46,7 @@ def with_spec(service: Service, spec: ServiceSpec, at: Timestamp, canary: Share 
 
 def run_again_if_due(view: View, service: Service, deployed: Service, at: Timestamp) -> Service:
     """Return `deployed`, which is the service after a deploy, with another run if it is a changed job or has failed."""
-    if is_other_job(service.spec, deployed.spec):
+    if is_other_job(service.spec, deployed.spec) or _last_run_had_other_image(view, deployed):
         again = copy_of(deployed)
         again.job_iteration.index = service.job_iteration.index + 1
         return again
@@ -61,6 +61,15 @@ def run_again_if_due(view: View, service: Service, deployed: Service, at: Timest
     if last_run.completed and deployed.update_status.state in _RESUMED:  # a retry succeeded after the pause
         return resumed(deployed, caller_name(), at)
     return deployed
+
+
+def _last_run_had_other_image(view: View, job: Service) -> bool:
+    """Say whether `service update` gave a job an image that has not run, because an update starts no run."""
+    if not is_job(job.spec) or job.spec.HasField("schedule"):
+        return False
+    tasks = view.tasks_of_service(job.id).values()
+    images = {task.spec.container.image for task in tasks if task.job_iteration == job.job_iteration}
+    return bool(images) and job.spec.task.container.image not in images
 
 
 def _refuse_standalone(service: Service) -> None:

@@ -9,6 +9,7 @@ from swarm_api.kinds import SERVICE
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.permitted import sees
 from swarm_manager.core.orchestrate.progress import STABLE_NS, progress
+from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.orchestrate.update import was_rolled_back
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import duration_ns, ns
@@ -58,6 +59,8 @@ def _judged(view: View, request: WaitServicesRequest, since: int, now_ns: int) -
             found.CopyFrom(progress(view, service.id, now_ns, stable_ns))
             if was_rolled_back(service, since):
                 found.verdict, found.reason = ServiceProgress.VERDICT_ROLLED_BACK, service.update_status.message
+            if found.verdict in _FAILURES and (remedy := way_back(view, service)) is not None:
+                found.way_back.CopyFrom(remedy)
             response.services[reference].CopyFrom(service)
             response.services[reference].ClearField("history")
             digest.update(service.meta.version.SerializeToString())

@@ -8,7 +8,8 @@ Theory of operation
     user removes them.
 
     The revisions are part of the stack's object, so they share a Raft entry with the deploy.  They are compressed, and
-    the oldest ones are dropped when there are too many, or when they would take more than half of the room left.
+    the oldest ones are dropped when there are too many, or when they would take more than half of the room left.  The
+    last one that worked goes last.
 """
 
 import zlib
@@ -18,6 +19,7 @@ from swarm_api.control_pb2 import DeployStackRequest, StackChange
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, STACK_HISTORY_LIMIT
 from swarm_api.kinds import NETWORK, name_of
 from swarm_api.objects_pb2 import Stack, StackRevision
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, PART_BYTES, is_part, part_names
 from swarm_api.spec.modes import start
 from swarm_api.spec.validation_network import effective
@@ -25,6 +27,8 @@ from swarm_api.text.enums import label
 
 from swarm_manager.control.references import members_of, with_names
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.orchestrate.stack_outcome import FAILED, UNFINISHED, judged, last_that_worked
+from swarm_manager.core.orchestrate.stack_outcome import request_of as request_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import NotFoundError, RefusedError
 from swarm_manager.store.lookup import first_few
@@ -41,6 +45,17 @@ def revisions_of(view: View, stack: Stack) -> list[StackRevision]:
     return [first]
 
 
+def judged_revisions(view: View, stack: Stack, now_ns: int) -> list[StackRevision]:
+    """Return the revisions, newest first, with the outcome of the latest as it is now."""
+    revisions = revisions_of(view, stack)
+    return [judged(view, stack, revisions[0], now_ns), *revisions[1:]]
+
+
+def deployed_version(stack: Stack) -> int:
+    """Return the version that a plan is based on. Recording an outcome does not change it."""
+    return stack.deployed_version or stack.meta.version.index
+
+
 def next_revision(
     after: View, stack: Stack, request: DeployStackRequest, earlier: Sequence[StackRevision]
 ) -> StackRevision:
@@ -49,17 +64,20 @@ def next_revision(
     unnumbered -= {spec.annotations.name for spec in request.services}
     revision = _recorded(after, stack, {*unnumbered, *request.keep_replicas})
     revision.number = earlier[0].number + 1 if earlier else 1
+    if cluster_version(after.cluster) >= Release(0, 4):  # before that, no leader follows it up
+        revision.outcome = UNFINISHED
     return revision
 
 
 def trimmed(revisions: Sequence[StackRevision], used_bytes: int) -> list[StackRevision]:
     """The newest revisions that are kept, at least one, in an entry that has `used_bytes` without them."""
-    kept = list(revisions[:STACK_HISTORY_LIMIT])
+    worked = last_that_worked(revisions[1:])
+    kept = [revisions[0], *sorted(revisions[1:], key=lambda revision: revision != worked)][:STACK_HISTORY_LIMIT]
     while len(kept) > 1 and sum(one.ByteSize() for one in kept) > (MAX_OBJECT_SIZE_BYTES - used_bytes) // 2:
         kept.pop()
     while len(kept) > 2 and len(parts_of(kept) - parts_of(kept[:1])) > _MAX_OLD_PARTS:
         kept.pop()
-    return kept
+    return sorted(kept, key=lambda revision: revision.number, reverse=True)
 
 
 def parts_of(revisions: Sequence[StackRevision]) -> set[str]:
@@ -83,7 +101,19 @@ def find_revision(view: View, stack: Stack, number: int) -> StackRevision:
         raise RefusedError(f"Stack {name_of(stack)} has no earlier revision to go back to.")
     if number and number not in kept:
         raise NotFoundError(f"Stack {name_of(stack)} has no revision {number}; kept are: {', '.join(map(str, kept))}.")
-    return kept[number or max(kept) - 1]
+    return kept[number or sorted(kept)[-2]]
+
+
+def rollback_target(view: View, stack: Stack, number: int) -> tuple[StackRevision, list[str]]:
+    """Return the revision with this number, or for 0 the last earlier one that worked, and what to warn of."""
+    named = find_revision(view, stack, number)
+    revision = named if number else last_that_worked(stack.history[1:]) or named
+    if named.outcome not in (FAILED, UNFINISHED):
+        return revision, []
+    end = "failed" if named.outcome == FAILED else "never converged"
+    if revision.number == named.number:
+        return revision, [f"Revision {named.number} {end} when it was deployed."]
+    return revision, [f"Revision {named.number} {end}, so this goes back to {revision.number}, the last that worked."]
 
 
 def restoring(view: View, revision: StackRevision) -> DeployStackRequest:
@@ -121,8 +151,3 @@ def _recorded(view: View, stack: Stack, keep_replicas: Collection[str]) -> Stack
         request=zlib.compress(request.SerializeToString()),
         data_ids=(one.id for one in data_objects if not one.replaced_by),
     )
-
-
-def request_of(revision: StackRevision) -> DeployStackRequest:
-    """What was recorded, without secrets and configs."""
-    return DeployStackRequest.FromString(zlib.decompress(revision.request))

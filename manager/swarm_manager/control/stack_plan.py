@@ -12,6 +12,7 @@ from swarm_manager.control.compose_text import remark_of
 from swarm_manager.control.mounts import WOULD_BE_REFUSED
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.references import with_names
+from swarm_manager.control.stack_history import deployed_version
 from swarm_manager.core.forecast import forecast
 from swarm_manager.core.orchestrate.jobs import tasks_at_once
 from swarm_manager.core.state.machine import Conflict, apply
@@ -30,7 +31,7 @@ def add_details(response: DeployStackResponse, before: Snapshot, change_set: Cha
     about_consent = {*response.objections, WOULD_BE_REFUSED}
     response.remarks.extend(remark_of(warning) for warning in response.warnings if warning not in about_consent)
     if (stack := before.stacks.get(response.stack_id)) is not None:
-        response.stack_version = stack.meta.version.index
+        response.stack_version = deployed_version(stack)
     changed = {change.id for change in change_set.changes if change.kind == SERVICE.number}
     if sum(_new_tasks(after, after.services[one]) for one in changed if one in after.services) > MAX_NEW_TASKS:
         raise RefusedError(

@@ -12,6 +12,7 @@ from swarm_api.specs_pb2 import SecretSpec
 
 from swarm_manager.control.permitted import find, require, sees, visible
 from swarm_manager.control.references import members_of
+from swarm_manager.control.stack_history import deployed_version
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, VersionConflictError
 from swarm_manager.rpc.servicers import ServicerBase
@@ -72,7 +73,8 @@ def refuse_outdated_plan(view: View, request: DeployStackRequest) -> None:
     if not request.HasField("stack_version"):
         return
     require(view, ["update", "create"], STACK.noun, request.name)
-    if (view.named(STACK, request.name) or Stack()).meta.version.index != request.stack_version:
+    stack = view.named(STACK, request.name) or Stack()
+    if not deployed_version(stack) <= request.stack_version <= stack.meta.version.index:
         raise VersionConflictError(f"The stack {request.name} has changed since this deploy was planned; plan again.")
 
 

@@ -58,9 +58,11 @@ from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.canary import is_held_back
+from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
 from swarm_manager.core.state.snapshot import Snapshot
+from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.transaction import Transaction
 from swarm_manager.errors import AlreadyExistsError, RefusedError
 from swarm_manager.rpc.auth import caller_name
@@ -105,7 +107,8 @@ class StackRpcs(PreparingServicer):
     async def GetStackHistory(self, request: GetRequest) -> GetStackHistoryResponse:
         """The revisions that are kept of a stack, without their contents."""
         view = await self._view(stale=request.stale)
-        response = GetStackHistoryResponse(revisions=stack_history.revisions_of(view, find(view, STACK, request.id)))
+        stack, now_ns = find(view, STACK, request.id), ns(self._store.clock.read().now)
+        response = GetStackHistoryResponse(revisions=stack_history.judged_revisions(view, stack, now_ns))
         for revision in response.revisions:
             revision.ClearField("request")
             revision.ClearField("data_ids")
@@ -115,11 +118,13 @@ class StackRpcs(PreparingServicer):
         """Deploy an earlier revision; with `dry_run`, only return the changes."""
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
-            revision = stack_history.find_revision(snapshot, find(snapshot, STACK, request.id), request.revision)
+            stack = find(snapshot, STACK, request.id)
+            revision, warnings = stack_history.rollback_target(snapshot, stack, request.revision)
             restoring = stack_history.restoring(snapshot, revision)
             if request.HasField("allow_mount_changes"):
                 restoring.allow_mount_changes, restoring.dry_run = request.allow_mount_changes, request.dry_run
             response = Deployment(snapshot, changes, restoring, revision.number).run()
+            response.warnings.extend(warnings)
             record_images(snapshot, changes, {}, {})
             return response
 
@@ -183,6 +188,7 @@ class Deployment:
         members = members_of(self._txn.services.values(), request.name)  # only now all are as they will be
         refuse_cycle(self._txn, members)
         refuse_unfit_partners(self._txn, members)
+        self._pair_releases()
         stack_id = self._deploy_stack()
         for follower in self._followers.values():
             self._changes.follow(follower)
@@ -207,7 +213,7 @@ class Deployment:
         # A leader of 0.1 would deploy without adding a revision, and show the others to all who may list stacks.
         keeps_history = cluster_version(self._before.cluster) >= Release(0, 2)
         if keeps_history and (summary := stack_history.summary_of(self._summary)):
-            earlier = [] if known is None else stack_history.revisions_of(self._before, known)
+            earlier = [] if known is None else stack_history.judged_revisions(self._before, known, ns(changes.now))
             revision = stack_history.next_revision(self._txn, stack, request, earlier)
             revision.summary = f"rollback to {self._restores}: {summary}" if self._restores else summary
             revision.changed_by = caller_name()
@@ -218,6 +224,7 @@ class Deployment:
         if known is None:
             changes.create(stack)
         elif stack != known:
+            stack.ClearField("deployed_version")
             changes.update(stack)
         for part in unused_parts(self._before, self._txn, request.name, stack_history.parts_of(stack.history)):
             changes.followers.add(part.id)
@@ -279,7 +286,8 @@ class Deployment:
         canaries = filter(is_held_back, members_of(self._txn.services.values(), self._request.name))
         staying = [one for one in canaries if network.id in references(one.canary.stable.task)]
         remedy = "its subnet passes to another network only when all leave it at once, without a canary"
-        refuse_in_use(self._txn, network, [*users_of(self._txn, network.id), *staying], remedy)
+        users = (user for user in users_of(self._txn, network.id) if network.id in references(user.spec.task))
+        refuse_in_use(self._txn, network, [*users, *staying], remedy)
         self._changes.update(leaving(network))
         self._note(network, StackChange.ACTION_REMOVED)
 
@@ -368,6 +376,20 @@ class Deployment:
         if not gets_new_tasks and spec.annotations.name in self._request.recreate:
             return restarted(changed, caller_name(), at)
         return changed
+
+    def _pair_releases(self) -> None:
+        """Let the deployed services start with their dependencies as this request has them."""
+        names = {spec.annotations.name for spec in self._request.services}
+        changes = (change for change in self._changes.change_set.changes if change.kind == SERVICE.number)
+        written = {change.id: change.object.service for change in changes}
+        for service in filter(None, (self._txn.named(SERVICE, name) for name in sorted(names))):
+            rollout = rollout_after_deploy(self._before, self._txn, service, names, is_rollback=bool(self._restores))
+            if rollout == service.rollout:
+                continue
+            changed = written.get(service.id) or copy_of(service)
+            changed.rollout.CopyFrom(rollout)
+            if service.id not in written:
+                self._changes.update(changed)
 
     def _prune(self) -> None:
         for service in orphans_of(self._request, members_of(self._txn.services.values(), self._request.name)):

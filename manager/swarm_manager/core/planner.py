@@ -33,7 +33,7 @@ from swarm_manager.core.orchestrate.reap import reap_networks
 from swarm_manager.core.orchestrate.rebalance import rebalance, wants_moves
 from swarm_manager.core.orchestrate.service import orchestrate
 from swarm_manager.core.orchestrate.sidecars import sidecars_of, with_partner
-from swarm_manager.core.orchestrate.start_order import waits_for
+from swarm_manager.core.orchestrate.start_order import StartOrder
 from swarm_manager.core.orchestrate.stop_order import hold_dependencies, may_be_held
 from swarm_manager.core.schedule.network_faults import services_at_faults
 from swarm_manager.core.schedule.pipeline import place
@@ -209,15 +209,11 @@ def _waiting(txn: PlanningTransaction, scope: _Scope) -> list[Task]:
 
 def _ready_to_place(txn: PlanningTransaction, waiting: Iterable[Task]) -> Iterator[Task]:
     """Those whose services may start and that have all their addresses; sets the status of the others."""
-    reasons: dict[str, str] = {}
+    start_order = StartOrder(txn)
     full: set[str] = set()
     data_waits = DataWaits(txn)
     for task in waiting:
-        service_id = task.service_id
-        if service_id not in reasons:
-            service = txn.services.get(service_id)
-            reasons[service_id] = "" if service is None else waits_for(txn, service)
-        if reason := reasons[service_id] or data_waits.reason(task):
+        if reason := start_order.reason(task) or data_waits.reason(task):
             txn.set_waiting(task, TaskStatus.WAITING_FOR_SERVICES, reason)
         elif reason := lost_data(txn, task):
             txn.set_waiting(task, TaskStatus.WAITING_FOR_DATA, reason)

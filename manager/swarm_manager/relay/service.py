@@ -47,6 +47,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.control.permitted import find, require
 from swarm_manager.control.volume_checks import refuse_used_volume
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.orchestrate.releases import admitted_spec
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.relay.entry import require_entry
@@ -129,11 +130,16 @@ class ContainerRpcs:
     async def Run(self, requests: AsyncIterator[RunRequest]) -> AsyncIterator[bytes]:
         """What a command in a task of its own writes, and how it ends; then the task is removed."""
         start = (await _first(requests)).start
-        spec = one_off_spec(find_service(await self._store.catch_up(), start.services).spec, start)
+        service = find_service(await self._store.catch_up(), start.services)
+        admitted = admitted_spec(service)
+        spec = one_off_spec(admitted, start)
         create = CreateServiceRequest(spec=spec, request_id=new_id())
         job = CreateServiceResponse.FromString(await self._ask(CREATE_SERVICE, create)).service
         goes_on = False
         try:
+            if admitted != service.spec:
+                note = "the new release waits for its dependencies, so this command runs with the one that serves"
+                yield ProcessOutput(waits_for=note).SerializeToString()
             async for found in wait_until_ready(self._store, job.id):
                 if isinstance(found, str):
                     yield ProcessOutput(waits_for=found).SerializeToString()

@@ -119,27 +119,31 @@ def raise_failure(service: Service, progress: ServiceProgress) -> None:
     name = service.spec.annotations.name
     why = f": {progress.reason.rstrip('.')}" if progress.reason else ""
     show, force = f"'swarm-cli service ps {name}'", f"'swarm-cli service update --force {name}'"
+    way_back = progress.way_back.cli
     match progress.verdict:
         case ServiceProgress.VERDICT_ROLLED_BACK:
+            rest = f"; for the rest of the stack, {way_back}" if way_back else ""
             raise UpdateStoppedError(
-                f"The update of {name} failed and was rolled back{why}; {show} shows the failed tasks."
+                f"The update of {name} failed and was rolled back{why}; {show} shows the failed tasks{rest}."
             )
         case ServiceProgress.VERDICT_UPDATE_PAUSED:
-            raise UpdateStoppedError(
-                f"Service {name}{why}; see {show}, then update it again, 'swarm-cli service resume {name}' or "
-                f"'swarm-cli service rollback {name}'."
-            )
+            ways = f"update it again or 'swarm-cli service resume {name}'"
+            if service.update_status.state != UpdateStatus.STATE_ROLLBACK_PAUSED:  # that would return to the failure
+                ways = f"'swarm-cli service rollback {name}', {ways}"
+            raise UpdateStoppedError(f"Service {name}{why}; see {show}, then {way_back or ways}.")
         case ServiceProgress.VERDICT_FAILED if progress.without_data:
             raise TasksFailedError(f"Service {name} waits for its data{why}.")
         case ServiceProgress.VERDICT_FAILED if is_job(service.spec):
+            way_on = f"then {way_back}" if way_back else f"{force} runs the job again"
             raise TasksFailedError(
                 f"The job {name} failed: {progress.completed} of {progress.wanted} tasks completed{why}; "
-                f"{show} shows the others, {force} runs the job again."
+                f"{show} shows the others, {way_on}."
             )
         case ServiceProgress.VERDICT_FAILED:
+            way_on = f"then {way_back}" if way_back else f"{force} tries again"
             raise TasksFailedError(
                 f"{progress.failed} of {progress.wanted} tasks of {name} failed, and are not started again{why}; "
-                f"{show} shows them, {force} tries again."
+                f"{show} shows them, {way_on}."
             )
 
 

@@ -26,6 +26,7 @@ from swarm_api.states import has_engine
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_ROLE_MANAGER, NODE_STATE_DOWN
 
 from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.releases import held_revisions
 from swarm_manager.core.orchestrate.spec_changes import spec_before_update
 from swarm_manager.core.schedule.nodes import placed_tasks
 from swarm_manager.core.state.node_resources import image_keys
@@ -66,7 +67,8 @@ def needs_of(services: Iterable[Service]) -> Needs:
     for service in services:
         if service.pending_delete or service.spec.task.one_off:
             continue
-        specs = filter(None, (service.spec, service.previous_spec, spec_before_update(service)))
+        held = (revision.spec for revision in held_revisions(service).values())
+        specs = filter(None, (service.spec, service.previous_spec, spec_before_update(service), *held))
         for image in {image for spec in specs for image in needed_images(spec.task.container)}:
             if image and spare_name(image):
                 needs.setdefault(listed_name(image), set()).add(service.id)

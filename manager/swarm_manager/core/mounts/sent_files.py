@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.mounts.findings import Findings
 from swarm_manager.core.mounts.hidden_data import may_have_run
+from swarm_manager.core.orchestrate.releases import held_revisions
 from swarm_manager.core.orchestrate.spec_changes import spec_before_update
 from swarm_manager.core.state.objects import copy_of, data_references, is_live
 from swarm_manager.core.state.snapshot import View
@@ -92,4 +93,5 @@ def _containers(before: View, after: View) -> Iterator[ContainerSpec]:
     for service in after.services.values():
         specs = (service.spec, service.previous_spec, service.canary.stable, spec_before_update(service))
         yield from (spec.task.container for spec in specs if spec is not None)
+        yield from (revision.spec.task.container for revision in held_revisions(service).values())
     yield from (task.spec.container for task in before.tasks.values() if is_live(task))

@@ -15,10 +15,11 @@ Theory of operation
 """
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.objects_pb2 import Service, UpdateStatus
+from swarm_api.objects_pb2 import Service, SpecRevision, UpdateStatus
 from swarm_api.spec.task_template import merge_container_fields
 from swarm_api.types_pb2 import Share
 
+from swarm_manager.core.orchestrate.releases import oldest_held
 from swarm_manager.core.orchestrate.spec_changes import is_host_port, is_replacing, start_over
 from swarm_manager.core.state.objects import copy_of
 
@@ -36,17 +37,22 @@ def size_of(share: Share, total: int) -> int:
 
 def stable_side(service: Service) -> Service:
     """The service as tasks outside the canary see it."""
-    stable = copy_of(service)
-    before = service.canary.stable
-    stable.spec.task.CopyFrom(merge_container_fields(service.spec.task, before.task))
-    stable.spec.endpoint.CopyFrom(before.endpoint)
-    stable.endpoint.spec.CopyFrom(before.endpoint)
+    return side_of(service, SpecRevision(version=service.canary.stable_version, spec=service.canary.stable))
+
+
+def side_of(service: Service, revision: SpecRevision) -> Service:
+    """Return the service as the tasks see it that keep the containers of an earlier spec."""
+    side = copy_of(service)
+    before = revision.spec
+    side.spec.task.CopyFrom(merge_container_fields(service.spec.task, before.task))
+    side.spec.endpoint.CopyFrom(before.endpoint)
+    side.endpoint.spec.CopyFrom(before.endpoint)
     published = {(p.target_port, p.protocol) for p in before.endpoint.ports if not is_host_port(p)}
     kept = [p for p in service.endpoint.ports if not is_host_port(p) and (p.target_port, p.protocol) in published]
-    del stable.endpoint.ports[:]
-    stable.endpoint.ports.extend([*kept, *(p for p in before.endpoint.ports if is_host_port(p))])
-    stable.spec_version.CopyFrom(service.canary.stable_version)
-    return stable
+    del side.endpoint.ports[:]
+    side.endpoint.ports.extend([*kept, *(p for p in before.endpoint.ports if is_host_port(p))])
+    side.spec_version.CopyFrom(revision.version)
+    return side
 
 
 def start_or_continue(before: Service, changed: Service, requested: Share | None, at: Timestamp) -> None:
@@ -67,8 +73,10 @@ def start_or_continue(before: Service, changed: Service, requested: Share | None
         changed.ClearField("canary")
         return
     if not before.HasField("canary"):
-        changed.canary.stable.CopyFrom(before.spec)
-        changed.canary.stable_version.CopyFrom(before.spec_version)
+        held = oldest_held(before) if before.rollout.stalled else None
+        stable = held or SpecRevision(version=before.spec_version, spec=before.spec)
+        changed.canary.stable.CopyFrom(stable.spec)
+        changed.canary.stable_version.CopyFrom(stable.version)
     _copy_replicas(before, changed)
     changed.canary.share.CopyFrom(share)
     changed.canary.promoted = False

@@ -13,13 +13,15 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
-from swarm_api.spec.templates import TemplateError, expand_container, values_of
+from swarm_api.spec.templates import TemplateError, expand_container
 from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.canary import is_held_back
+from swarm_manager.core.orchestrate.releases import held_revisions, release_of_task, specs_until
+from swarm_manager.core.schedule.template_values import values_on
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -45,7 +47,9 @@ def name_predecessors(txn: PlanningTransaction, assigned: Iterable[Task]) -> Non
 
 
 def _hand_over(txn: PlanningTransaction, old: Task, heirs: list[Task], new_ids: set[str]) -> None:
-    if heirs and old.id in new_ids:  # it has waited for a node since before the change
+    if is_wanted(old) and is_live(old):
+        heirs = [task for task in heirs if not _shared_with(txn, old, task)]
+    if heirs and old.id in new_ids:  # it has waited for a node since before the change, or keeps its slot's release
         txn.set_desired(txn.tasks[old.id], TASK_STATE_SHUTDOWN)
         return
     earlier = (task for task in heirs if task.id not in new_ids)
@@ -66,6 +70,25 @@ def stop_predecessors(txn: PlanningTransaction, service_id: str) -> None:
             txn.set_desired(old, TASK_STATE_SHUTDOWN)
 
 
+def has_heir(view: View, old: Task) -> bool:
+    """Say whether another service has taken over data of this assigned task, so that its release cannot run again."""
+    if old.node_id not in view.nodes or not (given_up := _given_up(view, old)):
+        return False
+    others = (task for task in view.tasks_on_node(old.node_id).values() if task.service_id != old.service_id)
+    writers = (task for task in others if is_live(task) and common_data(given_up, _written(view, task, task.spec)))
+    return any(not _shared_with(view, old, task) for task in writers)
+
+
+def _shared_with(view: View, old: Task, other: Task) -> bool:
+    """Say whether the other task's service already wrote the data when the old task's release was deployed."""
+    revision = held_revisions(view.services[old.service_id]).get(release_of_task(old))
+    other_service = view.services.get(other.service_id)
+    if revision is None or other_service is None:
+        return False
+    specs = specs_until(other_service, revision.version.index)
+    return bool(specs and common_data(_given_up(view, old), _written(view, other, specs[-1].task)))
+
+
 def _given_up(view: View, task: Task) -> set[str]:
     """Return the data that the task writes, and that the next one in its slot would not."""
     service = view.services.get(task.service_id)
@@ -79,5 +102,5 @@ def _given_up(view: View, task: Task) -> set[str]:
 def _written(view: View, task: Task, spec: TaskSpec) -> frozenset[str]:
     container = ContainerSpec(mounts=spec.container.mounts)
     with suppress(TemplateError):  # the node refuses the task
-        container = expand_container(container, values_of(task, task.node_id, view.nodes[task.node_id].description))
+        container = expand_container(container, values_on(task, view.nodes[task.node_id]))
     return written_data(TaskSpec(container=container))

@@ -44,13 +44,18 @@ def heal_in_place(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, i
     for task in reversed(slot.wanted()):
         if not is_live(task) or rules.verdict(reconciler.txn, task) is Stay.MAY_STAY:
             continue
-        if is_outdated(task) or not may_run_on(reconciler, slot, rules, task):
+        is_due = is_outdated(task) or (reconciler.is_held(task) and _is_updating(reconciler))
+        if is_due or not may_run_on(reconciler, slot, rules, task):
             reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
         elif reconciler.restart.condition == RestartPolicy.CONDITION_NONE or reconciler.restart.max_attempts:
             # The answer tells `restart_decision` whether the task outlived the outage.
             slot.tasks[task.id] = ask(reconciler.txn, task, ns(reconciler.txn.nodes[task.node_id].status.since))
     _replace_ended(reconciler, slot, is_outdated)
     finish_replacement(reconciler, slot)
+
+
+def _is_updating(reconciler: ServiceReconciler) -> bool:
+    return reconciler.stable is None and not reconciler.service.rollout.stalled
 
 
 def _is_quiet(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> bool:

@@ -26,6 +26,7 @@ from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.lost_data import lost_data
 from swarm_manager.core.orchestrate.outages import is_left_out
+from swarm_manager.core.orchestrate.own_dependencies import taken_back
 from swarm_manager.core.orchestrate.reconciler import Slot, Test, restart_policy, slot_key
 from swarm_manager.core.orchestrate.restart import restart_decision
 from swarm_manager.core.orchestrate.scale import replicas_of
@@ -141,6 +142,9 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
         or _on_probation(view, settling, is_outdated),
     )
     found.verdict, found.reason = _verdict(service, found, len(wanted))
+    if service.update_status.state in _UNDER_WAY and (reason := taken_back(view, service)):  # only a user ends that
+        found.verdict = found.VERDICT_UPDATE_PAUSED
+        found.reason = reason
     _note_lost_data(view, current_idle, found, now_ns)
     return found
 

@@ -9,7 +9,9 @@ from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPolicy, TaskState
 
-from swarm_manager.core.orchestrate.canary import is_held_back, stable_side
+from swarm_manager.core.orchestrate.canary import is_held_back, side_of, stable_side
+from swarm_manager.core.orchestrate.releases import is_admitted, release_of_task
+from swarm_manager.core.orchestrate.slot_release import kept_revision
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test, task_template
 from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, mount_over, slot_of
 from swarm_manager.core.schedule.volumes import has_local_data
@@ -72,8 +74,10 @@ class ServiceReconciler:
         self.service = service
         self.restart = restart_policy(service)
         self.slots: dict[SlotKey, Slot] = {}
+        has_stable_side = is_held_back(service) and is_admitted(service, service.canary.stable)
         #: The service as it is for tasks outside a canary; None: there is no canary, or it includes all tasks.
-        self.stable = stable_side(service) if is_held_back(service) else None
+        self.stable = stable_side(service) if has_stable_side else None
+        self._releases: dict[int, bytes] = {}
         self._templates: dict[int, Task] = {}
         for task_id, task in txn.tasks_of_service(service.id).items():
             self.slot(slot_key(task)).tasks[task_id] = task
@@ -109,13 +113,31 @@ class ServiceReconciler:
         inherit(task, self.anonymous_volumes.get(slot.key, {}).values())
         return task.spec
 
+    def release_of(self, task: Task) -> bytes:
+        """Return the id of the task's release."""
+        version = task.spec_version.index
+        if version not in self._releases:
+            self._releases[version] = release_of_task(task)
+        return self._releases[version]
+
+    def differs_from(self, task: Task) -> Test:
+        """Return a test for tasks of another release than this one's."""
+        return lambda other: self.release_of(other) != self.release_of(task)
+
+    def is_held(self, task: Task) -> bool:
+        """Say whether the task is of an earlier release that its slot keeps until the update reaches it."""
+        return any(held.id == self.release_of(task) for held in self.service.rollout.held)
+
     def differs_from_newest(self, slot: Slot) -> Test:
-        """Whether a task of the slot is of an earlier run, or on another side of the canary than the newest one."""
-        if self.stable is None:
+        """Whether a task of the slot is of an earlier run, or of another release than the newest one."""
+        if self.stable is None and not self.service.rollout.held:
             return or_superseded(self.service, self.is_outdated)
         newest = slot.newest()
-        is_stable = newest is not None and self.is_outdated(newest)
-        return or_superseded(self.service, self.is_unstable if is_stable else self.is_outdated)
+        if newest is None or not self.is_outdated(newest):
+            return or_superseded(self.service, self.is_outdated)
+        if self.stable is None and self.is_held(newest):
+            return or_superseded(self.service, self.differs_from(newest))
+        return or_superseded(self.service, self.is_unstable)
 
     def slot(self, key: SlotKey) -> Slot:
         """The slot with this key, created if it does not exist."""
@@ -145,10 +167,10 @@ class ServiceReconciler:
         """Create a task in the slot. Its desired state is RUNNING, or READY until it may run (see `may_run`).
 
         `iteration`: of a job; by default that of the task it replaces.
-        `is_update`: the task gets the current spec. Otherwise it stays on the replaced task's side of a canary.
+        `is_update`: the task gets the current spec. Otherwise the slot keeps its release, or its side of a canary.
         """
         txn = self.txn
-        task = txn.copy_task(self._template(replaces, is_update=is_update), new_id=next(txn.fresh_ids))
+        task = txn.copy_task(self._template(slot, replaces, is_update=is_update), new_id=next(txn.fresh_ids))
         task.slot, task.node_id = slot.key
         if volumes := self.anonymous_volumes.get(slot.key):
             inherit(task, volumes.values())
@@ -164,14 +186,18 @@ class ServiceReconciler:
         txn.put(OBJECT_KIND_TASK, task)
         return task
 
-    def _template(self, replaces: Task | None, *, is_update: bool) -> Task:
-        side = self.service
-        if self.stable is not None and not is_update and (replaces is None or self.is_outdated(replaces)):
-            side = self.stable
+    def _template(self, slot: Slot, replaces: Task | None, *, is_update: bool) -> Task:
+        side = self.service if is_update else self._kept_side(slot, replaces)
         version = side.spec_version.index
         if version not in self._templates:
             self._templates[version] = task_template(self.txn, side)
         return self._templates[version]
+
+    def _kept_side(self, slot: Slot, replaces: Task | None) -> Service:
+        if self.stable is not None:
+            return self.stable if replaces is None or self.is_outdated(replaces) else self.service
+        revision = kept_revision(self.txn, self.service, slot.key[0], replaces)
+        return self.service if revision is None else side_of(self.service, revision)
 
     def set_desired(self, slot: Slot, task: Task, state: TaskState.ValueType) -> Task:
         """Move a task's desired state forward."""

@@ -74,7 +74,8 @@ def _slots_to_refill(reconciler: ServiceReconciler) -> list[int]:
 def _by_removal_order(reconciler: ServiceReconciler, slots: list[Slot]) -> list[Slot]:
     """The slots in the order to remove them: those that do not run first, then those on the fullest nodes.
 
-    Slots with data go from the last to the first: those that stay are those that a later start would fill.
+    Slots with data go from the last to the first: those that stay are those that a later start would fill. Otherwise
+    the slots that a stalled update has not reached go last: the others may run only between two crashes.
     """
     if reconciler.has_local_data:
         return sorted(slots, key=lambda slot: slot.key, reverse=True)
@@ -86,7 +87,8 @@ def _by_removal_order(reconciler: ServiceReconciler, slots: list[Slot]) -> list[
         node_id = "" if task is None else task.node_id
         position = on_node[node_id] = on_node.get(node_id, 0) + 1
         load = reconciler.txn.load_of(node_id).tasks
-        keyed.append(((running[slot.key], -position, -load, -slot.key[0]), slot))
+        is_proven = reconciler.service.rollout.stalled and task is not None and reconciler.is_held(task)
+        keyed.append(((is_proven, running[slot.key], -position, -load, -slot.key[0]), slot))
     return [slot for _, slot in sorted(keyed, key=lambda item: item[0])]
 
 

@@ -26,6 +26,7 @@ from swarm_manager.core.orchestrate.healing import heal, heal_in_place
 from swarm_manager.core.orchestrate.jobs import is_abandoned_or_over, run_job
 from swarm_manager.core.orchestrate.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler
+from swarm_manager.core.orchestrate.rollout import keep_rollout
 from swarm_manager.core.orchestrate.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale
 from swarm_manager.core.orchestrate.standalone import keep_container
 from swarm_manager.core.orchestrate.task_template import outdated_test
@@ -45,6 +46,7 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
         reap_service(txn, service_id, service)
         return
     service = allocate_service(txn, pass_on_grace(txn, service))
+    service = keep_rollout(txn, service)
     vacate_subnets(txn, service)
     if is_job(service.spec):
         _run_to_completion(txn, service)

@@ -9,6 +9,7 @@ from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig
 
+from swarm_manager.core.orchestrate.releases import is_admitted, oldest_held
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK as AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.objects import copy_of
 
@@ -28,6 +29,15 @@ def is_replacing(before: ServiceSpec, after: ServiceSpec) -> bool:
 
 def _needs_ingress(spec: ServiceSpec) -> bool:
     return bool(spec.routes) or not all(map(is_host_port, spec.endpoint.ports))
+
+
+def is_switched_off(spec: ServiceSpec) -> bool:
+    """Say whether the spec asks for no task at all, because it was stopped or scaled to zero."""
+    if spec.HasField("replicated"):
+        return not spec.replicated.replicas
+    if spec.HasField("replicated_job"):
+        return not spec.replicated_job.total_completions
+    return bool(getattr(spec, "global").stopped)
 
 
 def is_host_port(port: PortConfig) -> bool:
@@ -62,13 +72,17 @@ def spec_before_update(service: Service) -> ServiceSpec | None:
     """The spec that a rollback restores; None if it is not known.
 
     Later changes that replaced no task, such as a number of replicas, are not the update: the spec before them has the
-    same faulty tasks. A number of replicas that was set during the update is kept.
+    same faulty tasks. A number of replicas that was set during the update is kept. Releases that were never admitted
+    are passed over, and so are those of updates that did not finish either.
     """
     if service.HasField("canary"):
         return service.canary.stable
+    held = oldest_held(service)
+    is_held = held is not None and is_replacing(held.spec, service.spec)
     updated_to = service.spec
     for revision in service.history:
-        if is_replacing(revision.spec, service.spec):
+        is_usable = revision == held if is_held else is_admitted(service, revision.spec)
+        if is_usable and is_replacing(revision.spec, service.spec):
             restored = copy_of(revision.spec)
             if restored.HasField("replicated") and updated_to.replicated != service.spec.replicated:
                 restored.replicated.CopyFrom(service.spec.replicated)

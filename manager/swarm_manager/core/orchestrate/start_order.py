@@ -1,8 +1,10 @@
 """Start order: tasks wait until the services that theirs depends on are ready.
 
-This holds for the first tasks of a service, for all that come after none was left, and for an update: with a new
-version of both, the dependency comes first.  While other tasks of the service run, replacements of failed or lost ones
-do not wait: a dependency that is down for a moment must not keep them from starting.
+No task of a release starts before it is *admitted*: its own dependencies (`own_dependencies`) have succeeded once.
+
+After that the order holds for an update, and for tasks that come after none was left.  While other tasks of the service
+run, replacements of failed or lost ones do not wait: a dependency that is down for a moment must not keep them from
+starting.  Nor must a later deploy that failed, so they take any version of a dependency, and need no one-shot again.
 
 A task on a node that is down counts for neither rule, and one that may have ended unnoticed is asked (`roll_call`).
 """
@@ -18,13 +20,21 @@ from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_NEW,
     TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
     TASK_STATE_STARTING,
     RestartPolicy,
 )
 
 from swarm_manager.core.orchestrate.jobs import job_progress
+from swarm_manager.core.orchestrate.own_dependencies import taken_back, with_new_releases
+from swarm_manager.core.orchestrate.releases import (
+    held_revisions,
+    is_admitted,
+    release_of,
+    release_of_task,
+    waiting_entry,
+)
 from swarm_manager.core.orchestrate.roll_call import RollCall
-from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK, ROLLING_BACK
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -41,29 +51,61 @@ _WORDS = {
 }
 
 
-def waits_for(txn: PlanningTransaction, service: Service) -> str:
-    """What the service's new tasks wait for, as a sentence; empty if they may start."""
-    if not service.spec.depends_on:
+class StartOrder:
+    """Decides for the unassigned tasks of one plan, once for all that are alike."""
+
+    def __init__(self, txn: PlanningTransaction) -> None:
+        self._txn = txn
+        self._reasons: dict[tuple[str, int, bool], str] = {}
+
+    def reason(self, task: Task) -> str:
+        """Return what the task waits for, as a sentence; empty if it may start."""
+        key = (task.service_id, task.spec_version.index, _is_replacement(self._txn, task))
+        if key not in self._reasons:
+            service = self._txn.services.get(task.service_id)
+            self._reasons[key] = "" if service is None else waits_for(self._txn, service, task)
+        return self._reasons[key]
+
+
+def waits_for(txn: PlanningTransaction, service: Service, task: Task | None = None) -> str:
+    """What a new task waits for, by default a first one of the present spec, as a sentence; empty if it may start."""
+    if not service.spec.depends_on and not service.rollout.waiting:
         return ""
-    tasks = list(txn.tasks_of_service(service.id).values())
+    service = with_new_releases(txn, service)
+    dependencies, present = service.spec.depends_on, release_of(service.spec)
+    release = present if task is None else release_of_task(task)
     finds_any = RollCall(txn, service.id).finds_any
-    if finds_any([task for task in tasks if _is_active(txn, task)]):
+    if waiting_entry(service, release) is not None:
+        if release != present:
+            return "Waits to be replaced, because the dependencies of its version never succeeded."
+        return taken_back(txn, service) or _first_missing(txn, dependencies, finds_any)
+    if finds_any([other for other in txn.tasks_of_service(service.id).values() if _is_active(txn, other)]):
         return ""
-    has_run = any(task.status.HasField("running_since") for task in tasks)
-    if _is_rolling_back(service) and has_run:  # its old task is gone: do not wait for what will not run again
-        awaited = (d for d in service.spec.depends_on if not _is_one_shot(d) or _runs_again_for(txn, d, service))
-        return _first_missing(txn, awaited, finds_any)
-    return _undone_one_shot(txn, service) or _first_missing(txn, service.spec.depends_on, finds_any)
+    held = held_revisions(service).get(release)
+    carries_on = service.spec.HasField("schedule") or (task is not None and _is_replacement(txn, task))
+    if held is None and not carries_on:
+        return _first_missing(txn, dependencies, finds_any)
+    own = dependencies if held is None else held.spec.depends_on
+    lasting = (dependency for dependency in dependencies if dependency in own and not _is_one_shot(dependency))
+    return _first_missing(txn, lasting, finds_any, any_version=True)
 
 
 def update_waits_for(view: View, service: Service) -> str:
     """What an update or a rollback waits for before it replaces tasks, as a sentence; empty if it may go on.
 
-    A rollback is a repair, so it waits only for the one-shots that run again with it.
+    A rollback to a release that was admitted is a repair, so it waits only for the one-shots that run again with it.
     """
-    if _is_rolling_back(service):
+    if _is_rolling_back(service) and is_admitted(service, service.spec):
         return _first_missing(view, (d for d in service.spec.depends_on if _runs_again_for(view, d, service)))
-    return _undone_one_shot(view, service) or _first_missing(view, service.spec.depends_on)
+    return taken_back(view, service) or _first_missing(view, service.spec.depends_on)
+
+
+def _is_replacement(view: View, task: Task) -> bool:
+    """Say whether the task carries on for another. After a stop, that of a global service only follows one."""
+    if task.slot or not task.replaces:
+        return bool(task.replaces)
+    previous = view.tasks.get(task.replaces)
+    return previous is not None and previous.status.state != TASK_STATE_SHUTDOWN
 
 
 def _is_active(view: View, task: Task) -> bool:
@@ -74,24 +116,6 @@ def _is_active(view: View, task: Task) -> bool:
 
 def _was_given_up(view: View, task: Task) -> bool:
     return is_live(task) and not is_wanted(task) and view.node_is_gone(task.node_id)
-
-
-def _undone_one_shot(view: View, service: Service) -> str:
-    """Name a one-shot that failed and was rolled back during the service's update: its old version is not enough."""
-    if service.update_status.state != UpdateStatus.STATE_UPDATING:
-        return ""
-    for dependency in filter(_is_one_shot, service.spec.depends_on):
-        one_shot = view.referred_to(SERVICE, dependency.service)
-        if one_shot is None or dependency.optional or one_shot.spec_changed_by != AUTOMATIC_ROLLBACK:
-            continue
-        undoing = one_shot.update_status
-        if undoing.state in ROLLING_BACK and ns(undoing.started_at) >= ns(service.update_status.started_at):
-            return (
-                f"Waits for service {dependency.service}, which failed and was rolled back: "
-                "deploy a new version of it, roll this service back, or go on with its old version: "
-                f"'swarm-cli service restart {one_shot.spec.annotations.name}'."
-            )
-    return ""
 
 
 def _is_rolling_back(service: Service) -> bool:
@@ -109,18 +133,33 @@ def _runs_again_for(view: View, dependency: ServiceDependency, rolled_back: Serv
     return _is_rolling_back(service) or ns(service.meta.updated_at) >= ns(rolled_back.update_status.started_at)
 
 
-def _first_missing(view: View, dependencies: Iterable[ServiceDependency], finds_any: _FindsAny = bool) -> str:
-    """The first dependency that is not ready with its current version, as a sentence; empty: all are."""
-    return next((reason for dependency in dependencies if (reason := _missing(view, dependency, finds_any))), "")
+def _first_missing(
+    view: View, dependencies: Iterable[ServiceDependency], finds_any: _FindsAny = bool, *, any_version: bool = False
+) -> str:
+    """The first dependency that is not ready, by default with its current version, as a sentence; empty: all are."""
+    reasons = (_missing(view, dependency, finds_any, any_version=any_version) for dependency in dependencies)
+    return next(filter(None, reasons), "")
 
 
-def _missing(view: View, dependency: ServiceDependency, finds_any: _FindsAny) -> str:
+def _missing(view: View, dependency: ServiceDependency, finds_any: _FindsAny, *, any_version: bool) -> str:
     service = view.referred_to(SERVICE, dependency.service)
     if service is None or service.pending_delete:
         return "" if dependency.optional else f"Waits for service {dependency.service}, which does not exist."
     if _meets(view, service, dependency.condition, finds_any) or (dependency.optional and _has_failed(view, service)):
         return ""
+    if any_version and _earlier_version_meets(view, service, dependency.condition, finds_any):
+        return ""
     return f"Waits for service {dependency.service} to {_WORDS[dependency.condition]}."
+
+
+def _earlier_version_meets(
+    view: View, service: Service, condition: ServiceDependency.Condition.ValueType, finds_any: _FindsAny
+) -> bool:
+    earlier = list(filter(outdated_test(view, service), view.tasks_of_service(service.id).values()))
+    is_one_shot = is_job(service.spec) or any(task.status.state == TASK_STATE_COMPLETE for task in earlier)
+    if condition == ServiceDependency.CONDITION_STARTED and is_one_shot:
+        return True
+    return finds_any([task for task in earlier if _is_active(view, task) and task.status.state == TASK_STATE_RUNNING])
 
 
 def _has_failed(view: View, service: Service) -> bool:

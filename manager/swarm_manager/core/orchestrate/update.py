@@ -7,6 +7,10 @@ update is in progress, since when, and whether it is paused or rolling back.
 A slot counts as failed if a task of the current spec, created since the update started, failed or was rejected before
 it ran or within `monitor` of running.  Failures from before a user resumed the update do not count.
 
+A slot that is down for any reason counts against the parallelism, so no healthy task stops while too many are down.
+Slots that are down go first.  If all of them were failing before the update, it is a repair and replaces all at once:
+members that need each other would never become healthy one by one.
+
 With start first, a new task may not fit on any node next to the old one (host ports, reservations).  If it would fit
 without the old one, that slot changes to stop first and the update status says so: otherwise it would wait forever.
 A slot also stops first if both tasks would write one local volume or folder, unless the service allows the overlap.
@@ -17,11 +21,12 @@ promoted.  They are still monitored: a replacement that fails then is a failure 
 
 from collections.abc import Iterator
 from enum import Enum
+from functools import cached_property
 
 from swarm_api.defaults import UPDATE_MONITOR_S
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task, UpdateStatus
-from swarm_api.spec.written_data import describe_data, prevents_start_first
+from swarm_api.spec.written_data import describe_data, prevents_start_first, written_data
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_failure
 from swarm_api.types_pb2 import (
@@ -34,11 +39,12 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.allocate.fixed_addresses import names_an_address
+from swarm_manager.core.orchestrate.availability import is_down, runs, was_failing
 from swarm_manager.core.orchestrate.canary import size_of
-from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.healing import replace
 from swarm_manager.core.orchestrate.outages import is_left_out
-from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns, slot_key
 from swarm_manager.core.orchestrate.restart import earliest_start_ns
 from swarm_manager.core.orchestrate.spec_changes import (
     AUTOMATIC_ROLLBACK,
@@ -84,19 +90,51 @@ class Update:
         if not self._is_in_progress() or self._is_stopped_by_failures():
             return
         self._stop_blocking_tasks()
-        busy = sum(1 for slot, task in self._slots if self._is_busy(slot, task))
-        free = (self._parallelism() or len(self._slots)) - busy
+        busy = {slot.key for slot, task in self._slots if self._is_busy(slot, task)}
         due = list(self._due())
         if due and update_waits_for(self._reconciler.txn, self._reconciler.service):
             return
-        for slot, task, is_update in due:
-            if free <= 0:
-                break
-            free -= self._replace(slot, task, is_update=is_update)
+        self._replace_next(due, busy)
         if due and self._status.state == UpdateStatus.STATE_CANARY:  # the canary grew, or the service did
             self._set_status(UpdateStatus.STATE_UPDATING, "update in progress, for the canary only", continues=True)
         elif not due and not busy:
             self._complete_after_monitoring()
+
+    def _replace_next(self, due: list[tuple[Slot, Task, bool]], busy: set[SlotKey]) -> None:
+        """Replace as many of the due slots as the service can spare."""
+        if not due:
+            return
+        reconciler, began_ns = self._reconciler, ns(self._status.started_at)
+        limit = self._parallelism() or len(self._slots)
+        failing = {slot.key for slot, _, _ in due if was_failing(reconciler, slot, began_ns)}
+        if len(failing) == len(self._slots):
+            limit = len(self._slots)
+        down = self._down - self._tolerated()
+        down_after_update = down - {slot.key for slot, _, _ in due}
+        taken = set(busy)
+        for slot, task, is_update in due:
+            if len(taken) >= limit:
+                return
+            is_broken = slot.key in failing or (slot.key in down and self._status.state in ROLLING_BACK)
+            if runs(reconciler, slot) and not is_broken:
+                missing = down - {slot.key}
+            else:  # one crash must not hand a slot to a release that is down itself
+                missing = set() if is_broken else down_after_update
+            if len(taken | missing) < limit and self._replace(slot, task, is_update=is_update):
+                taken.add(slot.key)
+
+    @cached_property
+    def _down(self) -> set[SlotKey]:
+        return {slot.key for slot, task in self._slots if not self._is_away(task) and is_down(self._reconciler, slot)}
+
+    def _tolerated(self) -> set[SlotKey]:
+        """Return the slots whose failures the update's settings allow, or that failed for good before a resume."""
+        if self._config.failure_action == UpdateConfig.FAILURE_ACTION_CONTINUE:
+            return {slot.key for slot, _ in self._slots if self._was_tried(slot)}
+        resumed_ns = ns(self._status.resumed_at)
+        ended = ((slot, task) for slot, task in self._slots if task.status.state == TASK_STATE_FAILED)
+        disregarded = {slot.key for slot, task in ended if ns(task.status.timestamp) < resumed_ns}
+        return disregarded | set(map(slot_key, self._last_failures()))
 
     @property
     def _status(self) -> UpdateStatus:
@@ -148,9 +186,11 @@ class Update:
         chosen = {slot.key for slot, _ in self._slots if sides[slot.key] is _Side.CURRENT or self._was_tried(slot)}
         missing = self._target() - len(chosen)
 
-        def order(item: tuple[Slot, Task]) -> tuple[bool, bool, bool, SlotKey]:
+        def order(item: tuple[Slot, Task]) -> tuple[bool, bool, bool, bool, SlotKey]:
             slot, task = item
-            return (self._is_away(task), sides[slot.key] is _Side.STABLE, self._reconciler.is_running(task), slot.key)
+            is_stable = sides[slot.key] is _Side.STABLE
+            is_running = self._reconciler.is_running(task)
+            return (self._is_away(task), is_stable, is_running, slot.key not in self._down, slot.key)
 
         for slot, task in sorted(self._slots, key=order):
             if sides[slot.key] is _Side.CURRENT:
@@ -206,10 +246,17 @@ class Update:
             return UpdateConfig.ORDER_STOP_FIRST
         data = prevents_start_first(self._config, slot.wanted()[0].spec, reconciler.next_spec(slot, side))
         if data is None:
-            return self._config.order
+            return UpdateConfig.ORDER_START_FIRST if self._is_moving(slot) else self._config.order
         note = f"; tasks stop first, because they write {describe_data(data)}"
         self._set_status(self._status.state, self._status.message.removesuffix(note) + note, continues=True)
         return UpdateConfig.ORDER_STOP_FIRST
+
+    def _is_moving(self, slot: Slot) -> bool:
+        """Say whether the slot's task serves until another node takes over, which may never happen."""
+        wanted = slot.wanted()
+        if len(wanted) < 2 or written_data(self._reconciler.service.spec.task):
+            return False
+        return NodeRules(self._reconciler.service).verdict(self._reconciler.txn, wanted[0]) is Stay.MUST_LEAVE
 
     def _stop_blocking_tasks(self) -> None:
         """Stop old tasks that occupy the only place for their replacement.
@@ -330,6 +377,8 @@ class Update:
         elif state not in _PAUSED and not continues:
             status.completed_at.CopyFrom(self._reconciler.txn.now)
             new.ClearField("canary")
+            if not new.rollout.stalled:
+                del new.rollout.held[:]
         if state not in (*_PAUSED, *_REPLACING):
             new.ClearField("restart_asked_at")
         self._reconciler.service = new

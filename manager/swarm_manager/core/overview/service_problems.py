@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED, Remedy
 from swarm_manager.core.orchestrate.progress import STABLE_AFTER_CRASH_NS
 from swarm_manager.core.orchestrate.reconciler import slot_key
 from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK
+from swarm_manager.core.orchestrate.stack_outcome import way_back
 from swarm_manager.core.orchestrate.stop_order import is_ending
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.overview.tasks import Cause, Trouble, lifetime_ns, shown_name
@@ -46,7 +47,7 @@ def service_problems(
         if hit := [trouble for trouble in troubles if trouble.cause is cause]:
             yield _of_tasks(view, min(hit, key=lambda trouble: slot_key(trouble.task)), len(hit) - 1)
     if progress.verdict == progress.VERDICT_UPDATE_PAUSED:
-        yield _paused_update(view, service)
+        yield _paused_update(view, service, progress.reason)
     elif now_ns < rollback_news_ends_ns(service):
         yield _rollback(view, service)
 
@@ -75,7 +76,10 @@ def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
     )
     problem.remedy.action = _after_failure(first.attempts[0]) if first.attempts else _end_of_wait(view, first)
     service = first.task.service_annotations.name
-    if first.cause is Cause.TASK_FAILED:
+    if first.cause is Cause.TASK_FAILED and (back := way_back(view, view.services[first.task.service_id])):
+        back.action = f"{problem.remedy.action} {back.action}"
+        problem.remedy.CopyFrom(back)
+    elif first.cause is Cause.TASK_FAILED:
         problem.remedy.action += " It is not tried again until you update or restart the service."
         problem.remedy.cli = f"try again with 'swarm-cli service restart {service}'"
     elif problem.log_task_id:
@@ -118,7 +122,8 @@ def _failed_job(view: View, service: Service, progress: ServiceProgress) -> Iter
         severity=SEVERITY_ERROR,
         title=f"Job {name} has failed",
         reason=sentence(_last_error(failures) or run.message or progress.waiting_for),
-        remedy=Remedy(
+        remedy=way_back(view, service)
+        or Remedy(
             action=f"{_after_failure(failures[0] if failures else Task())} Then run the job again.",
             cli=f"run it again with 'swarm-cli service update --force {name}'",
         ),
@@ -127,19 +132,20 @@ def _failed_job(view: View, service: Service, progress: ServiceProgress) -> Iter
     )
 
 
-def _paused_update(view: View, service: Service) -> Problem:
+def _paused_update(view: View, service: Service, reason: str) -> Problem:
     name, update = name_of(service), service.update_status
     failures = (task for task in _failures(view, service) if ns(task.meta.created_at) >= ns(update.started_at))
     if update.state == UpdateStatus.STATE_ROLLBACK_PAUSED:
         what, action, command = "rollback", "Deploy a version that works, or resume the rollback.", "resume"
     else:
         what, action, command = "update", "Roll it back, deploy a corrected version, or resume it.", "rollback"
+    alone = Remedy(action=action, cli=f"run 'swarm-cli service {command} {name}'", rpc="UpdateService", target=name)
     return Problem(
         kind="update_paused",
         severity=SEVERITY_WARNING,
         title=f"The {what} of {name} is paused",
-        reason=sentence(update.message),
-        remedy=Remedy(action=action, cli=f"run 'swarm-cli service {command} {name}'", rpc="UpdateService", target=name),
+        reason=sentence(reason),
+        remedy=way_back(view, service) or alone,
         log_task_id=_with_log(view, failures),
     )
 

@@ -45,6 +45,9 @@ from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns, readable_ns, timestamp
 from swarm_manager.core.state.transaction import Transaction
 
+#: From this schema on, the specs that slots still have stay in a service's history beyond its limit.
+_KEEPS_HELD_SPECS = 5
+
 
 @dataclass(frozen=True, slots=True)
 class Committed:
@@ -267,4 +270,8 @@ def _keep_revisions(new: Service, old: Service | None, index: int, entry: Change
         version=old.spec_version, spec=old.spec, replaced_at=entry.proposed_at, changed_by=old.spec_changed_by
     )
     limit = schema1.MAX_REVISIONS if _is_version_1(entry) else entry.max_revisions
-    new.history.extend([replaced, *old.history][:limit])
+    revisions = [replaced, *old.history]
+    new.history.extend(revisions[:limit])
+    if entry.schema_version >= _KEEPS_HELD_SPECS:
+        held = {release.version for release in new.rollout.held}
+        new.history.extend(revision for revision in revisions[limit:] if revision.version.index in held)

@@ -1,5 +1,5 @@
 import { Control } from "@proto/control_pb";
-import { ObjectKind, type StackRevision } from "@proto/objects_pb";
+import { ObjectKind, type StackRevision, StackRevision_Outcome } from "@proto/objects_pb";
 import { useState } from "preact/hooks";
 import { call } from "@/api/calls";
 import { useQuery } from "@/api/hooks";
@@ -36,7 +36,8 @@ function Revision({ name, entry, isCurrent }: { name: string; entry: StackRevisi
       <span class="muted">
         <Ago at={entry.createdAt} /> {entry.changedBy && `by ${entry.changedBy}`}
       </span>
-      {isCurrent && <Badge tone="ok">current</Badge>}
+      {isCurrent && <Badge tone="neutral">current</Badge>}
+      <Outcome entry={entry} />
       <Button small pressed={isOpen} onClick={() => choose(isOpen ? "none" : `${entry.number}`)}>
         Changes
       </Button>
@@ -53,6 +54,19 @@ function Revision({ name, entry, isCurrent }: { name: string; entry: StackRevisi
       {isOpen && <RevisionDiff name={name} revision={entry.number} />}
     </Card>
   );
+}
+
+function Outcome({ entry }: { entry: StackRevision }) {
+  switch (entry.outcome) {
+    case StackRevision_Outcome.SUCCEEDED:
+      return <Badge tone="ok">succeeded</Badge>;
+    case StackRevision_Outcome.FAILED:
+      return <Badge tone="error">{entry.failedService} failed</Badge>;
+    case StackRevision_Outcome.UNFINISHED:
+      return <Badge tone="warning">unfinished</Badge>;
+    default:
+      return null;
+  }
 }
 
 function RevisionDiff({ name, revision }: Target) {

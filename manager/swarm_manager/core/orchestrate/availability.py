@@ -1,0 +1,47 @@
+"""Which slots of a service are up, for an update that has to decide whether it can spare another one."""
+
+from swarm_api.objects_pb2 import Task
+from swarm_api.states import is_failure
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE
+
+from swarm_manager.core.orchestrate.progress import probation_ns, running_since_ns
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
+from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.times import ns
+
+
+def runs(reconciler: ServiceReconciler, slot: Slot) -> bool:
+    """Say whether a task of the slot runs and is healthy at this moment."""
+    return any(reconciler.is_running(task) and not task.status.container.exited for task in slot.wanted())
+
+
+def is_down(reconciler: ServiceReconciler, slot: Slot) -> bool:
+    """Say whether the service has lost this slot. After a crash it is back only when its task has run for a while.
+
+    A slot that was just added is no loss: its first task may need the room that old tasks take.
+    """
+    wanted = slot.wanted()
+    newest = wanted[-1]
+    if newest.status.state == TASK_STATE_COMPLETE or _is_first_start(newest):
+        return False
+    if not runs(reconciler, slot):
+        return True
+    probation = probation_ns(reconciler.txn, wanted[0], reconciler.differs_from(wanted[0]))
+    return bool(probation) and reconciler.must_wait(running_since_ns(wanted[0]) + probation)
+
+
+def was_failing(reconciler: ServiceReconciler, slot: Slot, at_ns: int) -> bool:
+    """Say whether the slot is down, and was down after a failure at that time already."""
+    earlier = [task for task in slot.tasks.values() if created_ns(task) <= at_ns]
+    if not earlier or not is_down(reconciler, slot):
+        return False
+    then = max(earlier, key=lambda task: (created_ns(task), is_live(task)))
+    if is_failure(then.status) and ns(then.status.timestamp) <= at_ns:
+        return True
+    probation = probation_ns(reconciler.txn, then, reconciler.differs_from(then))
+    has_run = then.status.HasField("running_since")
+    return bool(probation) and (not has_run or running_since_ns(then) + probation > at_ns)
+
+
+def _is_first_start(task: Task) -> bool:
+    return is_live(task) and not task.replaces and not task.status.HasField("running_since")

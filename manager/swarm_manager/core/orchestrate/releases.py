@@ -1,0 +1,90 @@
+"""The releases of a service: its specs, as far as they differ in what containers depend on.
+
+`Service.rollout` names the releases that need care. A *held* one is an earlier release that slots still have. A
+*waiting* one has not been admitted, because its dependencies have not succeeded. `rollout` keeps both lists, and this
+module reads them.
+"""
+
+from collections.abc import Iterable
+from hashlib import sha256
+
+from swarm_api.objects_pb2 import Rollout, Service, SpecRevision, Task
+from swarm_api.spec.task_template import container_fields
+from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
+from swarm_api.types_pb2 import PortConfig
+
+from swarm_manager.core.state.objects import copy_of
+
+_DIGEST_BYTES = 8
+
+
+def digest_of(spec: ServiceSpec) -> bytes:
+    """Return a short value that equal specs share."""
+    return sha256(spec.SerializeToString(deterministic=True)).digest()[:_DIGEST_BYTES]
+
+
+def release_of(spec: ServiceSpec) -> bytes:
+    """Return the id of a spec's release."""
+    return _release_id(spec.task, spec.endpoint.ports)
+
+
+def release_of_task(task: Task) -> bytes:
+    """Return the id of the release that a task was made from."""
+    return _release_id(task.spec, task.endpoint.spec.ports)
+
+
+def releases_of_tasks(tasks: Iterable[Task]) -> set[bytes]:
+    """Return the ids of the releases of one service's tasks."""
+    samples = {task.spec_version.index: task for task in tasks}
+    return set(map(release_of_task, samples.values()))
+
+
+def _release_id(task: TaskSpec, ports: Iterable[PortConfig]) -> bytes:
+    spec = ServiceSpec(task=container_fields(task))
+    spec.endpoint.ports.extend([port for port in ports if port.publish_mode == PortConfig.PUBLISH_MODE_HOST])
+    spec.endpoint.SetInParent()
+    return digest_of(spec)
+
+
+def revisions_of(service: Service) -> list[SpecRevision]:
+    """Return the kept specs of a service, from the oldest to the present one."""
+    present = SpecRevision(version=service.spec_version, spec=service.spec)
+    return [*reversed(service.history), present]
+
+
+def specs_until(service: Service, version: int) -> list[ServiceSpec]:
+    """Return the kept specs that the service had up to this version of the state, oldest first."""
+    return [revision.spec for revision in revisions_of(service) if revision.version.index <= version]
+
+
+def held_revisions(service: Service) -> dict[bytes, SpecRevision]:
+    """Return the earlier releases that slots still have, by id and oldest first."""
+    if not service.rollout.held:
+        return {}
+    kept = {revision.version.index: revision for revision in service.history}
+    return {held.id: kept[held.version] for held in service.rollout.held if held.version in kept}
+
+
+def oldest_held(service: Service) -> SpecRevision | None:
+    """Return the release from before the updates that are still unfinished, if a slot has it."""
+    return next(iter(held_revisions(service).values()), None)
+
+
+def waiting_entry(service: Service, release: bytes) -> Rollout.Waiting | None:
+    """Return the record of a release that has not been admitted; None if it has."""
+    return next((entry for entry in service.rollout.waiting if entry.id == release), None)
+
+
+def is_admitted(service: Service, spec: ServiceSpec) -> bool:
+    """Say whether the dependencies of this spec's release have succeeded."""
+    return not service.rollout.waiting or waiting_entry(service, release_of(spec)) is None
+
+
+def admitted_spec(service: Service) -> ServiceSpec:
+    """Return the service's spec, with the containers that its slots have if its own release is not admitted."""
+    earlier = oldest_held(service)
+    if earlier is None or is_admitted(service, service.spec):
+        return service.spec
+    spec = copy_of(service.spec)
+    spec.task.CopyFrom(earlier.spec.task)
+    return spec

@@ -1,0 +1,119 @@
+"""Keeps `Service.rollout`: admits the service's release, and records the earlier ones that its slots still have.
+
+This pass comes before all that create tasks, and a plan commits a service before its tasks. It derives the record from
+the history and the tasks, so it also takes over an update that began without one.
+"""
+
+from swarm_api.kinds import SERVICE
+from swarm_api.objects_pb2 import Rollout, Service, Task, UpdateStatus
+from swarm_api.spec.modes import is_job
+from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_SHUTDOWN
+
+from swarm_manager.core.orchestrate.own_dependencies import with_new_releases
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
+from swarm_manager.core.orchestrate.releases import (
+    is_admitted,
+    release_of,
+    releases_of_tasks,
+    revisions_of,
+    waiting_entry,
+)
+from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_switched_off
+from swarm_manager.core.orchestrate.start_order import update_waits_for
+from swarm_manager.core.state.objects import copy_of, is_assigned
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
+
+_COMPLETED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
+
+
+def keep_rollout(txn: PlanningTransaction, service: Service) -> Service:
+    """Return the service with its rollout up to date, and store it if that has changed it."""
+    noted = with_new_releases(txn, service)
+    is_new = noted is not service
+    if not (is_new or service.rollout.held or service.rollout.waiting):
+        return service
+    changed = copy_of(noted)
+    _admit(txn, changed)
+    changed.rollout.stalled = _is_stalled(txn, changed)
+    held = _held(ServiceReconciler(txn, changed), is_new=is_new)
+    del changed.rollout.held[:]
+    changed.rollout.held.extend(held)
+    changed.rollout.stalled &= bool(held)
+    if changed.rollout != service.rollout:
+        txn.put(SERVICE.number, changed)
+    _replace_never_admitted(ServiceReconciler(txn, changed))
+    return changed
+
+
+def _admit(txn: PlanningTransaction, service: Service) -> None:
+    entry = waiting_entry(service, release_of(service.spec))
+    if entry is None:
+        return
+    started = releases_of_tasks(filter(is_assigned, txn.tasks_of_service(service.id).values()))
+    if entry.id in started or not update_waits_for(txn, service):
+        service.rollout.waiting.remove(entry)
+
+
+def _is_stalled(txn: PlanningTransaction, service: Service) -> bool:
+    if not is_admitted(service, service.spec):
+        return True
+    state = service.update_status.state
+    if is_job(service.spec) or state in ROLLING_BACK or state in _COMPLETED:
+        return False
+    return state == UpdateStatus.STATE_PAUSED or bool(update_waits_for(txn, service))
+
+
+def _held(reconciler: ServiceReconciler, *, is_new: bool) -> list[Rollout.Held]:
+    """Return the earlier releases that new tasks may still get, oldest first."""
+    service = reconciler.service
+    candidates = _earlier_releases(service) if is_new else list(map(copy_of, service.rollout.held))
+    is_stalled = service.rollout.stalled
+    if is_job(service.spec):  # its slots end with each run, so only a schedule has something to go on with
+        latest = sorted(candidates, key=lambda held: held.version)[-1:]
+        return latest if is_stalled and service.spec.HasField("schedule") else []
+    if service.update_status.state in _COMPLETED and not is_stalled:
+        return []
+    tasks = [task for slot in reconciler.in_order() for task in _present_tasks(slot, service, is_new=is_new)]
+    if is_stalled and not is_new and (is_switched_off(service.spec) or not tasks):
+        return candidates  # a start brings back what the stop took
+    if is_stalled and reconciler.has_local_data:
+        for held in candidates:
+            _note_slots(reconciler, held, tasks)
+    in_slots = releases_of_tasks(tasks)
+    return [held for held in candidates if held.id in in_slots]
+
+
+def _earlier_releases(service: Service) -> list[Rollout.Held]:
+    """Return the admitted releases in the history, each with its latest spec, in the order in which they first came."""
+    versions = {release_of(revision.spec): revision.version.index for revision in revisions_of(service)}
+    del versions[release_of(service.spec)]
+    admitted = (release for release in versions if waiting_entry(service, release) is None)
+    return [Rollout.Held(id=release, version=versions[release]) for release in admitted]
+
+
+def _present_tasks(slot: Slot, service: Service, *, is_new: bool) -> list[Task]:
+    """Return the tasks that show which release a slot has."""
+    if wanted := slot.wanted():
+        return wanted
+    # The empty slot of a global service may be long out of use, as on a drained node.
+    if service.spec.HasField("global") and (is_new or not service.HasField("update_status")):
+        return []
+    return [task for task in slot.history()[-1:] if task.desired_state < TASK_STATE_REMOVE]
+
+
+def _note_slots(reconciler: ServiceReconciler, held: Rollout.Held, tasks: list[Task]) -> None:
+    own = {task.slot for task in tasks if reconciler.release_of(task) == held.id}
+    removed = set(held.slots) - {task.slot for task in tasks}
+    held.slots[:] = sorted((own | removed) - {0})
+
+
+def _replace_never_admitted(reconciler: ServiceReconciler) -> None:
+    """Replace the waiting tasks of earlier releases that were never admitted: they must not start any more."""
+    service = reconciler.service
+    abandoned = {entry.id for entry in service.rollout.waiting} - {release_of(service.spec)}
+    if not abandoned:
+        return
+    for slot in reconciler.in_order():
+        task = slot.newest()
+        if task is not None and not is_assigned(task) and reconciler.release_of(task) in abandoned:
+            reconciler.create(slot, replaces=reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN))

@@ -1,0 +1,54 @@
+"""Which release a task gets that no update asks for: a slot keeps its release until the update reaches it.
+
+A replacement gets the release of the task that it replaces.  A new slot gets the service's spec, or, while the update
+is paused or waits for a dependency, the release from before it.
+"""
+
+from swarm_api.objects_pb2 import Service, SpecRevision, Task
+
+from swarm_manager.core.orchestrate.handover import has_heir
+from swarm_manager.core.orchestrate.releases import (
+    held_revisions,
+    is_admitted,
+    oldest_held,
+    release_of,
+    release_of_task,
+)
+from swarm_manager.core.orchestrate.task_template import cluster_attachments
+from swarm_manager.core.state.objects import data_references, is_assigned
+from swarm_manager.core.state.snapshot import View
+
+
+def kept_revision(view: View, service: Service, slot_number: int, replaces: Task | None) -> SpecRevision | None:
+    """Return the earlier spec that the slot's next task gets; None if it gets the service's present one."""
+    held = held_revisions(service)
+    if not held:
+        return None
+    revision = None
+    if replaces is not None:
+        release = release_of_task(replaces)
+        if release == release_of(service.spec) or (is_assigned(replaces) and has_heir(view, replaces)):
+            return None
+        revision = held.get(release)
+    if revision is None and service.rollout.stalled:
+        revision = _for_new_slot(service, slot_number)
+    return revision if revision is not None and _can_start(view, revision) else None
+
+
+def _for_new_slot(service: Service, number: int) -> SpecRevision | None:
+    with_data = [held for held in service.rollout.held if held.slots]
+    for held in with_data:
+        if number in held.slots:
+            return held_revisions(service).get(held.id)
+    if with_data and is_admitted(service, service.spec):
+        return None  # the update may have reached this slot before a stop, and old code must not get newer data
+    return oldest_held(service)
+
+
+def _can_start(view: View, revision: SpecRevision) -> bool:
+    """Say whether the networks, secrets and configs of an earlier spec still exist."""
+    task = revision.spec.task
+    networks = (view.networks.get(attachment.target) for attachment in cluster_attachments(task))
+    if any(network is None or network.pending_delete for network in networks):
+        return False
+    return all(data_id in view.secrets or data_id in view.configs for data_id in data_references(task.container))

@@ -1,0 +1,151 @@
+"""How the revisions of a stack ended, and which one a rollback returns to.
+
+A revision has succeeded once its services have converged as it deployed them.  What happens later, such as the loss of
+a node, is not its fault.  A failed one can still succeed while it is the latest, as when its migration is run again.
+"""
+
+import zlib
+from collections.abc import Iterator, Sequence
+
+from swarm_api.control_pb2 import DeployStackRequest, ServiceProgress
+from swarm_api.kinds import SERVICE, STACK, name_of
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import Service, Stack, StackRevision, Task
+from swarm_api.spec.modes import is_job
+from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.states import is_failure, is_wanted
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, Remedy
+
+from swarm_manager.core.orchestrate.canary import is_held_back
+from swarm_manager.core.orchestrate.progress import STABLE_AFTER_CRASH_NS, probation_ns, progress, running_since_ns
+from swarm_manager.core.orchestrate.reconciler import created_ns
+from swarm_manager.core.orchestrate.spec_changes import is_replacing, is_switched_off
+from swarm_manager.core.orchestrate.start_order import update_waits_for
+from swarm_manager.core.orchestrate.task_template import outdated_test
+from swarm_manager.core.orchestrate.update import was_rolled_back
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
+
+UNFINISHED = StackRevision.OUTCOME_UNFINISHED
+SUCCEEDED = StackRevision.OUTCOME_SUCCEEDED
+FAILED = StackRevision.OUTCOME_FAILED
+
+_CONVERGED = (ServiceProgress.VERDICT_CONVERGED, ServiceProgress.VERDICT_STOPPED, ServiceProgress.VERDICT_PAUSED)
+
+
+def request_of(revision: StackRevision) -> DeployStackRequest:
+    """What was recorded, without secrets and configs."""
+    return DeployStackRequest.FromString(zlib.decompress(revision.request))
+
+
+def is_open(stack: Stack) -> bool:
+    """Say whether the stack's latest revision has yet to succeed."""
+    return bool(stack.history) and stack.history[0].outcome != SUCCEEDED
+
+
+def judged(view: View, stack: Stack, revision: StackRevision, now_ns: int) -> StackRevision:
+    """Return the stack's latest revision with its outcome as of now."""
+    latest = copy_of(revision)
+    latest.version = revision.version or stack.meta.version.index
+    worked = last_that_worked(stack.history[1:]) or StackRevision()
+    outcomes = dict(_outcomes(view, latest, worked.version, now_ns))
+    if failed := [name for name, outcome in outcomes.items() if outcome == FAILED]:
+        latest.outcome = FAILED
+        latest.failed_service = latest.failed_service or failed[0]
+    elif UNFINISHED not in outcomes.values():
+        latest.outcome = SUCCEEDED
+        latest.failed_service = ""
+    return latest
+
+
+def last_that_worked(revisions: Sequence[StackRevision]) -> StackRevision | None:
+    """Return the newest revision that succeeded. One from before outcomes were recorded counts too."""
+    return next((revision for revision in revisions if revision.outcome not in (FAILED, UNFINISHED)), None)
+
+
+def way_back(view: View, service: Service) -> Remedy | None:
+    """Return how to undo the deploy that gave the service its containers, if that deploy has not succeeded."""
+    stack = view.named(STACK, service.spec.annotations.labels.get(STACK_LABEL, ""))
+    if stack is None or not is_open(stack) or (worked := last_that_worked(stack.history[1:])) is None:
+        return None
+    if service.update_status.state == service.update_status.STATE_ROLLBACK_PAUSED:
+        return None
+    if _release_version(service) <= worked.version:
+        return None
+    return Remedy(
+        action=f"Roll the stack {name_of(stack)} back to revision {worked.number}, or deploy a corrected version.",
+        cli=f"go back to revision {worked.number} with 'swarm-cli stack rollback {name_of(stack)}', "
+        "or deploy a corrected version",
+        rpc="RollbackStack",
+        target=name_of(stack),
+    )
+
+
+def _outcomes(
+    view: View, revision: StackRevision, worked_version: int, now_ns: int
+) -> Iterator[tuple[str, StackRevision.Outcome.ValueType]]:
+    """Yield the outcome of each service that has changed since the last revision that worked."""
+    has_succeeded = revision.outcome == SUCCEEDED
+    for deployed in request_of(revision).services:
+        name = deployed.annotations.name
+        service = view.named(SERVICE, name)
+        if service is None:
+            yield name, SUCCEEDED if has_succeeded else UNFINISHED
+        elif worked_version < _release_version(service) <= revision.version and _keeps_crashing(view, service, now_ns):
+            yield name, FAILED  # also after it ran for long enough to converge
+        elif not has_succeeded and service.spec_version.index > worked_version:
+            yield name, _outcome(view, service, deployed, revision, now_ns)
+
+
+def _outcome(
+    view: View, service: Service, deployed: ServiceSpec, revision: StackRevision, now_ns: int
+) -> StackRevision.Outcome.ValueType:
+    update = service.update_status
+    if was_rolled_back(service, revision.version) and _release_version(service) > revision.version:
+        return FAILED
+    if _essentials(service.spec) != _essentials(deployed):
+        was_stopped_before = is_switched_off(service.spec) and service.spec_version.index < revision.version
+        return SUCCEEDED if was_stopped_before else UNFINISHED
+    verdict = progress(view, service.id, now_ns).verdict
+    if verdict in _CONVERGED:
+        return UNFINISHED if is_held_back(service) else SUCCEEDED
+    of_update = (
+        task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= ns(update.started_at)
+    )
+    if verdict == ServiceProgress.VERDICT_UPDATE_PAUSED and any(is_failure(task.status) for task in of_update):
+        return FAILED
+    return FAILED if verdict == ServiceProgress.VERDICT_FAILED else UNFINISHED
+
+
+def _essentials(spec: ServiceSpec) -> tuple[object, ...]:
+    """Return what a user may have corrected by hand. A revision lacks the ids that a stored spec has."""
+    container = copy_of(spec.task.container)
+    container.ClearField("secrets")
+    container.ClearField("configs")
+    return container, spec.task.placement, spec.task.resources, is_switched_off(spec)
+
+
+def _keeps_crashing(view: View, service: Service, now_ns: int) -> bool:
+    """Say whether all tasks of the service's release are in a crash loop, although its dependencies are ready."""
+    is_outdated = outdated_test(view, service)
+
+    def is_looping(task: Task) -> bool:
+        probation = probation_ns(view, task, is_outdated)
+        has_outlived = view.is_known_to_run(task) and now_ns - running_since_ns(task) >= probation
+        return probation > STABLE_AFTER_CRASH_NS and not has_outlived
+
+    current = [task for task in view.tasks_of_service(service.id).values() if is_wanted(task) and not is_outdated(task)]
+    if is_job(service.spec) or not current or any(task.status.state == TASK_STATE_COMPLETE for task in current):
+        return False
+    return all(map(is_looping, current)) and not update_waits_for(view, service)
+
+
+def _release_version(service: Service) -> int:
+    """Return the version of the state in which the service got its present containers."""
+    version = service.spec_version.index
+    for revision in service.history:
+        if is_replacing(revision.spec, service.spec):
+            break
+        version = revision.version.index
+    return version

@@ -1,0 +1,60 @@
+"""Records how the latest revision of each stack ends (`core/orchestrate/stack_outcome.py`)."""
+
+import asyncio
+import time
+
+from swarm_api.objects_pb2 import Stack
+from swarm_api.releases import Release, cluster_version
+
+from swarm_manager.core.orchestrate.stack_outcome import is_open, judged
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import SECOND_NS, ns
+from swarm_manager.leader.state_changes import StateChanges
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Store
+
+_BUSY_INTERVAL_S = 0.1  # a script's next command may change a service as soon as its deploy has returned
+_QUIET_INTERVAL_S = 5.0
+_IDLE_INTERVAL_S = 3600.0
+_BUSY_FOR_NS = 600 * SECOND_NS
+_PAUSE_PER_WORK = 20  # large stacks get a twentieth of the leader's time
+
+
+async def judge_revisions(store: Store, term: int) -> None:
+    """Work until cancelled."""
+    changes = StateChanges(store, lambda view: (view.stacks, view.cluster))
+    async with asyncio.TaskGroup() as group:
+        group.create_task(changes.follow())
+        while True:
+            began = time.monotonic()
+            view, now_ns = store.snapshot, ns(store.clock.read().now)
+            stacks = _open_stacks(view)
+            ended = [changed for stack in stacks if (changed := _with_outcome(view, stack, now_ns)) is not None]
+            work_s = time.monotonic() - began
+            for stack in ended:
+                builder = ChangeSetBuilder()
+                builder.update(stack)
+                await store.propose(builder.change_set, term)
+            await asyncio.sleep(_PAUSE_PER_WORK * work_s)
+            await changes.wait(min((_interval_s(stack, now_ns) for stack in stacks), default=_IDLE_INTERVAL_S))
+
+
+def _open_stacks(view: View) -> list[Stack]:
+    if cluster_version(view.cluster) < Release(0, 4):  # a leader of 0.3 would not clear `deployed_version`
+        return []
+    return list(filter(is_open, view.stacks.values()))
+
+
+def _interval_s(stack: Stack, now_ns: int) -> float:
+    return _BUSY_INTERVAL_S if now_ns - ns(stack.history[0].created_at) < _BUSY_FOR_NS else _QUIET_INTERVAL_S
+
+
+def _with_outcome(view: View, stack: Stack, now_ns: int) -> Stack | None:
+    latest = judged(view, stack, stack.history[0], now_ns)
+    if latest.outcome == stack.history[0].outcome:
+        return None
+    changed = copy_of(stack)
+    changed.history[0].CopyFrom(latest)
+    changed.deployed_version = stack.deployed_version or stack.meta.version.index
+    return changed
