@@ -25,7 +25,6 @@ nav:
       - use/docker.md
       - use/stacks.md
       - use/web.md
-      - use/web-deploy.md
       - use/images.md
       - use/volumes.md
       - use/backups.md
@@ -50,7 +49,6 @@ nav:
       - operate/restore-volumes.md
       - operate/monitoring.md
       - operate/web.md
-      - operate/floating-address.md
       - operate/node-network.md
       - operate/proxy.md
       - operate/certificates.md
