@@ -53,6 +53,7 @@ class Host:
         self.disk: dict[str, Files] = {}
         self.processes: dict[str, Process] = {}
         self.inbox: deque[dict[str, Task]] = deque()  # assignments on their way
+        self.files: frozenset[str] = frozenset()  # the keys of what it was sent, such as secrets
         self.is_cut = False
         self._on_start = on_start
         self._generation = 0
@@ -89,7 +90,7 @@ class Host:
 
     def assign(self, tasks: dict[str, Task], *, confirmed: bool = True) -> None:
         self._generation += 1
-        self._post(events.TasksAssigned(tasks, self._generation, confirmed, repeat=confirmed))
+        self._post(events.TasksAssigned(tasks, self._generation, confirmed, self.files, repeat=confirmed))
         self._post(events.NetworksApplied(self._generation, frozenset()))
 
     def running(self) -> list[Process]:

@@ -52,19 +52,19 @@ def parse(text: str) -> list[Step]:
 
 
 @contextmanager
-def seeded_run(seed: int) -> Iterator["Run"]:
+def seeded_run(seed: int, kind: type["Run"] | None = None) -> Iterator["Run"]:
     """Yield a new cluster that has no real clock, and whose ids follow from the seed."""
     with (
         closing(_TimelessLoop()) as loop,
         patch("swarm_api.ids.secrets", SimpleNamespace(randbits=Random(seed).getrandbits)),
         patch("swarm_manager.store.change_sets.time", SimpleNamespace(time_ns=lambda: START_NS)),
     ):
-        yield Run(loop)
+        yield (kind or Run)(loop)
 
 
-def play(steps: Sequence[Step], seed: int) -> "Run":
+def play(steps: Sequence[Step], seed: int, kind: type["Run"] | None = None) -> "Run":
     """Raise AssertionError if an invariant breaks. The seed decides the ids and the order of messages."""
-    with seeded_run(seed) as run:
+    with seeded_run(seed, kind) as run:
         try:
             for step in steps:
                 run.world.random.seed(f"{seed} {step.command}")  # so that it keeps its order when other steps go
@@ -72,8 +72,8 @@ def play(steps: Sequence[Step], seed: int) -> "Run":
             run.world.random.seed(seed)
             run.recover()
         except AssertionError as error:
-            for command in run.remedies.done:
-                error.add_note(f"the user ran: {command}")
+            for note in run.notes():
+                error.add_note(note)
             raise
     return run
 
@@ -88,6 +88,9 @@ class Run:
         self.remedies = Remedies(self.world, self._manager, self._project)
         self._has_lost_data = False
         self._is_at_rest = True
+
+    def notes(self) -> list[str]:
+        return [f"the user ran: {command}" for command in self.remedies.done]
 
     def take(self, step: Step) -> None:
         verb, *words = step.command.split()

@@ -1,6 +1,7 @@
 """Tries random sequences of commands and faults, and shrinks one that fails.
 
 scripts/soak data --seeds 5000
+scripts/soak data --releases --seeds 1000
 scripts/soak data --first 17 --steps 'deploy db a 1 order=stop-first; cut n1; heal n1'
 """
 
@@ -9,7 +10,8 @@ import sys
 from collections.abc import Iterator
 from random import Random
 
-from tests.data_safety.run import Step, parse, play
+from tests.data_safety import release_run
+from tests.data_safety.run import Run, Step, parse, play
 from tests.data_safety.world import HOSTS
 
 #: What may come next. The steps of one entry keep their order, but others may come between them.
@@ -50,21 +52,27 @@ _WORDS = {
 }
 
 
-def generate(seed: int, length: int = 12) -> list[Step]:
+def generate(seed: int, length: int = 12, *, releases: bool = False) -> list[Step]:
     """Each seed uses only some kinds of episodes, so that rare combinations are frequent in some sequences."""
     random = Random(seed)
-    kinds = random.sample(_EPISODES, random.randint(4, 12))
+    first = release_run.FIRST_EPISODE if releases else "deploy db {volume} {mode} {option}"
+    choices = _WORDS | release_run.WORDS if releases else _WORDS
+    kinds = random.sample(release_run.EPISODES if releases else _EPISODES, random.randint(4, 12))
     timed: list[tuple[float, str]] = []
-    for start, episode in enumerate(["deploy db {volume} {mode} {option}", *random.choices(kinds, k=length)]):
-        commands = episode.format(**{key: random.choice(words) for key, words in _WORDS.items()}).split("; ")
+    for start, episode in enumerate([first, *random.choices(kinds, k=length)]):
+        commands = episode.format(**{key: random.choice(words) for key, words in choices.items()}).split("; ")
         timed += [(start + number * random.uniform(0, 4), command) for number, command in enumerate(commands)]
     haste = random.choice((0.1, 0.5, 0.9))
     return [Step(command, random.randrange(40) if random.random() < haste else None) for _, command in sorted(timed)]
 
 
+def kind_of(steps: list[Step]) -> type[Run]:
+    return release_run.ReleaseRun if steps and steps[0].command.startswith("begin") else Run
+
+
 def failure_of(steps: list[Step], seed: int) -> Exception | None:
     try:
-        play(steps, seed)
+        play(steps, seed, kind_of(steps))
     except Exception as error:  # noqa: BLE001 - a crash is a finding, too
         return error
     return None
@@ -101,14 +109,15 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=0, help="the first seed")
     parser.add_argument("--seeds", type=int, default=5000, help="how many to try")
     parser.add_argument("--length", type=int, default=12, help="episodes in a sequence")
+    parser.add_argument("--releases", action="store_true", help="bad releases, migrations and rollbacks")
     parser.add_argument("--steps", type=parse, help="play only this sequence")
     args = parser.parse_args()
     if args.steps:
-        play(args.steps, args.first)
+        play(args.steps, args.first, kind_of(args.steps))
         return 0
     failures = 0
     for seed in range(args.first, args.first + args.seeds):
-        if text := check(generate(seed, args.length), seed):
+        if text := check(generate(seed, args.length, releases=args.releases), seed):
             failures += 1
             print(text, flush=True)
     print(f"{failures} of {args.seeds} sequences failed")

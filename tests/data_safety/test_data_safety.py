@@ -11,6 +11,7 @@ from tests.data_safety.run import parse, play, seeded_run
 from tests.data_safety.search import check, generate
 
 SEEDS = 80  # `scripts/soak data` tries thousands
+RELEASE_SEEDS = 40
 
 GUEST = "deploy db a 2; drain n1; deploy app a 1; activate n1"  # app.1 shares the copy of db.2
 RARE = {
@@ -46,6 +47,12 @@ def process() -> Iterator[Pool]:
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_random_sequences(process: Pool, seed: int) -> None:
     if failure := process.apply(check, (generate(seed), seed)):
+        pytest.fail(failure, pytrace=False)
+
+
+@pytest.mark.parametrize("seed", range(RELEASE_SEEDS))
+def test_random_releases(process: Pool, seed: int) -> None:
+    if failure := process.apply(check, (generate(seed, 8, releases=True), seed)):
         pytest.fail(failure, pytrace=False)
 
 

@@ -30,7 +30,7 @@ class World(SimulatedCluster):
         self.put(settings)
         self.random = Random(0)
         self.oracle = Oracle(HOSTS)
-        self.hosts = {name: Host(name, self.oracle.check_start) for name in HOSTS}
+        self.hosts = {name: self.new_host(name) for name in HOSTS}
         self.leader_work: Callable[[], Iterator[Move]] = lambda: iter(())
         self._sent: dict[str, list[Task]] = {}
         self._dispatched = -1
@@ -38,6 +38,9 @@ class World(SimulatedCluster):
             self.join(host)
 
     # Machines
+
+    def new_host(self, name: str) -> Host:
+        return Host(name, self.oracle.check_start)
 
     def is_connected(self, host: Host) -> bool:
         return not host.is_cut and host.node_id in self.snapshot.nodes
@@ -119,6 +122,7 @@ class World(SimulatedCluster):
             tasks = self.workers[host.node_id].tasks()
             if tasks != self._sent.get(host.node_id):
                 self._sent[host.node_id] = tasks
+                host.files = frozenset(self.workers[host.node_id].assignments)
                 host.inbox.append({task.id: task for task in tasks})
                 self.oracle.note_assigned(host, tasks)
 

@@ -30,7 +30,7 @@ async def judge_revisions(store: Store, term: int) -> None:
             began = time.monotonic()
             view, now_ns = store.snapshot, ns(store.clock.read().now)
             stacks = _open_stacks(view)
-            ended = [changed for stack in stacks if (changed := _with_outcome(view, stack, now_ns)) is not None]
+            ended = [changed for stack in stacks if (changed := with_outcome(view, stack, now_ns)) is not None]
             work_s = time.monotonic() - began
             for stack in ended:
                 builder = ChangeSetBuilder()
@@ -50,7 +50,8 @@ def _interval_s(stack: Stack, now_ns: int) -> float:
     return _BUSY_INTERVAL_S if now_ns - ns(stack.history[0].created_at) < _BUSY_FOR_NS else _QUIET_INTERVAL_S
 
 
-def _with_outcome(view: View, stack: Stack, now_ns: int) -> Stack | None:
+def with_outcome(view: View, stack: Stack, now_ns: int) -> Stack | None:
+    """Return the stack with a new outcome of its latest revision; None if there is nothing to record."""
     latest = judged(view, stack, stack.history[0], now_ns)
     if latest.outcome == stack.history[0].outcome:
         return None
