@@ -13,7 +13,13 @@ from swarm_api.types_pb2 import Remedy, Share, TaskState
 
 from swarm_manager.core.orchestrate.canary import is_held_back, promote, size_of, start_or_continue
 from swarm_manager.core.orchestrate.progress import progress
-from swarm_manager.core.orchestrate.spec_changes import is_other_job, is_replacing, spec_before_update, start_over
+from swarm_manager.core.orchestrate.spec_changes import (
+    is_other_job,
+    is_replacing,
+    last_usable_spec,
+    spec_before_update,
+    start_over,
+)
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import seconds_ns
@@ -259,6 +265,6 @@ def previous_spec(service: Service) -> ServiceSpec:
     before = spec_before_update(service) if service.update_status.state in _IN_PROGRESS else None
     if before is not None:
         return before
-    if not service.HasField("previous_spec"):
+    if (previous := last_usable_spec(service)) is None:
         raise RefusedError(f"Service {service.spec.annotations.name} has no earlier version to go back to.")
-    return service.previous_spec
+    return previous

@@ -88,4 +88,12 @@ def spec_before_update(service: Service) -> ServiceSpec | None:
                 restored.replicated.CopyFrom(service.spec.replicated)
             return restored
         updated_to = revision.spec
-    return service.previous_spec if service.HasField("previous_spec") else None
+    return last_usable_spec(service)
+
+
+def last_usable_spec(service: Service) -> ServiceSpec | None:
+    """Return the previous spec, passing over other releases that were never admitted; None if there is none."""
+    if not service.HasField("previous_spec"):
+        return None
+    earlier = (service.previous_spec, *(revision.spec for revision in service.history))
+    return next((spec for spec in earlier if is_admitted(service, spec) or not is_replacing(spec, service.spec)), None)

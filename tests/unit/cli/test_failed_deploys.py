@@ -1,0 +1,133 @@
+"""After a failed deploy the old release goes on, and the way back leads to one that worked."""
+
+import json
+from pathlib import Path
+
+import pytest
+from swarm_api.defaults import SERVICE_HISTORY_LIMIT
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
+
+from tests.unit.served_cluster import on_loop
+
+pytestmark = pytest.mark.long
+
+FILE = """name: shop
+services:
+  migrate: {image: 'migrate:MIGRATION', restart: 'no'}
+  web:
+    image: 'web:WEB'
+    secrets: [SECRET]
+    deploy: {replicas: 2}
+    depends_on: {migrate: {condition: service_completed_successfully}}
+secrets: {SECRET: {file: key}}
+"""
+
+
+class Shop:
+    def __init__(self, cluster, swarm):
+        self.cluster = cluster
+        self.swarm = swarm
+
+    def up(self, web, migration="1", secret="key"):
+        self.cluster.end_image(f"migrate:{migration}", TASK_STATE_FAILED if "bad" in migration else TASK_STATE_COMPLETE)
+        if "bad" in web:
+            self.cluster.end_image(f"web:{web}", TASK_STATE_FAILED)
+        Path("key").write_text(f"key of {web}")
+        Path("compose.yaml").write_text(
+            FILE.replace("MIGRATION", migration).replace("WEB", web).replace("SECRET", secret)
+        )
+        self.do("up -d")
+
+    def do(self, command):
+        result = self.swarm(*command.split())
+        assert result.code == 0, result
+        self.cluster.run(20)
+        return result
+
+    def crash(self):
+        for task in self.cluster.running("shop_web"):
+            on_loop(self.cluster.core.end_task, task)
+        self.cluster.run(20)
+
+    def serving(self):
+        return [task.spec.container.image for task in self.cluster.running("shop_web")]
+
+    def outcomes(self):
+        history = json.loads(self.swarm("stack", "history", "--format", "json").out)
+        return [revision["outcome"] for revision in reversed(history["revisions"])]
+
+
+@pytest.fixture
+def shop(cluster, swarm, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    made = Shop(cluster, swarm)
+    made.up("1")
+    return made
+
+
+def test_the_old_release_outlives_more_failed_deploys_than_the_history_holds(shop):
+    for attempt in range(SERVICE_HISTORY_LIMIT + 2):
+        shop.up(f"bad{attempt}")
+    shop.crash()
+    (task,) = shop.cluster.running("shop_web")
+    secret = shop.cluster.core.snapshot.secrets[task.spec.container.secrets[0].secret_id]
+    assert (task.spec.container.image, secret.spec.data) == ("web:1", b"key of 1")
+    shop.do("stack rollback -d")
+    assert shop.serving() == ["web:1"] * 2
+
+
+def test_a_secret_that_only_the_old_release_needs_stays(shop):
+    shop.up("2", "bad", secret="other")
+    assert "in use by shop_web" in shop.swarm("secret", "rm", "shop_key").err
+    shop.up("2", "2", secret="other")
+    assert shop.swarm("secret", "rm", "shop_key").code == 0
+
+
+def test_a_failed_migration_alone_does_not_keep_the_site_from_healing(shop):
+    shop.up("1", "bad")
+    shop.crash()
+    assert shop.serving() == ["web:1"] * 2
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        "service rollback -d shop_migrate",
+        "service rollback -d shop_migrate; service update -d --env-add A=b shop_web",
+        "service rollback -d shop_migrate; service update -d --env-add A=b shop_migrate",
+        "service update -d --image migrate:1 shop_migrate",
+        "scale -d migrate=0",
+        "scale -d web=0; scale -d web=2",
+        "stack rollback -d; service rollback -d shop_web",
+    ],
+)
+def test_no_command_ships_a_release_without_its_migration(shop, commands):
+    shop.up("2", "bad")
+    for command in commands.split("; "):
+        shop.do(command)
+    shop.crash()
+    assert shop.serving() == ["web:1"] * 2
+
+
+@pytest.mark.parametrize("rollback", ["service rollback -d shop_migrate", "stack rollback -d"])
+def test_a_file_may_pair_the_new_release_with_the_old_migration(shop, rollback):
+    shop.up("2", "bad")
+    shop.do(rollback)
+    shop.up("2", "1")
+    assert shop.serving() == ["web:2"] * 2
+
+
+def test_a_rollback_passes_over_the_failed_revision(shop):
+    shop.up("bad")
+    shop.up("3")
+    assert shop.outcomes() == ["succeeded", "failed", "succeeded"]
+    assert "Revision 2 failed" in shop.swarm("stack", "rollback", "--to", "2", "--dry-run").err
+    assert "goes back to 1" in shop.do("stack rollback -d").err
+    assert shop.serving() == ["web:1"] * 2
+
+
+def test_a_service_rollback_after_two_failures_returns_to_what_serves(shop):
+    shop.up("bad1")
+    shop.up("bad2")
+    shop.do("service rollback -d shop_web")
+    assert shop.serving() == ["web:1"] * 2
