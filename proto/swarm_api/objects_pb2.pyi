@@ -1451,7 +1451,10 @@ class Rollout(_message.Message):
 
         ID_FIELD_NUMBER: _builtins.int
         SUPERSEDED_FIELD_NUMBER: _builtins.int
+        HAS_WORKED_FIELD_NUMBER: _builtins.int
         id: _builtins.bytes
+        has_worked: _builtins.bool
+        """a rollback restores it from a revision that worked, so it is admitted at once"""
         @_builtins.property
         def superseded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
             """digests of what its dependencies ran before it came: that does not count"""
@@ -1461,10 +1464,11 @@ class Rollout(_message.Message):
             *,
             id: _builtins.bytes = ...,
             superseded: _abc.Iterable[_builtins.bytes] | None = ...,
+            has_worked: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "superseded", b"superseded"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["has_worked", b"has_worked", "id", b"id", "superseded", b"superseded"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2014,6 +2018,7 @@ class StackRevision(_message.Message):
     OUTCOME_FIELD_NUMBER: _builtins.int
     FAILED_SERVICE_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    RESTORES_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """from 1"""
     changed_by: _builtins.str
@@ -2026,6 +2031,8 @@ class StackRevision(_message.Message):
     """the name of the first service that failed"""
     version: _builtins.int
     """of the state when it was deployed; recorded with its outcome"""
+    restores: _builtins.int
+    """of a rollback: the number of the revision that it went back to"""
     @_builtins.property
     def created_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -2044,10 +2051,11 @@ class StackRevision(_message.Message):
         outcome: Global___StackRevision.Outcome.ValueType = ...,
         failed_service: _builtins.str = ...,
         version: _builtins.int = ...,
+        restores: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed_by", b"changed_by", "created_at", b"created_at", "data_ids", b"data_ids", "failed_service", b"failed_service", "number", b"number", "outcome", b"outcome", "request", b"request", "summary", b"summary", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed_by", b"changed_by", "created_at", b"created_at", "data_ids", b"data_ids", "failed_service", b"failed_service", "number", b"number", "outcome", b"outcome", "request", b"request", "restores", b"restores", "summary", b"summary", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -11,8 +11,8 @@ from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.text.similar_names import did_you_mean
 
 from swarm_manager.control.permitted import described, sees, visible
-from swarm_manager.core.orchestrate.releases import held_revisions
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
+from swarm_manager.core.releases import held_revisions
 from swarm_manager.core.routes.declared import secret_names
 from swarm_manager.core.state.objects import copy_of, data_references
 from swarm_manager.core.state.snapshot import View

@@ -60,6 +60,7 @@ from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
+from swarm_manager.core.orchestrate.stack_outcome import last_that_worked
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
@@ -216,6 +217,7 @@ class Deployment:
             earlier = [] if known is None else stack_history.judged_revisions(self._before, known, ns(changes.now))
             revision = stack_history.next_revision(self._txn, stack, request, earlier)
             revision.summary = f"rollback to {self._restores}: {summary}" if self._restores else summary
+            revision.restores = self._restores
             revision.changed_by = caller_name()
             revision.created_at.CopyFrom(changes.now)
             del stack.history[:]
@@ -380,10 +382,13 @@ class Deployment:
     def _pair_releases(self) -> None:
         """Let the deployed services start with their dependencies as this request has them."""
         names = {spec.annotations.name for spec in self._request.services}
+        history = (self._before.named(STACK, self._request.name) or Stack()).history
+        restored = [revision for revision in history if revision.number == self._restores]
+        has_worked = last_that_worked(restored) is not None
         changes = (change for change in self._changes.change_set.changes if change.kind == SERVICE.number)
         written = {change.id: change.object.service for change in changes}
         for service in filter(None, (self._txn.named(SERVICE, name) for name in sorted(names))):
-            rollout = rollout_after_deploy(self._before, self._txn, service, names, is_rollback=bool(self._restores))
+            rollout = rollout_after_deploy(self._before, self._txn, service, names, has_worked=has_worked)
             if rollout == service.rollout:
                 continue
             changed = written.get(service.id) or copy_of(service)

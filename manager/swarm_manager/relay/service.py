@@ -47,7 +47,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.control.permitted import find, require
 from swarm_manager.control.volume_checks import refuse_used_volume
 from swarm_manager.core.access.changes import permission_name
-from swarm_manager.core.orchestrate.releases import admitted_spec
+from swarm_manager.core.releases import admitted_spec
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.relay.entry import require_entry

@@ -131,3 +131,43 @@ def test_a_service_rollback_after_two_failures_returns_to_what_serves(shop):
     shop.up("bad2")
     shop.do("service rollback -d shop_web")
     assert shop.serving() == ["web:1"] * 2
+
+
+def test_a_rollback_repairs_the_site_although_the_old_migration_refuses_the_new_schema(shop):
+    shop.up("bad", "2")
+    shop.cluster.end_image("migrate:1", TASK_STATE_FAILED)
+    shop.do("stack rollback -d")
+    assert shop.serving() == ["web:1"] * 2
+
+
+def test_a_release_that_returns_needs_its_migration_again(shop):
+    shop.up("2", "2")
+    shop.do("service update -d --image web:1 shop_web")
+    shop.do("service update -d --image migrate:1 shop_migrate")
+    shop.cluster.end_image("migrate:2", TASK_STATE_FAILED)
+    shop.do("up -d")
+    shop.do("service rollback -d shop_migrate")
+    assert shop.serving() == ["web:1"] * 2
+
+
+@pytest.mark.parametrize("change", ["--constraint-add node.labels.typo==yes", "--restart-condition none"])
+def test_the_old_release_keeps_its_placement_and_restart_policy(shop, change):
+    shop.up("2", "bad")
+    shop.do(f"service update -d {change} shop_web")
+    shop.crash()
+    assert shop.serving() == ["web:1"] * 2
+
+
+def test_a_published_port_leads_to_where_the_old_release_listens(shop):
+    def targets():
+        sent = (item for worker in shop.cluster.core.workers.values() for item in worker.assignments.values())
+        return {item.port.port.target_port for item in sent if item.HasField("port")}
+
+    shop.do("service update -d --publish-add 8080:80 shop_web")
+    shop.cluster.end_image("migrate:2", TASK_STATE_FAILED)
+    shop.do("service update -d --image migrate:2 shop_migrate")
+    shop.do("service update -d --image web:2 --publish-rm 80 --publish-add 8080:90 shop_web")
+    assert targets() == {80}
+    shop.cluster.end_image("migrate:3", TASK_STATE_COMPLETE)
+    shop.do("service update -d --image migrate:3 shop_migrate")
+    assert targets() == {90}

@@ -12,6 +12,7 @@ from swarm_manager.core.allocate.gateways import is_on_every_node
 from swarm_manager.core.dispatch.assignments import as_sent, is_kept, is_serving
 from swarm_manager.core.dispatch.routes import nodes_with_other_routing
 from swarm_manager.core.floating.holders import floating_addresses
+from swarm_manager.core.releases import serving_port
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.diff import Event
 from swarm_manager.core.state.objects import data_references, is_assigned, is_live, node_ports, published_ports
@@ -133,6 +134,7 @@ def _networks_of_service(new: View, before: Service | None, after: Service | Non
             list(service.spec.task.networks),
             list(service.endpoint.virtual_ips),
             published_ports(service),
+            [serving_port(service, port) for port in service.spec.endpoint.ports],
             node_ports(service),
         )
 

@@ -45,6 +45,7 @@ from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.dispatch.assignment_set import NO_PART, NOTHING, Differences, NodeAssignments, Part, piece_of
 from swarm_manager.core.dispatch.floating import floating_assignments
 from swarm_manager.core.dispatch.routes import routing_parts
+from swarm_manager.core.releases import serving_port
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.objects import (
     copy_of,
@@ -320,7 +321,7 @@ def _ports(view: View, network: Network) -> Iterator[Assignment]:
         service = view.services[service_id]
         for port in published_ports(service).values():
             if port.published_port:
-                item = PortAssignment(service_id=service_id, network_id=network.id, port=port)
+                item = PortAssignment(service_id=service_id, network_id=network.id, port=serving_port(service, port))
                 item.session_affinity = service.spec.endpoint.session_affinity
                 item.shared_with.extend(other.id for other in sharers(view, service, port))
                 yield Assignment(key=f"port/{port_key(port)}", port=item)

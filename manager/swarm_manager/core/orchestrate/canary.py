@@ -19,8 +19,8 @@ from swarm_api.objects_pb2 import Service, SpecRevision, UpdateStatus
 from swarm_api.spec.task_template import merge_container_fields
 from swarm_api.types_pb2 import Share
 
-from swarm_manager.core.orchestrate.releases import oldest_held
 from swarm_manager.core.orchestrate.spec_changes import is_host_port, is_replacing, start_over
+from swarm_manager.core.releases import oldest_held
 from swarm_manager.core.state.objects import copy_of
 
 

@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.orchestrate.found_data import lacks_data
 from swarm_manager.core.orchestrate.sidecars import has_lost_partner
+from swarm_manager.core.releases import held_spec
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.schedule.image_platforms import image_platforms
 from swarm_manager.core.schedule.network_faults import should_move
@@ -40,6 +41,7 @@ class NodeRules:
     """What a service requires of the nodes its tasks run on."""
 
     def __init__(self, service: Service) -> None:
+        self._service = service
         placement = service.spec.task.placement
         self._constraints = _parse(list(placement.constraints))
         self._platforms = list(placement.platforms)
@@ -56,6 +58,15 @@ class NodeRules:
     def keep(self, node: Node) -> bool:
         """Whether the node may keep its tasks. Where only the new image cannot run, the update moves the replicas."""
         return self.admit(node) if self._is_on_every_node else self.allow(node)
+
+    def keep_task(self, node: Node, task: Task) -> bool:
+        """Say whether the node may keep this task. A placement that came with a new release waits for the update."""
+        if self.keep(node):
+            return True
+        if self._is_stopped or (self._is_on_every_node and not self._service.rollout.stalled):
+            return False  # no update would take a global service's task from its node
+        earlier = held_spec(self._service, task)
+        return earlier is not None and NodeRules(Service(spec=earlier)).allow(node)
 
     def allow(self, node: Node) -> bool:
         """Whether the service's constraints and platforms allow the node; a stopped global service allows none."""
@@ -79,7 +90,7 @@ class NodeRules:
             return Stay.LOST
         if lacks_data(task) or (view.volumes and must_release_volume(view, task, node)):
             return Stay.MUST_STOP
-        if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.keep(node):
+        if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.keep_task(node, task):
             return Stay.MUST_LEAVE
         if self._is_replicated and should_move(view, task):
             return Stay.MUST_LEAVE

@@ -1,6 +1,6 @@
 """Keeps one slot running: replaces tasks that ended, were lost or must leave their node."""
 
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
@@ -18,6 +18,7 @@ from swarm_manager.core.orchestrate.outages import may_run_on, settle_stand_in
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, Test
 from swarm_manager.core.orchestrate.restart import earliest_start_ns, restart_decision
 from swarm_manager.core.orchestrate.roll_call import ask
+from swarm_manager.core.orchestrate.slot_release import kept_revision
 from swarm_manager.core.schedule.network_faults import should_move
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.times import ns
@@ -107,20 +108,24 @@ def finish_replacement(reconciler: ServiceReconciler, slot: Slot) -> None:
     if newest.status.state == TASK_STATE_RUNNING:
         for old in wanted[:-1]:
             reconciler.set_desired(slot, old, TASK_STATE_SHUTDOWN)
-    if newest.desired_state < TASK_STATE_RUNNING and is_live(newest) and reconciler.may_run(slot, newest):
-        reconciler.set_desired(slot, newest, TASK_STATE_RUNNING)
+    for task in slot.wanted():
+        is_needed = task.id == newest.id or reconciler.is_held(task)
+        if is_needed and task.desired_state < TASK_STATE_RUNNING and is_live(task) and reconciler.may_run(slot, task):
+            reconciler.set_desired(slot, task, TASK_STATE_RUNNING)
 
 
 def _replace_lost(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules) -> None:
     """Replace tasks on nodes that are down or removed. One that may run on gets a stand-in (see `outages`)."""
     lost = [t for t in slot.wanted() if is_live(t) and rules.verdict(reconciler.txn, t) is Stay.LOST]
-    if reconciler.restart.condition == RestartPolicy.CONDITION_NONE:
+    if lost and reconciler.restart_of(lost[-1]).condition == RestartPolicy.CONDITION_NONE:
         for task in lost:  # never started again, so it stays as it is while its node may return
             if task.node_id not in reconciler.txn.nodes:
                 reconciler.set_observed(slot, task, TASK_STATE_ORPHANED, "its node was removed")
         return
     if len(lost) != 1 or not may_run_on(reconciler, slot, rules, lost[0]):
         _replace_now(reconciler, slot, lost)
+        if lost:
+            _bridge_update(reconciler, slot, lost[0])
     elif len(slot.wanted()) == 1:
         reconciler.create(slot, replaces=lost[0]).stands_in = True
 
@@ -146,15 +151,36 @@ def _replace_ended(reconciler: ServiceReconciler, slot: Slot, is_outdated: Test)
     if len(ended) < len(wanted):
         for task in ended:
             reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
+        old = ended[0]
+        decision = restart_decision(slot, old, reconciler.restart_of(old), reconciler.differs_from(old))
+        if decision.replace and not _ended_before_it_started(old):
+            _bridge_update(reconciler, slot, old, decision.not_before_ns)
         return
     last = ended[-1]
-    decision = restart_decision(slot, last, reconciler.restart, is_outdated)
+    decision = restart_decision(slot, last, reconciler.restart_of(last), is_outdated)
     if decision.replace and _ended_before_it_started(last) and reconciler.must_wait(decision.not_before_ns):
         return
     for task in ended if decision.replace else ended[:-1]:
         reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
     if decision.replace:
         reconciler.create(slot, replaces=last, start_after_ns=decision.not_before_ns)
+
+
+def _bridge_update(reconciler: ServiceReconciler, slot: Slot, old: Task, start_after_ns: int = 0) -> None:
+    """Replace an old task that was to serve until its successor runs: one of a bad release may never do that."""
+    wanted = slot.wanted()
+    if len(wanted) != 1 or not reconciler.is_held(old):
+        return
+    if kept_revision(reconciler.txn, reconciler.service, slot.key[0], old) is None:
+        return
+    (successor,) = wanted
+    is_starting = successor.replaces == old.id and successor.status.state < TASK_STATE_RUNNING
+    if not is_starting or reconciler.is_outdated(successor):
+        return
+    relinked = reconciler.txn.copy_task(successor)
+    relinked.replaces = reconciler.create(slot, replaces=old, start_after_ns=start_after_ns).id
+    slot.tasks[relinked.id] = relinked
+    reconciler.txn.put(OBJECT_KIND_TASK, relinked)
 
 
 def _ended_before_it_started(task: Task) -> bool:
@@ -181,10 +207,10 @@ def _move_from_node(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules,
     not_before_ns = earliest_start_ns(slot, reconciler.restart, is_outdated)
     if not_before_ns is not None and not reconciler.must_wait(not_before_ns):
         has_fault = newest.node_id in reconciler.txn.facts and should_move(reconciler.txn, newest)
-        replace(reconciler, slot, newest, _order_of_moving(reconciler)).evades_network_fault = has_fault
+        replace(reconciler, slot, newest, order_of_moving(reconciler)).evades_network_fault = has_fault
 
 
-def _order_of_moving(reconciler: ServiceReconciler) -> UpdateConfig.Order.ValueType:
+def order_of_moving(reconciler: ServiceReconciler) -> UpdateConfig.Order.ValueType:
     """Start first if the service tolerates two tasks at a time: it asks for that order, or has several replicas.
 
     A single stop-first task (a database on a shared volume) never runs twice.  A task whose data are on its node has

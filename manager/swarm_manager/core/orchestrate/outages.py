@@ -30,7 +30,11 @@ def may_run_on(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, task
     node = txn.nodes.get(task.node_id)
     if node is None or not txn.node_is_gone(node.id) or has_left(node):
         return False
-    if node.spec.availability == NODE_AVAILABILITY_DRAIN or not rules.keep(node) or has_lost_partner(txn, task):
+    if (
+        node.spec.availability == NODE_AVAILABILITY_DRAIN
+        or not rules.keep_task(node, task)
+        or has_lost_partner(txn, task)
+    ):
         return False
     if any(is_assigned(other) for other in slot.wanted() if other.id != task.id):
         return False

@@ -18,15 +18,16 @@ from swarm_api.objects_pb2 import Rollout, Service
 from swarm_api.specs_pb2 import ContainerSpec, ServiceSpec
 from swarm_api.types_pb2 import ConfigReference
 
-from swarm_manager.core.orchestrate.releases import (
+from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK, ROLLING_BACK, is_replacing, is_switched_off
+from swarm_manager.core.releases import (
     digest_of,
+    held_revisions,
     release_of,
     releases_of_tasks,
     revisions_of,
     specs_until,
     waiting_entry,
 )
-from swarm_manager.core.orchestrate.spec_changes import AUTOMATIC_ROLLBACK, ROLLING_BACK, is_replacing, is_switched_off
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -87,36 +88,47 @@ def taken_back(view: View, service: Service) -> str:
 
 
 def rollout_after_deploy(
-    before: View, after: View, service: Service, deployed: Collection[str], *, is_rollback: bool
+    before: View, after: View, service: Service, deployed: Collection[str], *, has_worked: bool
 ) -> Rollout:
-    """Return the rollout of a service that is deployed together with the services of these names."""
+    """Return the rollout of a service that is deployed together with the services of these names.
+
+    `has_worked`: the deploy restores a revision that worked.
+    """
     old = before.services.get(service.id)
     if old is None or not service.spec.depends_on:
         return service.rollout
     noted = copy_of(with_new_releases(before, old))
     release = release_of(service.spec)
-    if all(release_of(revision.spec) != release for revision in revisions_of(old)):
-        _begin_waiting(noted, release, after=release_of(old.spec))
-    entry = waiting_entry(noted, release)
+    # A release that returns needs its dependencies again: the database may have been restored meanwhile.
+    arrives = release != release_of(old.spec) and release not in held_revisions(old)
+    entry = _begin_waiting(noted, release, after=release_of(old.spec)) if arrives else waiting_entry(noted, release)
     if entry is None:
         return service.rollout
-    accepted: set[bytes] = set()
+    superseded = set(entry.superseded)
     for needed in _required(after, service.spec):
-        if name_of(needed) not in deployed:
-            continue
-        traits = _traits(needed.spec)
-        accepted |= {traits.image, traits.settings}
-        if is_switched_off(needed.spec):
-            accepted.add(_switched_off(name_of(needed)))
-        # A plain deploy keeps a digest that a rollback has restored, so the file has not chosen it.
-        has_new_image = _has_new_image(before, service) or _has_new_image(before, needed)
-        if is_rollback or has_new_image or traits.image in entry.superseded:
-            accepted.add(traits.pin)
-    if accepted.isdisjoint(entry.superseded):
+        if arrives:
+            earlier = revisions_of(before.services.get(needed.id, needed))
+            superseded |= _left_behind([*(revision.spec for revision in earlier), needed.spec])
+        if name_of(needed) in deployed:
+            superseded -= _chosen(before, service, needed, superseded)
+    if not (arrives or has_worked) and superseded == set(entry.superseded):
         return service.rollout
-    entry.superseded[:] = sorted(set(entry.superseded) - accepted)
+    entry.superseded[:] = sorted(superseded)
+    entry.has_worked = has_worked
     noted.rollout.version = old.rollout.version  # the planner has yet to see which releases the slots have
     return noted.rollout
+
+
+def _chosen(before: View, service: Service, needed: Service, superseded: set[bytes]) -> set[bytes]:
+    """Return the traits that a deploy of both services has chosen for the dependency."""
+    traits = _traits(needed.spec)
+    chosen = {traits.image, traits.settings}
+    if is_switched_off(needed.spec):
+        chosen.add(_switched_off(name_of(needed)))
+    # A plain deploy keeps a digest that a rollback has restored, so the file has not chosen it.
+    if _has_new_image(before, service) or _has_new_image(before, needed) or traits.image in superseded:
+        chosen.add(traits.pin)
+    return chosen
 
 
 def _has_new_release(service: Service) -> bool:
@@ -142,13 +154,16 @@ def _begin_waiting(service: Service, release: bytes, *, after: bytes) -> Rollout
 
 def _superseded(view: View, spec: ServiceSpec, version: int) -> set[bytes]:
     """Return the traits that the spec's dependencies had left behind at this version of the state."""
-    found: set[bytes] = set()
-    for needed in _required(view, spec):
-        if not (specs := specs_until(needed, version)):
-            continue
-        found |= {trait for earlier in specs for trait in _traits(earlier)} - set(_traits(specs[-1]))
-        if not is_switched_off(specs[-1]):
-            found.add(_switched_off(name_of(needed)))
+    histories = (specs_until(needed, version) for needed in _required(view, spec))
+    return {trait for specs in histories if specs for trait in _left_behind(specs)}
+
+
+def _left_behind(specs: list[ServiceSpec]) -> set[bytes]:
+    """Return the traits of a service's specs that the last of them lacks."""
+    *earlier, last = specs
+    found = {trait for spec in earlier for trait in _traits(spec)} - set(_traits(last))
+    if not is_switched_off(last):
+        found.add(_switched_off(last.annotations.name))
     return found
 
 

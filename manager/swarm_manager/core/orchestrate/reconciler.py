@@ -10,9 +10,9 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING, RestartPolicy, TaskState
 
 from swarm_manager.core.orchestrate.canary import is_held_back, side_of, stable_side
-from swarm_manager.core.orchestrate.releases import is_admitted, release_of_task
 from swarm_manager.core.orchestrate.slot_release import kept_revision
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test, task_template
+from swarm_manager.core.releases import held_spec, is_admitted, release_of_task
 from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, mount_over, slot_of
 from swarm_manager.core.schedule.volumes import has_local_data
 from swarm_manager.core.state.objects import is_assigned, is_live
@@ -124,6 +124,11 @@ class ServiceReconciler:
         """Return a test for tasks of another release than this one's."""
         return lambda other: self.release_of(other) != self.release_of(task)
 
+    def restart_of(self, task: Task) -> RestartPolicy:
+        """Return the restart policy of the task's release."""
+        earlier = held_spec(self.service, task)
+        return self.restart if earlier is None else restart_policy(Service(spec=earlier))
+
     def is_held(self, task: Task) -> bool:
         """Say whether the task is of an earlier release that its slot keeps until the update reaches it."""
         return any(held.id == self.release_of(task) for held in self.service.rollout.held)
@@ -197,7 +202,11 @@ class ServiceReconciler:
         if self.stable is not None:
             return self.stable if replaces is None or self.is_outdated(replaces) else self.service
         revision = kept_revision(self.txn, self.service, slot.key[0], replaces)
-        return self.service if revision is None else side_of(self.service, revision)
+        if revision is None:
+            return self.service
+        side = side_of(self.service, revision)
+        side.spec.task.CopyFrom(revision.spec.task)
+        return side
 
     def set_desired(self, slot: Slot, task: Task, state: TaskState.ValueType) -> Task:
         """Move a task's desired state forward."""

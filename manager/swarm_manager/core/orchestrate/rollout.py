@@ -7,19 +7,20 @@ the history and the tasks, so it also takes over an update that began without on
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Rollout, Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
+from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.own_dependencies import with_new_releases
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
-from swarm_manager.core.orchestrate.releases import (
+from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_switched_off
+from swarm_manager.core.orchestrate.start_order import update_waits_for
+from swarm_manager.core.releases import (
     is_admitted,
     release_of,
     releases_of_tasks,
     revisions_of,
     waiting_entry,
 )
-from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_switched_off
-from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 
@@ -49,8 +50,12 @@ def _admit(txn: PlanningTransaction, service: Service) -> None:
     entry = waiting_entry(service, release_of(service.spec))
     if entry is None:
         return
-    started = releases_of_tasks(filter(is_assigned, txn.tasks_of_service(service.id).values()))
-    if entry.id in started or not update_waits_for(txn, service):
+    wanted = filter(is_wanted, txn.tasks_of_service(service.id).values())
+    if (
+        entry.has_worked
+        or entry.id in releases_of_tasks(filter(is_assigned, wanted))
+        or not update_waits_for(txn, service)
+    ):
         service.rollout.waiting.remove(entry)
 
 

@@ -7,14 +7,14 @@ is paused or waits for a dependency, the release from before it.
 from swarm_api.objects_pb2 import Service, SpecRevision, Task
 
 from swarm_manager.core.orchestrate.handover import has_heir
-from swarm_manager.core.orchestrate.releases import (
+from swarm_manager.core.orchestrate.task_template import cluster_attachments
+from swarm_manager.core.releases import (
     held_revisions,
     is_admitted,
     oldest_held,
     release_of,
     release_of_task,
 )
-from swarm_manager.core.orchestrate.task_template import cluster_attachments
 from swarm_manager.core.state.objects import data_references, is_assigned
 from swarm_manager.core.state.snapshot import View
 

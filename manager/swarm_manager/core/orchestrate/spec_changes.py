@@ -9,7 +9,7 @@ from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig
 
-from swarm_manager.core.orchestrate.releases import is_admitted, oldest_held
+from swarm_manager.core.releases import is_admitted, oldest_held
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK as AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.objects import copy_of
 

@@ -69,9 +69,7 @@ def way_back(view: View, service: Service) -> Remedy | None:
     stack = view.named(STACK, service.spec.annotations.labels.get(STACK_LABEL, ""))
     if stack is None or not is_open(stack) or (worked := last_that_worked(stack.history[1:])) is None:
         return None
-    if service.update_status.state == service.update_status.STATE_ROLLBACK_PAUSED:
-        return None
-    if _release_version(service) <= worked.version:
+    if stack.history[0].restores == worked.number or _release_version(service) <= worked.version:
         return None
     return Remedy(
         action=f"Roll the stack {name_of(stack)} back to revision {worked.number}, or deploy a corrected version.",

@@ -27,15 +27,15 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.orchestrate.jobs import job_progress
 from swarm_manager.core.orchestrate.own_dependencies import taken_back, with_new_releases
-from swarm_manager.core.orchestrate.releases import (
+from swarm_manager.core.orchestrate.roll_call import RollCall
+from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
+from swarm_manager.core.releases import (
     held_revisions,
     is_admitted,
     release_of,
     release_of_task,
     waiting_entry,
 )
-from swarm_manager.core.orchestrate.roll_call import RollCall
-from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -93,7 +93,8 @@ def waits_for(txn: PlanningTransaction, service: Service, task: Task | None = No
 def update_waits_for(view: View, service: Service) -> str:
     """What an update or a rollback waits for before it replaces tasks, as a sentence; empty if it may go on.
 
-    A rollback to a release that was admitted is a repair, so it waits only for the one-shots that run again with it.
+    A rollback to a release that was admitted is a repair, so it waits only for the one-shots that run again with it,
+    and only until they end: an old migration may refuse a newer schema.
     """
     if _is_rolling_back(service) and is_admitted(service, service.spec):
         return _first_missing(view, (d for d in service.spec.depends_on if _runs_again_for(view, d, service)))
@@ -128,7 +129,7 @@ def _is_one_shot(dependency: ServiceDependency) -> bool:
 
 def _runs_again_for(view: View, dependency: ServiceDependency, rolled_back: Service) -> bool:
     service = view.referred_to(SERVICE, dependency.service)
-    if service is None or not _is_one_shot(dependency):
+    if service is None or not _is_one_shot(dependency) or _has_failed(view, service):
         return False
     return _is_rolling_back(service) or ns(service.meta.updated_at) >= ns(rolled_back.update_status.started_at)
 

@@ -26,7 +26,7 @@ from functools import cached_property
 from swarm_api.defaults import UPDATE_MONITOR_S
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, Service, Task, UpdateStatus
-from swarm_api.spec.written_data import describe_data, prevents_start_first, written_data
+from swarm_api.spec.written_data import describe_data, prevents_start_first
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_failure
 from swarm_api.types_pb2 import (
@@ -41,8 +41,8 @@ from swarm_manager.core.allocate.allocator import needs_address_of
 from swarm_manager.core.allocate.fixed_addresses import names_an_address
 from swarm_manager.core.orchestrate.availability import is_down, runs, was_failing
 from swarm_manager.core.orchestrate.canary import size_of
-from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
-from swarm_manager.core.orchestrate.healing import replace
+from swarm_manager.core.orchestrate.enforce import NodeRules
+from swarm_manager.core.orchestrate.healing import order_of_moving, replace
 from swarm_manager.core.orchestrate.outages import is_left_out
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, SlotKey, created_ns, slot_key
 from swarm_manager.core.orchestrate.restart import earliest_start_ns
@@ -246,17 +246,15 @@ class Update:
             return UpdateConfig.ORDER_STOP_FIRST
         data = prevents_start_first(self._config, slot.wanted()[0].spec, reconciler.next_spec(slot, side))
         if data is None:
-            return UpdateConfig.ORDER_START_FIRST if self._is_moving(slot) else self._config.order
+            return order_of_moving(reconciler) if self._must_move(slot) else self._config.order
         note = f"; tasks stop first, because they write {describe_data(data)}"
         self._set_status(self._status.state, self._status.message.removesuffix(note) + note, continues=True)
         return UpdateConfig.ORDER_STOP_FIRST
 
-    def _is_moving(self, slot: Slot) -> bool:
-        """Say whether the slot's task serves until another node takes over, which may never happen."""
-        wanted = slot.wanted()
-        if len(wanted) < 2 or written_data(self._reconciler.service.spec.task):
-            return False
-        return NodeRules(self._reconciler.service).verdict(self._reconciler.txn, wanted[0]) is Stay.MUST_LEAVE
+    def _must_move(self, slot: Slot) -> bool:
+        """Say whether the new placement excludes the slot's node. There may be no other, so its task serves on."""
+        node = self._reconciler.txn.nodes.get(slot.wanted()[0].node_id)
+        return node is not None and not NodeRules(self._reconciler.service).keep(node)
 
     def _stop_blocking_tasks(self) -> None:
         """Stop old tasks that occupy the only place for their replacement.

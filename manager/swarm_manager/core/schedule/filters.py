@@ -21,6 +21,7 @@ from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.types_pb2 import Platform
 
 from swarm_manager.core.allocate.gateways import GatewayRoom
+from swarm_manager.core.releases import held_spec
 from swarm_manager.core.schedule.affinities import AffinityMatch, match_affinities, services_avoiding
 from swarm_manager.core.schedule.folders import nodes_with_folders
 from swarm_manager.core.schedule.image_platforms import image_platforms
@@ -86,10 +87,13 @@ def filters_for(
 def with_current_placement(view: View, task: Task) -> Task:
     """The task with its service's placement: the one it was made with may have been corrected while it waits."""
     service = view.services.get(task.service_id)
-    if service is None or task.spec.placement == service.spec.task.placement:
+    if service is None:
+        return task
+    placement = (held_spec(service, task) or service.spec).task.placement
+    if task.spec.placement == placement:
         return task
     current = copy_of(task)
-    current.spec.placement.CopyFrom(service.spec.task.placement)
+    current.spec.placement.CopyFrom(placement)
     return current
 
 

@@ -1,8 +1,8 @@
 """The releases of a service: its specs, as far as they differ in what containers depend on.
 
 `Service.rollout` names the releases that need care. A *held* one is an earlier release that slots still have. A
-*waiting* one has not been admitted, because its dependencies have not succeeded. `rollout` keeps both lists, and this
-module reads them.
+*waiting* one has not been admitted, because its dependencies have not succeeded. `orchestrate/rollout.py` keeps both
+lists, and this module reads them.
 """
 
 from collections.abc import Iterable
@@ -13,7 +13,7 @@ from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import PortConfig
 
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, port_key
 
 _DIGEST_BYTES = 8
 
@@ -68,6 +68,25 @@ def held_revisions(service: Service) -> dict[bytes, SpecRevision]:
 def oldest_held(service: Service) -> SpecRevision | None:
     """Return the release from before the updates that are still unfinished, if a slot has it."""
     return next(iter(held_revisions(service).values()), None)
+
+
+def held_spec(service: Service, task: Task) -> ServiceSpec | None:
+    """Return the earlier spec whose placement and restart policy hold for the task; None if the present ones do.
+
+    Both sides of a canary follow the present ones.
+    """
+    if not service.rollout.held or service.HasField("canary"):
+        return None
+    revision = held_revisions(service).get(release_of_task(task))
+    return None if revision is None else revision.spec
+
+
+def serving_port(service: Service, port: PortConfig) -> PortConfig:
+    """Return a published port with the target that the old tasks listen on, while their update is stalled."""
+    earlier = oldest_held(service) if service.rollout.stalled else None
+    old_ports = () if earlier is None else earlier.spec.endpoint.ports
+    same = (old for old in old_ports if port_key(old) == port_key(port) and old.publish_mode == port.publish_mode)
+    return next(same, port)
 
 
 def waiting_entry(service: Service, release: bytes) -> Rollout.Waiting | None:
