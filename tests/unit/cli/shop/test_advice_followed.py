@@ -34,6 +34,23 @@ def problems_on_the_page(shop, subject):
     return "\n".join(f"{problem.reason} {problem.remedy.cli}" for problem in problems if subject in problem.title)
 
 
+@pytest.mark.parametrize("face", ["up", "page"])
+@pytest.mark.parametrize("broken", ["shop_migrate", "shop_web"])
+def test_the_advice_after_a_failed_deploy_leads_back_to_the_old_release(shop_in, broken, face):
+    shop = shop_in(HEALTHY)
+    old = shop.images_of("shop_web")
+    failed = shop.release(breaks=broken)
+    assert failed.code == 1
+    said = failed.err if face == "up" else problems_on_the_page(shop, f"update of {broken}")
+    first = next(line for line in commands_in(said) if line.split()[1] not in ("ps", "logs"))
+    shop.must(first, DEPLOYER)
+    shop.cluster.run(600)
+    assert shop.images_of("shop_web") == old
+    for service in ("shop_web", "shop_migrate", "shop_report"):
+        assert shop.cluster.service(service).spec.task.container.image_pin == old[0]
+    assert problems_on_the_page(shop, "shop_") == ""
+
+
 @pytest.mark.parametrize("is_removed", [False, True], ids=["down", "removed"])
 @pytest.mark.parametrize("face", ["service ps --no-trunc", "service restart --timeout 0.1", "page"])
 def test_the_advice_for_a_lost_node_restores_the_backups(shop_in, face, is_removed):
