@@ -3,6 +3,7 @@
 from contextlib import suppress
 
 from swarm_api.control_pb2 import ChangeServicesRequest, DeployStackRequest, RollbackStackRequest, UpdateServiceRequest
+from swarm_api.kinds import SERVICE
 from swarm_api.specs_pb2 import SecretSpec, ServiceSpec
 from swarm_api.types_pb2 import NODE_AVAILABILITY_ACTIVE
 from swarm_manager.core.state.objects import copy_of
@@ -15,7 +16,7 @@ from tests.data_safety.release_world import ReleaseWorld, role_of
 from tests.data_safety.run import Run
 from tests.scenarios.script import apply_options
 
-FIRST_EPISODE = "begin {mode} {strategy} {migration}"
+FIRST_EPISODE = "begin {mode} {strategy} {migration} {extra}"
 EPISODES = (
     "release {kind}",
     "release {kind}; crash web {slot}",
@@ -43,6 +44,7 @@ WORDS = {
     "mode": ("1", "2", "2", "3", "3", "global"),
     "strategy": ("order=stop-first", "order=start-first", "on_failure=rollback", "delay=3", "rebalance=yes"),
     "migration": ("service", "job", "rolls-back"),
+    "extra": ("nothing", "nothing", "report"),
     "kind": ("good", "crashes", "unmigrated"),
     "service": ("web", "migrate", "migrate", "report"),
     "slot": "123",
@@ -58,7 +60,7 @@ class ReleaseRun(Run):
         self.world.leader_work = self._judge_revisions
         self._judged_at = None
         self._is_at_rest = False
-        self._settings = ("2", "order=stop-first", "service")
+        self._settings = ("2", "order=stop-first", "service", "nothing")
         self._releases = 0
         self._has_worked = False  # a revision before the latest one
         self._works = False
@@ -177,8 +179,8 @@ class ReleaseRun(Run):
                 self.world.put(changed)
 
     def _update(self, role, **options):
-        if self._releases:
-            spec = copy_of(self.world.service(f"s_{role}").spec)
+        if service := self.world.snapshot.named(SERVICE, f"s_{role}"):
+            spec = copy_of(service.spec)
             apply_options(spec, options)
             self._manager.request(UpdateServiceRequest(id=f"s_{role}", spec=spec))
 
@@ -187,7 +189,7 @@ class ReleaseRun(Run):
         self._manager.request(ChangeServicesRequest(stack="s", action=action, targets=targets))
 
     def _specs(self, release):
-        mode, strategy, migration = self._settings
+        mode, strategy, migration, extra = self._settings
         after_migration = {"depends": "s_migrate:completed"}
         web = _spec("web", release, "global" if mode == "global" else "replicated", parallelism="1", **after_migration)
         apply_options(web, dict([strategy.split("=")]) | ({} if mode == "global" else {"replicas": mode}))
@@ -197,7 +199,7 @@ class ReleaseRun(Run):
         if migration == "rolls-back":
             apply_options(migrate, {"on_failure": "rollback"})
         report = _spec("report", release, "replicated_job", replicas="1", schedule="*_*_*_*_*", **after_migration)
-        return [_spec("db", "15", "replicated", replicas="1"), migrate, web, report]
+        return [_spec("db", "15", "replicated", replicas="1"), migrate, web, *([report] if extra == "report" else [])]
 
 
 def _spec(role, release, mode, **options):

@@ -7,6 +7,7 @@ from multiprocessing.pool import Pool
 import pytest
 from swarm_api.kinds import name_of
 
+from tests.data_safety.release_run import ReleaseRun
 from tests.data_safety.run import parse, play, seeded_run
 from tests.data_safety.search import check, generate
 
@@ -60,6 +61,19 @@ def test_random_releases(process: Pool, seed: int) -> None:
 def test_sequences_that_few_seeds_find(name: str) -> None:
     for seed in range(2):
         play(parse(RARE[name]), seed)
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "release crashes; crash web 2",
+        "release unmigrated; service-rollback migrate",
+        "release unmigrated; release good; service-rollback web",
+        "release crashes; release good; stack-rollback",
+    ],
+)
+def test_everyday_failed_deploys(steps: str) -> None:
+    play(parse(f"begin 2 order=stop-first service nothing; {steps}"), 0, ReleaseRun)
 
 
 def test_a_renamed_service_gives_further_slots_their_own_volumes() -> None:

@@ -27,6 +27,7 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import NodeRole, TaskState
 from swarm_manager.ca.pki import new_secret
 from swarm_manager.core.state import diff
+from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.machine import Outcome
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
@@ -271,6 +272,7 @@ class ServedCluster:
 
     async def propose(self, change_set: ChangeSet, term: int | None = None) -> Outcome:
         change_set.proposed_at.CopyFrom(self.core.now)
+        change_set.schema_version = max(change_set.schema_version, schema_of(self.snapshot.cluster))
         outcome = self.core.submit(change_set)
         self.core.run(self.seconds_a_write)
         for volume in self.snapshot.volumes.values():

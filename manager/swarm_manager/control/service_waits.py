@@ -59,7 +59,8 @@ def _judged(view: View, request: WaitServicesRequest, since: int, now_ns: int) -
             found.CopyFrom(progress(view, service.id, now_ns, stable_ns))
             if was_rolled_back(service, since):
                 found.verdict, found.reason = ServiceProgress.VERDICT_ROLLED_BACK, service.update_status.message
-            if found.verdict in _FAILURES and (remedy := way_back(view, service)) is not None:
+            is_unfinished = found.verdict in _FAILURES or found.verdict == found.VERDICT_WAITING
+            if is_unfinished and (remedy := way_back(view, service)) is not None:
                 found.way_back.CopyFrom(remedy)
             response.services[reference].CopyFrom(service)
             response.services[reference].ClearField("history")

@@ -26,7 +26,7 @@ from swarm_api.objects_pb2 import Config, Network, Service, Stack
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import is_part, part_names
 from swarm_api.spec.field_diff import changed_fields
-from swarm_api.spec.modes import is_job
+from swarm_api.spec.modes import is_job, mode_of
 from swarm_api.spec.stack_parts import orphan_warnings, orphans_of, skip_absent_dependencies
 from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
@@ -353,7 +353,8 @@ class Deployment:
         if found is None or existing is None:
             self._create(new_service(self._txn, spec))
             return
-        if spec.annotations.name in self._request.keep_replicas and existing.spec.HasField("replicated"):
+        stays_replicated = existing.spec.HasField("replicated") and mode_of(spec) == "replicated"
+        if spec.annotations.name in self._request.keep_replicas and stays_replicated:
             had = existing.spec.replicated
             spec.replicated.replicas = had.replicas or had.stopped_replicas or spec.replicated.replicas
         # Restarts that were forced by hand stay counted, so a deploy that changes nothing restarts nothing.

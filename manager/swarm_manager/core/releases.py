@@ -65,6 +65,15 @@ def held_revisions(service: Service) -> dict[bytes, SpecRevision]:
     return {held.id: kept[held.version] for held in service.rollout.held if held.version in kept}
 
 
+def lingering_specs(service: Service) -> list[ServiceSpec]:
+    """Return the specs of earlier releases whose tasks may serve, also before the planner has seen a new release."""
+    specs = [revision.spec for revision in held_revisions(service).values()]
+    is_unplanned = service.HasField("previous_spec") and service.rollout.version < service.spec_version.index
+    if is_unplanned and release_of(service.previous_spec) != release_of(service.spec):
+        specs.append(service.previous_spec)
+    return specs
+
+
 def oldest_held(service: Service) -> SpecRevision | None:
     """Return the release from before the updates that are still unfinished, if a slot has it."""
     return next(iter(held_revisions(service).values()), None)

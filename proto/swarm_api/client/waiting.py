@@ -34,6 +34,7 @@ class Convergence:
     restarted_at_s: float = 0.0  #: in a cluster of version 0.2: Unix time at which a crashed task was last replaced
     verdict: int = 0  #: a `ServiceProgress.Verdict`; 0 in a cluster of version 0.2
     anonymous_targets: tuple[str, ...] = ()  #: paths of new anonymous volumes, which are kept once they have data
+    way_back: str = ""  #: how to undo the deploy that it waits in; empty if there is none
 
     @property
     def count(self) -> str:
@@ -111,7 +112,10 @@ def timed_out(services: Sequence[Convergence], timeout_s: float) -> NotConverged
         for service in services
         if not service.done
     )
-    return NotConvergedError(f"Not converged within {timeout_s:g} s (it continues in the background): {missing}.")
+    way_back = next((f" Wait, {service.way_back}." for service in services if service.way_back), "")
+    return NotConvergedError(
+        f"Not converged within {timeout_s:g} s (it continues in the background): {missing}.{way_back}"
+    )
 
 
 def raise_failure(service: Service, progress: ServiceProgress) -> None:
@@ -169,4 +173,5 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
         paused=progress.paused,
         verdict=progress.verdict,
         anonymous_targets=tuple(progress.anonymous_targets),
+        way_back=progress.way_back.cli,
     )

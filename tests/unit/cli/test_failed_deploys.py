@@ -171,3 +171,16 @@ def test_a_published_port_leads_to_where_the_old_release_listens(shop):
     shop.cluster.end_image("migrate:3", TASK_STATE_COMPLETE)
     shop.do("service update -d --image migrate:3 shop_migrate")
     assert targets() == {90}
+
+
+def test_a_deploy_that_times_out_names_the_way_back(shop):
+    Path("compose.yaml").write_text(Path("compose.yaml").read_text().replace("migrate:1", "migrate:endless"))
+    Path("key").write_text("another key")
+    result = shop.swarm("up", "--timeout", "1")
+    assert result.code == 4
+    assert "'swarm-cli stack rollback shop'" in result.err
+
+
+def test_a_changed_mode_is_not_dropped_in_silence(shop):
+    Path("compose.yaml").write_text(Path("compose.yaml").read_text().replace("replicas: 2", "mode: global"))
+    assert "mode" in shop.swarm("up", "-d").err

@@ -14,7 +14,6 @@ from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import NodeRole, NodeState
 from swarm_manager.core.events.derive import events_of
 from swarm_manager.core.state import diff, machine
-from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.machine import Committed, Outcome
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import ManagerError, NotLeaderError
@@ -62,7 +61,6 @@ class MemoryStore:
         return self.snapshot
 
     async def propose(self, change_set: ChangeSet, term: int | None = None) -> Outcome:
-        change_set.schema_version = max(change_set.schema_version, schema_of(self.snapshot.cluster))
         if term not in (None, self.term):
             raise NotLeaderError(f"This manager does not lead in term {term} any more.")
         hook, self.before_propose = self.before_propose, lambda: None

@@ -11,9 +11,10 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.own_dependencies import with_new_releases
-from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot
+from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns, slot_key
 from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_switched_off
 from swarm_manager.core.orchestrate.start_order import update_waits_for
+from swarm_manager.core.orchestrate.task_template import outdated_test
 from swarm_manager.core.releases import (
     is_admitted,
     release_of,
@@ -23,8 +24,10 @@ from swarm_manager.core.releases import (
 )
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.times import SECOND_NS
 
 _COMPLETED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
+_HUNG_AFTER_NS = 30 * SECOND_NS
 
 
 def keep_rollout(txn: PlanningTransaction, service: Service) -> Service:
@@ -35,12 +38,13 @@ def keep_rollout(txn: PlanningTransaction, service: Service) -> Service:
         return service
     changed = copy_of(noted)
     _admit(txn, changed)
+    _pause_if_hung_and_shrinking(txn, changed)
     changed.rollout.stalled = _is_stalled(txn, changed)
     held = _held(ServiceReconciler(txn, changed), is_new=is_new)
     del changed.rollout.held[:]
     changed.rollout.held.extend(held)
     changed.rollout.stalled &= bool(held)
-    if changed.rollout != service.rollout:
+    if changed != service:
         txn.put(SERVICE.number, changed)
     _replace_never_admitted(ServiceReconciler(txn, changed))
     return changed
@@ -57,6 +61,23 @@ def _admit(txn: PlanningTransaction, service: Service) -> None:
         or not update_waits_for(txn, service)
     ):
         service.rollout.waiting.remove(entry)
+
+
+def _pause_if_hung_and_shrinking(txn: PlanningTransaction, service: Service) -> None:
+    """Pause an update that only the task in a removed slot has kept from taking the healthy ones."""
+    if service.update_status.state != UpdateStatus.STATE_UPDATING or not service.rollout.held:
+        return
+    wanted = list(filter(is_wanted, txn.tasks_of_service(service.id).values()))
+    shrinks = service.spec.HasField("replicated") and service.spec.replicated.replicas < len(set(map(slot_key, wanted)))
+    if not (shrinks or is_switched_off(service.spec)):
+        return
+    is_outdated = outdated_test(txn, service)
+    new = [task for task in wanted if not is_outdated(task)]
+    hung_before_ns = txn.now_ns - _HUNG_AFTER_NS
+    is_hung = any(is_assigned(task) and created_ns(task) <= hung_before_ns for task in new)
+    if is_hung and not any(task.status.HasField("running_since") for task in new):
+        service.update_status.state = UpdateStatus.STATE_PAUSED
+        service.update_status.message = "update paused: replicas were removed before any new task became healthy"
 
 
 def _is_stalled(txn: PlanningTransaction, service: Service) -> bool:

@@ -12,6 +12,7 @@ from swarm_api.spec.routing_config import with_default_ports
 from swarm_api.spec.web import web_port
 
 from swarm_manager.core.routes.declared import FROM_WEB_HOST, EffectiveRoute, declared, with_hosts
+from swarm_manager.core.routes.held_guards import dropped_guards, held_guards, with_held_guard
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.routes.nodes import routing_config
 from swarm_manager.core.routes.own_router import own_router, reads_labels
@@ -64,6 +65,9 @@ def _table(view: View) -> RouteTable:
     wanted = list(_claims_of_web_page(view))
     for service in view.route_services.values():
         wanted += _claims_of(view, service, with_labels=with_labels)
+    claimed = {(host, route.route.path) for _, route, host in wanted}
+    for service in view.route_services.values():
+        wanted += _claims_of_dropped_guards(view, service, claimed, with_labels=with_labels)
     wanted.sort(key=lambda claim: claim[0])
     routes = {route.id: route for _, route, _ in wanted}
     if (router := own_router(view)) is not None:
@@ -93,10 +97,21 @@ def _claims_of(view: View, service: Service, *, with_labels: bool) -> Iterator[_
     if service.spec_changed_by == AUTOMATIC_ROLLBACK:
         checked = declared(view, service, with_labels=with_labels, spec=service.previous_spec).routes
     held = {(host, route.route.path) for route in checked for host in route.route.hosts}
-    for route in routes:
+    guards = held_guards(view, service, with_labels=with_labels)
+    for route in (with_held_guard(route, guards) for route in routes):
         for host in route.route.hosts:
             restored_at = 0 if (host, route.route.path) in held else service.spec_version.index
             yield (restored_at, route.is_from_label, created_ns, route.service), route, host
+
+
+def _claims_of_dropped_guards(
+    view: View, service: Service, claimed: set[tuple[str, str]], *, with_labels: bool
+) -> Iterator[_Claim]:
+    if not (guards := held_guards(view, service, with_labels=with_labels)):
+        return
+    ranks = {host: rank for rank, _, host in _claims_of(view, service, with_labels=with_labels)}
+    for route in dropped_guards(guards, ranks, claimed):
+        yield from ((ranks[host], route, host) for host in route.route.hosts)
 
 
 def _with_users(view: View, effective: EffectiveRoute) -> EffectiveRoute:
