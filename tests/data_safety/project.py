@@ -99,7 +99,9 @@ class Project:
 
     def rollback(self) -> None:
         if len(self._revisions) > 1:
-            self._send(RollbackStackRequest(id=STACK, allow_mount_changes=False), self._revisions[-2])
+            (stack,) = self._world.snapshot.stacks.values()
+            request = RollbackStackRequest(id=STACK, revision=stack.history[1].number, allow_mount_changes=False)
+            self._send(request, self._revisions[-2])
 
     def stop(self) -> None:
         self._change(ChangeServicesRequest.ACTION_STOP)
