@@ -11,6 +11,7 @@
   scripts/soak ssh                                       cluster up through a jump host, cut links and Ctrl-C
   scripts/soak streams                                   faults and loads in the middle of exec, cp, logs, ...
   scripts/soak upgrade                                   from the previous release and back, under load
+  scripts/soak week                                      releases, commands and faults in examples/shop
 
 The bounds are for a machine that has no other work. Exit code 0: all were kept.  1: not.  Needs root.
 """
