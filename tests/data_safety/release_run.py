@@ -24,6 +24,7 @@ EPISODES = (
     "release {kind}; stack-rollback",
     "release unmigrated; service-rollback migrate",
     "release crashes; reboot {host}",
+    "release crashes; crash web 2",
     "release good; crash web {slot}",
     "service-rollback {service}",
     "stack-rollback",

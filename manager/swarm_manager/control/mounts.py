@@ -23,6 +23,7 @@ from swarm_manager.core.mounts.renames import inherited_volumes
 from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.sent_files import with_kept_files
 from swarm_manager.core.mounts.volume_settings import ignored_settings
+from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.left_mounts import latest_mounts, without_services
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
@@ -121,6 +122,10 @@ def review_update(view: View, request: UpdateServiceRequest, old: Service, new: 
 
 
 def _objections(view: View, old: ContainerSpec, service: Service, survey: Survey | None) -> list[str]:
+    if (stored := view.services.get(service.id)) is not None:
+        in_use = admitted_spec(stored).task.container
+        if in_use.mounts == service.spec.task.container.mounts:  # a release that never started has no data to hide
+            old = in_use
     hidden = hidden_data(view, name_of(service), old, service.spec.task.container)
     out_of_reach = folders_out_of_reach(view, service) if survey is None else ()
     return [

@@ -60,7 +60,6 @@ from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.canary import is_held_back
 from swarm_manager.core.orchestrate.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.spec_changes import is_replacing
-from swarm_manager.core.orchestrate.stack_outcome import last_that_worked
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
@@ -385,7 +384,7 @@ class Deployment:
         names = {spec.annotations.name for spec in self._request.services}
         history = (self._before.named(STACK, self._request.name) or Stack()).history
         restored = [revision for revision in history if revision.number == self._restores]
-        has_worked = last_that_worked(restored) is not None
+        has_worked = any(revision.outcome == revision.OUTCOME_SUCCEEDED for revision in restored)
         changes = (change for change in self._changes.change_set.changes if change.kind == SERVICE.number)
         written = {change.id: change.object.service for change in changes}
         for service in filter(None, (self._txn.named(SERVICE, name) for name in sorted(names))):

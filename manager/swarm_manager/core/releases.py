@@ -109,10 +109,14 @@ def is_admitted(service: Service, spec: ServiceSpec) -> bool:
 
 
 def admitted_spec(service: Service) -> ServiceSpec:
-    """Return the service's spec, with the containers that its slots have if its own release is not admitted."""
+    """Return the service's spec, with the containers and backups of the old release until its own is admitted."""
     earlier = oldest_held(service)
     if earlier is None or is_admitted(service, service.spec):
         return service.spec
     spec = copy_of(service.spec)
     spec.task.CopyFrom(earlier.spec.task)
+    paths = {backup.path for backup in earlier.spec.backups}
+    del spec.backups[:]
+    spec.backups.extend(earlier.spec.backups)
+    spec.backups.extend(backup for backup in service.spec.backups if backup.path not in paths)
     return spec

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from swarm_api.defaults import SERVICE_HISTORY_LIMIT
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
+from swarm_manager.core.backups.policies import covered_copies
 
 from tests.unit.served_cluster import on_loop
 
@@ -184,3 +185,20 @@ def test_a_deploy_that_times_out_names_the_way_back(shop):
 def test_a_changed_mode_is_not_dropped_in_silence(shop):
     Path("compose.yaml").write_text(Path("compose.yaml").read_text().replace("replicas: 2", "mode: global"))
     assert "mode" in shop.swarm("up", "-d").err
+
+
+def test_backups_and_the_way_back_follow_the_release_that_runs(shop):
+    def deploy(migration, path):
+        mount = f"volumes: ['data:{path}']\n    deploy: {{replicas: 1}}"
+        text = plain.replace("deploy: {replicas: 2}", mount).replace("migrate:1", f"migrate:{migration}")
+        backup = f"{{dump: 'cat {path}/rows', load: 'tee {path}/rows'}}"
+        Path("compose.yaml").write_text(f"{text}volumes: {{data: {{x-backup: {backup}}}}}\n")
+        shop.do("up -d --allow-mount-changes")
+
+    plain = Path("compose.yaml").read_text()
+    deploy("1", "/old")
+    shop.cluster.end_image("migrate:bad", TASK_STATE_FAILED)
+    deploy("bad", "/new")
+    (covered,) = covered_copies(shop.cluster.core.snapshot)
+    assert "/old/rows" in str(covered.policy)
+    shop.do("stack rollback -d")

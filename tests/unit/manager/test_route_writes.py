@@ -99,7 +99,8 @@ async def test_a_route_keeps_its_secret_and_follows_its_versions(ask: Ask, store
         request.secrets[0].data = line.encode()
         assert (await ask("bob", "DeployStack", request)).changes
         assert users() == [line]
-    assert (await ask("bob", "RollbackStack", api.RollbackStackRequest(id="shop"))).changes
+    previous = (await ask("bob", "GetStackHistory", api.GetRequest(id="shop"))).revisions[1].number
+    assert (await ask("bob", "RollbackStack", api.RollbackStackRequest(id="shop", revision=previous))).changes
     assert users() == [USER]
     assert "in use by shop_web" in refused(
         await ask("bob", "RemoveSecret", api.RemoveRequest(id="shop_users")), REFUSED

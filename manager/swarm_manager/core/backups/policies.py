@@ -16,6 +16,7 @@ from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import Mount
 
+from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.copies import Copy, copy_on, holds_data
 from swarm_manager.core.schedule.copy_backups import series_of_copies, services_of
 from swarm_manager.core.schedule.folders import folder_user
@@ -88,7 +89,7 @@ def is_restoring(series: BackupSeries) -> bool:
 
 def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) -> Covered | None:
     services = filter(None, (view.named(SERVICE, name) for name in services_of(copy)))
-    mounts = [(service, mount) for service in services for mount in _mounts_of(service, volume)]
+    mounts = [(service, mount) for service in map(_as_admitted, services) for mount in _mounts_of(service, volume)]
     if any(mount.volume_driver_opts for _, mount in mounts):
         return None
     stated = [
@@ -110,6 +111,12 @@ def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) 
     return Covered(volume, copy, policy, name_of(mounts[0][0]), series)
 
 
+def _as_admitted(service: Service) -> Service:
+    """A release that waits for its migration writes no data, and its commands may not work in the old containers."""
+    spec = admitted_spec(service)
+    return service if spec is service.spec else Service(id=service.id, spec=spec)
+
+
 def _mounts_of(service: Service, volume: Volume) -> Iterator[Mount]:
     if volume.anonymous.service == name_of(service):
         yield Mount(type=Mount.TYPE_VOLUME, target=volume.anonymous.target)
@@ -124,7 +131,8 @@ def _mounts_of(service: Service, volume: Volume) -> Iterator[Mount]:
 def _bound_folders(view: View) -> dict[str, Volume]:
     """Return the folders with a policy, with a copy wherever a task has them: one that all nodes have has no record."""
     folders: dict[str, Volume] = {}
-    for service in sorted((service for service in view.services.values() if service.spec.backups), key=name_of):
+    services = map(_as_admitted, view.services.values())
+    for service in sorted((service for service in services if service.spec.backups), key=name_of):
         targets, user = {backup.path for backup in service.spec.backups}, folder_user(name_of(service))
         paths = {data_folder(mount) for mount in service.spec.task.container.mounts if mount.target in targets}
         tasks = view.tasks_of_service(service.id).values()
