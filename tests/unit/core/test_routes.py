@@ -198,22 +198,23 @@ def test_the_proof_for_the_web_page_is_not_saved_on_a_node() -> None:
     assert proof not in str(held.saved())
 
 
-@pytest.mark.parametrize("new_path", ["/manage", "/admin"])
-def test_a_path_keeps_its_password_while_the_release_serves_that_had_it(new_path: str) -> None:
-    def guarded() -> list[str]:
-        return [item.route.path for item in sent(swarm) if item.route.basic_auth.users]
+@pytest.mark.parametrize("host", [HOST, "new.example.com"])
+@pytest.mark.parametrize("new_path", ["/manage", "/admin", "/admin/users"])
+def test_a_path_keeps_its_password_while_the_release_serves_that_had_it(host: str, new_path: str) -> None:
+    def guarded() -> set[str]:
+        return {item.route.path for item in sent(swarm) if item.route.basic_auth.users and host in item.route.hosts}
 
-    old, new = routed("web", replicas=2), routed("web", replicas=2)
+    old, new = routed("web", replicas=2), routed("web", host, replicas=2)
     old.routes.add(hosts=[HOST], path="/admin").basic_auth.users.append(USER)
-    new.routes.add(hosts=[HOST], path=new_path)
+    new.routes.add(hosts=[host], path=new_path)
     new.task.container.image = "app:2"
     swarm = running(old)
     for worker in swarm.workers.values():
         worker.stuck.add("app:2")
     swarm.set_spec("web", new)
-    assert guarded() == ["/admin"]
+    assert guarded() == {"/admin", new_path} - {"/manage"}
     swarm.run(60)
-    assert guarded() == ["/admin"]
+    assert guarded() == {"/admin", new_path} - {"/manage"}
     swarm.update("web", image="app:3")
     swarm.run(60)
-    assert guarded() == []
+    assert not guarded()

@@ -3,8 +3,9 @@
 A new release may move its private pages, or check logins itself. Its routes then do not protect the old code.
 """
 
-from collections.abc import Container
+from collections.abc import Collection, Container, Iterator
 from dataclasses import replace
+from itertools import chain
 
 from swarm_api.objects_pb2 import Service
 from swarm_api.routing_pb2 import Route
@@ -15,35 +16,51 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 
-def held_guards(view: View, service: Service, *, with_labels: bool) -> list[EffectiveRoute]:
-    """Return the guarded routes of the service's earlier releases that may still serve."""
-    earlier = (declared(view, service, with_labels=with_labels, spec=spec) for spec in lingering_specs(service))
-    return list({route.id: route for found in earlier for route in found.routes if _is_guarded(route.route)}.values())
+class HeldGuards:
+    """The guarded routes of one service's earlier releases."""
+
+    def __init__(self, view: View, service: Service, *, with_labels: bool) -> None:
+        found = (declared(view, service, with_labels=with_labels, spec=spec) for spec in lingering_specs(service))
+        self._releases = [earlier.routes for earlier in found]
+
+    def applied_to(self, present: EffectiveRoute) -> EffectiveRoute:
+        """Return a route that has no guard of its own with the one that an earlier release had for its path."""
+        guards = (self._guard_at(host, present.route.path) for host in present.route.hosts)
+        guard = next(filter(None, guards), None)
+        if guard is None or _is_guarded(present.route):
+            return present
+        route = copy_of(present.route)
+        route.allowed_addresses.extend(guard.allowed_addresses)
+        if guard.HasField("basic_auth"):
+            route.basic_auth.CopyFrom(guard.basic_auth)
+        return replace(present, route=route)
+
+    def dropped(self, hosts: Collection[str], claimed: Container[tuple[str, str]]) -> Iterator[EffectiveRoute]:
+        """Yield the guarded routes on the service's present `hosts`, for paths that no route has `claimed` there."""
+        for earlier in chain.from_iterable(self._releases):
+            path = earlier.route.path
+            free = (host for host in hosts if (host, path) not in claimed)
+            if left := [host for host in free if self._guard_at(host, path) is earlier.route]:
+                yield replace(earlier, id=f"{earlier.id}_held", route=with_hosts(earlier.route, left))
+
+    def _guard_at(self, host: str, path: str) -> Route | None:
+        """Return the route that guarded this place. A new host name leads to the same code as all the old ones."""
+        for release in self._releases:
+            routes = [earlier.route for earlier in release if not earlier.route.HasField("redirect")]
+            of_host = [route for route in routes if host in route.hosts] or routes
+            around = (route for route in of_host if _covers(route, path))
+            nearest = max(around, key=lambda route: (len(route.path), not _is_guarded(route)), default=None)
+            if nearest is not None and _is_guarded(nearest):
+                return nearest
+        return None
 
 
-def with_held_guard(present: EffectiveRoute, guards: list[EffectiveRoute]) -> EffectiveRoute:
-    """Return a route that has no guard of its own with that of an earlier route to the same place."""
-    for guard in guards:
-        is_same_place = guard.route.path == present.route.path and set(guard.route.hosts) & set(present.route.hosts)
-        if is_same_place and not _is_guarded(present.route):
-            route = copy_of(present.route)
-            route.allowed_addresses.extend(guard.route.allowed_addresses)
-            if guard.route.HasField("basic_auth"):
-                route.basic_auth.CopyFrom(guard.route.basic_auth)
-            return replace(present, route=route)
-    return present
-
-
-def dropped_guards(
-    guards: list[EffectiveRoute], hosts: Container[str], claimed: Container[tuple[str, str]]
-) -> list[EffectiveRoute]:
-    """Return the guarded routes on the service's present `hosts`, for the paths that no route has `claimed` there."""
-    dropped = []
-    for guard in guards:
-        left = [host for host in guard.route.hosts if host in hosts and (host, guard.route.path) not in claimed]
-        if left:
-            dropped.append(replace(guard, id=f"{guard.id}_held", route=with_hosts(guard.route, left)))
-    return dropped
+def _covers(route: Route, path: str) -> bool:
+    if route.path_match == Route.PATH_MATCH_EXACT:
+        return path == route.path
+    if route.path_match == Route.PATH_MATCH_PREFIX:
+        return path.startswith(route.path)
+    return f"{path}/".startswith(f"{route.path.rstrip('/')}/")
 
 
 def _is_guarded(route: Route) -> bool:

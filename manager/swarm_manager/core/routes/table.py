@@ -11,8 +11,9 @@ from swarm_api.routing_pb2 import Route, RoutingConfig
 from swarm_api.spec.routing_config import with_default_ports
 from swarm_api.spec.web import web_port
 
+from swarm_manager.core.releases import lingering_specs
 from swarm_manager.core.routes.declared import FROM_WEB_HOST, EffectiveRoute, declared, with_hosts
-from swarm_manager.core.routes.held_guards import dropped_guards, held_guards, with_held_guard
+from swarm_manager.core.routes.held_guards import HeldGuards
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.routes.nodes import routing_config
 from swarm_manager.core.routes.own_router import own_router, reads_labels
@@ -97,8 +98,8 @@ def _claims_of(view: View, service: Service, *, with_labels: bool) -> Iterator[_
     if service.spec_changed_by == AUTOMATIC_ROLLBACK:
         checked = declared(view, service, with_labels=with_labels, spec=service.previous_spec).routes
     held = {(host, route.route.path) for route in checked for host in route.route.hosts}
-    guards = held_guards(view, service, with_labels=with_labels)
-    for route in (with_held_guard(route, guards) for route in routes):
+    guards = HeldGuards(view, service, with_labels=with_labels)
+    for route in map(guards.applied_to, routes):
         for host in route.route.hosts:
             restored_at = 0 if (host, route.route.path) in held else service.spec_version.index
             yield (restored_at, route.is_from_label, created_ns, route.service), route, host
@@ -107,10 +108,10 @@ def _claims_of(view: View, service: Service, *, with_labels: bool) -> Iterator[_
 def _claims_of_dropped_guards(
     view: View, service: Service, claimed: set[tuple[str, str]], *, with_labels: bool
 ) -> Iterator[_Claim]:
-    if not (guards := held_guards(view, service, with_labels=with_labels)):
+    if not lingering_specs(service):
         return
     ranks = {host: rank for rank, _, host in _claims_of(view, service, with_labels=with_labels)}
-    for route in dropped_guards(guards, ranks, claimed):
+    for route in HeldGuards(view, service, with_labels=with_labels).dropped(ranks, claimed):
         yield from ((ranks[host], route, host) for host in route.route.hosts)
 
 
