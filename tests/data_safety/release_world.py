@@ -75,6 +75,8 @@ class ReleaseWorld(World):
             if self.now_ns > until_ns and self._is_idle():
                 break
         self.now_ns = max(self.now_ns, until_ns)
+        for move in self.leader_work():
+            move()
 
     def submit(self, entry):
         before = self.snapshot

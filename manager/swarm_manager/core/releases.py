@@ -110,8 +110,11 @@ def is_admitted(service: Service, spec: ServiceSpec) -> bool:
 
 def admitted_spec(service: Service) -> ServiceSpec:
     """Return the service's spec, with the containers and backups of the old release until its own is admitted."""
-    earlier = oldest_held(service)
-    if earlier is None or is_admitted(service, service.spec):
+    if is_admitted(service, service.spec):
+        return service.spec
+    admitted = (revision for revision in service.history if is_admitted(service, revision.spec))
+    earlier = oldest_held(service) or next(admitted, None)  # a service without tasks holds none
+    if earlier is None:
         return service.spec
     spec = copy_of(service.spec)
     spec.task.CopyFrom(earlier.spec.task)

@@ -138,7 +138,7 @@ class ContainerRpcs:
         goes_on = False
         try:
             if admitted != service.spec:
-                note = "the new release waits for its dependencies, so this command runs with the one that serves"
+                note = "the new release waits for its dependencies, so this command runs with the old one"
                 yield ProcessOutput(waits_for=note).SerializeToString()
             async for found in wait_until_ready(self._store, job.id):
                 if isinstance(found, str):

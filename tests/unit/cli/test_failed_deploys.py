@@ -7,6 +7,7 @@ import pytest
 from swarm_api.defaults import SERVICE_HISTORY_LIMIT
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 from swarm_manager.core.backups.policies import covered_copies
+from swarm_manager.core.releases import admitted_spec
 
 from tests.unit.served_cluster import on_loop
 
@@ -202,3 +203,10 @@ def test_backups_and_the_way_back_follow_the_release_that_runs(shop):
     (covered,) = covered_copies(shop.cluster.core.snapshot)
     assert "/old/rows" in str(covered.policy)
     shop.do("stack rollback -d")
+
+
+@pytest.mark.parametrize("replicas", [0, 2])
+def test_run_gets_the_old_release_also_of_a_service_without_tasks(shop, replicas):
+    shop.do(f"scale -d web={replicas}")
+    shop.up("2", "bad")
+    assert admitted_spec(shop.cluster.core.service("shop_web")).task.container.image == "web:1"
