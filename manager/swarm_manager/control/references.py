@@ -12,7 +12,7 @@ from swarm_api.text.similar_names import did_you_mean
 
 from swarm_manager.control.permitted import described, sees, visible
 from swarm_manager.core.orchestrate.task_template import cluster_attachments
-from swarm_manager.core.releases import held_revisions
+from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.routes.declared import secret_names
 from swarm_manager.core.state.objects import copy_of, data_references
 from swarm_manager.core.state.snapshot import View
@@ -74,11 +74,9 @@ def users_of(view: View, object_id: str) -> list[Service]:
 
 
 def _needed_by(view: View, service: Service) -> Iterator[str]:
-    yield from references(service.spec.task)
     yield from route_secrets(view, service)
-    if service.rollout.stalled:
-        for revision in held_revisions(service).values():
-            yield from references(revision.spec.task)
+    for spec in specs_in_use(service):
+        yield from references(spec.task)
 
 
 def route_secrets(view: View, service: Service) -> list[str]:

@@ -13,6 +13,7 @@ from swarm_api.types_pb2 import Mount
 from swarm_manager.control.permitted import sees, visible
 from swarm_manager.control.references import references, route_secrets
 from swarm_manager.core.allocate.allocator import joins_ingress
+from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.inherited_mounts import is_inherited
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc.servicers import ServicerBase
@@ -52,5 +53,5 @@ def _mounted(view: View, service: Service) -> Iterator[Volume | None]:
     for mount in mounts:
         yield view.named(VOLUME, mount.source if mount.type == Mount.TYPE_VOLUME else data_folder(mount))
     if any(as_pattern(mount.source) != mount.source for mount in mounts):
-        is_mounted = mounted_by([service.spec])
+        is_mounted = mounted_by(specs_in_use(service))
         yield from (volume for volume in view.volumes.values() if is_mounted(name_of(volume)))

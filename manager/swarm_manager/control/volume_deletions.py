@@ -16,6 +16,7 @@ from swarm_manager.control.volume_checks import node_of_copy, refuse_moving, ref
 from swarm_manager.control.volume_restores import leave_behind
 from swarm_manager.core.orchestrate.lost_copies import out_of_reach, without_copy
 from swarm_manager.core.orchestrate.volume_removal import holders, is_made_again, nodes_to_clear
+from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.copies import copies_of, copy_on, note_given_up, place_of
 from swarm_manager.core.schedule.copy_backups import services_of
 from swarm_manager.core.schedule.ways_out import give_up_command, restore_recorded
@@ -105,7 +106,7 @@ def deletion_effects(view: View, volume: Volume, node: str) -> Iterator[str]:
     if node and (others := sorted(place_of(view, copy) for copy in volume.data if copy.node_id not in node_ids)):
         yield f"Its files on {', '.join(others)} are kept."
     services = (service for service in visible(view, SERVICE) if not service.pending_delete)
-    if users := sorted(name_of(service) for service in services if mounted_by([service.spec])(name)):
+    if users := sorted(name_of(service) for service in services if mounted_by(specs_in_use(service))(name)):
         yield f"It is still mounted by {', '.join(users)}, whose next tasks may start with an empty volume."
 
 

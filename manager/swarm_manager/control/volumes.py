@@ -45,6 +45,7 @@ from swarm_manager.control.volume_checks import (
 from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import check_spec, write
 from swarm_manager.core.orchestrate.volume_moves import fail, obstacles, volumes_of_move
+from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.copies import Copy, adopt, checks_data, copies_of, copy_on, is_usable
 from swarm_manager.core.schedule.inherited_mounts import is_inherited
 from swarm_manager.core.schedule.ways_out import ways_on
@@ -128,7 +129,7 @@ def _new_volume(view: View, spec: VolumeSpec) -> Volume:
 
 def _named_by_services(view: View) -> Callable[[str], bool]:
     """A test for whether any service mounts the volume of a name, or has a template that may become that name."""
-    return mounted_by(service.spec for service in view.services.values())
+    return mounted_by(spec for service in view.services.values() for spec in specs_in_use(service))
 
 
 def require_known_volumes(view: View, names: Collection[str]) -> None:

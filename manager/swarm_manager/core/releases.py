@@ -65,6 +65,12 @@ def held_revisions(service: Service) -> dict[bytes, SpecRevision]:
     return {held.id: kept[held.version] for held in service.rollout.held if held.version in kept}
 
 
+def specs_in_use(service: Service) -> list[ServiceSpec]:
+    """Return the specs whose volumes, secrets and networks the service needs: also old ones, in a stalled update."""
+    held = held_revisions(service).values() if service.rollout.stalled else ()
+    return [service.spec, *(revision.spec for revision in held)]
+
+
 def lingering_specs(service: Service) -> list[ServiceSpec]:
     """Return the specs of earlier releases whose tasks may serve, also before the planner has seen a new release."""
     specs = [revision.spec for revision in held_revisions(service).values()]

@@ -210,3 +210,12 @@ def test_run_gets_the_old_release_also_of_a_service_without_tasks(shop, replicas
     shop.do(f"scale -d web={replicas}")
     shop.up("2", "bad")
     assert admitted_spec(shop.cluster.core.service("shop_web")).task.container.image == "web:1"
+
+
+def test_a_move_does_not_part_the_volumes_of_the_old_release(shop):
+    shop.do("service update -d --replicas 1 --mount-add src=a,dst=/a --mount-add src=b,dst=/b shop_web")
+    shop.do("service update -d --image migrate:endless shop_migrate")
+    shop.do("service update -d --mount-rm /b --allow-mount-changes shop_web")
+    (task,) = shop.cluster.running("shop_web")
+    elsewhere = min(shop.cluster.core.snapshot.nodes.keys() - {task.node_id})
+    assert "also mounts b" in shop.swarm("volume", "move", "-d", "a", elsewhere).err

@@ -16,6 +16,7 @@ from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_PAUSE
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.reconciler import restart_policy
+from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.copies import Copy, holds_data, is_lost
 from swarm_manager.core.schedule.folders import recorded_nodes
 from swarm_manager.core.schedule.volumes import records_of
@@ -118,7 +119,7 @@ def _users(view: View, volume: Volume, copy: Copy) -> Iterator[Service]:
         mounts = service.spec.task.container.mounts
         if (
             volume.HasField("anonymous")
-            or mounted_by([service.spec])(name_of(volume))
+            or mounted_by(specs_in_use(service))(name_of(volume))
             or name_of(volume) in map(data_folder, mounts)
         ):
             yield service

@@ -24,6 +24,7 @@ from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job, is_on_every_node
 from swarm_api.spec.networks import shared_service
 
+from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.copies import adopt
 from swarm_manager.core.schedule.filters import filters_for
 from swarm_manager.core.schedule.inherited_mounts import inherit, kept_for, slot_of
@@ -93,8 +94,10 @@ def next_tasks(view: View, volumes: Sequence[Volume], source: Node) -> Iterator[
     slots = {user for volume in volumes for data in volume.data if data.node_id == source.id for user in data.users}
     for name, _, slot in (user.partition("/") for user in sorted(slots)):
         service = view.named(SERVICE, name)
-        if service is not None and not service.pending_delete:
-            task = Task(service_id=service.id, service_annotations=service.spec.annotations, spec=service.spec.task)
+        if service is None or service.pending_delete:
+            continue
+        for spec in specs_in_use(service):
+            task = Task(service_id=service.id, service_annotations=service.spec.annotations, spec=spec.task)
             task.slot = int(slot) if slot.isdigit() else 0
             task.endpoint.CopyFrom(service.endpoint)
             key = (task.slot, "" if task.slot else source.id)

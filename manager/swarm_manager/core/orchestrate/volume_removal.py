@@ -18,6 +18,7 @@ from swarm_api.states import has_options, is_folder
 
 from swarm_manager.core.access.changes import volume_patterns
 from swarm_manager.core.orchestrate.stop_order import is_ending
+from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.copies import copy_on, forget_given_up, holds_data, note_given_up
 from swarm_manager.core.schedule.volumes import local_volumes
 from swarm_manager.core.state.objects import copy_of, is_assigned
@@ -64,7 +65,8 @@ def skip_node(view: View, volume: Volume, node_id: str) -> None:
 
 def is_made_again(view: View, volume: Volume) -> bool:
     """Say whether a service that is meant to run gets a new volume of this name once it is deleted."""
-    return mounted_by(service.spec for service in view.services.values() if not is_ending(service))(name_of(volume))
+    services = (service for service in view.services.values() if not is_ending(service))
+    return mounted_by(spec for service in services for spec in specs_in_use(service))(name_of(volume))
 
 
 def successor(view: View, deleted: Volume, new_id: str) -> Volume | None:
