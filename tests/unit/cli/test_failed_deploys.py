@@ -216,6 +216,5 @@ def test_a_move_does_not_part_the_volumes_of_the_old_release(shop):
     shop.do("service update -d --replicas 1 --mount-add src=a,dst=/a --mount-add src=b,dst=/b shop_web")
     shop.do("service update -d --image migrate:endless shop_migrate")
     shop.do("service update -d --mount-rm /b --allow-mount-changes shop_web")
-    (task,) = shop.cluster.running("shop_web")
-    elsewhere = min(set(shop.cluster.core.snapshot.nodes) - {task.node_id})
-    assert "also mounts b" in shop.swarm("volume", "move", "-d", "a", elsewhere).err
+    shop.cluster.add_node("n2")
+    assert "also mounts b" in shop.swarm("volume", "move", "-d", "a", "n2").err
