@@ -1476,10 +1476,13 @@ class Rollout(_message.Message):
     HELD_FIELD_NUMBER: _builtins.int
     WAITING_FIELD_NUMBER: _builtins.int
     STALLED_FIELD_NUMBER: _builtins.int
+    MAKES_ROOM_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """the releases up to this spec_version are accounted for"""
     stalled: _builtins.bool
     """the update is paused or waits for a dependency, so new slots get a held release"""
+    makes_room: _builtins.bool
+    """held releases follow the new placement, because a dependency waits for their node"""
     @_builtins.property
     def held(self) -> _containers.RepeatedCompositeFieldContainer[Global___Rollout.Held]:
         """oldest first"""
@@ -1493,10 +1496,11 @@ class Rollout(_message.Message):
         held: _abc.Iterable[Global___Rollout.Held] | None = ...,
         waiting: _abc.Iterable[Global___Rollout.Waiting] | None = ...,
         stalled: _builtins.bool = ...,
+        makes_room: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["held", b"held", "stalled", b"stalled", "version", b"version", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["held", b"held", "makes_room", b"makes_room", "stalled", b"stalled", "version", b"version", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -166,7 +166,7 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
     scope = _Scope(set(), set(), set(), retry_waiting=FREED in dirty, covers=covers)
     for object_id in dirty:
         if object_id in view.services or object_id in view.tasks_by_service:
-            scope.services |= {object_id} | _dependents(view, object_id)
+            scope.services |= {object_id} | _dependents(view, object_id) | _stalled_behind(view, object_id)
         elif object_id in view.networks:
             scope.networks.add(object_id)
             scope.services |= view.services_in_network(object_id)
@@ -192,6 +192,17 @@ def _dependents(view: View, service_id: str) -> frozenset[str]:
     if (service := view.services.get(service_id)) is not None:
         found |= view.dependents.get(service.spec.annotations.name, frozenset()) | sidecars_of(view, service)
     return found
+
+
+def _stalled_behind(view: View, service_id: str) -> set[str]:
+    """Return the services with a stalled update that depend on this one, also through others."""
+    found: set[str] = set()
+    unvisited = [service_id]
+    while unvisited:
+        further = _dependents(view, unvisited.pop()) - found
+        found |= further
+        unvisited += further
+    return {dependent for dependent in found if view.services[dependent].rollout.stalled}
 
 
 def _waiting(txn: PlanningTransaction, scope: _Scope) -> list[Task]:

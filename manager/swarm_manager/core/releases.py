@@ -88,9 +88,9 @@ def oldest_held(service: Service) -> SpecRevision | None:
 def held_spec(service: Service, task: Task) -> ServiceSpec | None:
     """Return the earlier spec whose placement and restart policy hold for the task; None if the present ones do.
 
-    Both sides of a canary follow the present ones.
+    Both sides of a canary follow the present ones, and so do tasks that make room for a dependency.
     """
-    if not service.rollout.held or service.HasField("canary"):
+    if not service.rollout.held or service.rollout.makes_room or service.HasField("canary"):
         return None
     revision = held_revisions(service).get(release_of_task(task))
     return None if revision is None else revision.spec

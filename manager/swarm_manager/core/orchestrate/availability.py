@@ -6,7 +6,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 
 from swarm_manager.core.orchestrate.progress import probation_ns, running_since_ns
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns
-from swarm_manager.core.state.objects import is_live
+from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.times import ns
 
 
@@ -18,11 +18,13 @@ def runs(reconciler: ServiceReconciler, slot: Slot) -> bool:
 def is_down(reconciler: ServiceReconciler, slot: Slot) -> bool:
     """Say whether the service has lost this slot. After a crash it is back only when its task has run for a while.
 
-    A slot that was just added is no loss: its first task may need the room that old tasks take.
+    A slot that was just added or never had a node is no loss: its task may need the room that old tasks take.
     """
     wanted = slot.wanted()
     newest = wanted[-1]
     if newest.status.state == TASK_STATE_COMPLETE or _is_first_start(newest):
+        return False
+    if not any(map(is_assigned, slot.tasks.values())):
         return False
     if not runs(reconciler, slot):
         return True

@@ -34,6 +34,7 @@ from swarm_manager.core.orchestrate.start_order import update_waits_for
 from swarm_manager.core.orchestrate.stop_order import is_ending, may_be_held, time_to_stop_ns
 from swarm_manager.core.orchestrate.task_template import or_superseded, outdated_test
 from swarm_manager.core.schedule.inherited_mounts import anonymous_targets
+from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
@@ -142,6 +143,10 @@ def _of_lasting(view: View, service: Service, wanted: list[Task], now_ns: int, s
         or _on_probation(view, settling, is_outdated),
     )
     found.verdict, found.reason = _verdict(service, found, len(wanted))
+    spares_old_tasks = found.up_to_date < found.running < found.wanted and any(map(waits_for_node, current_idle))
+    if service.update_status.state in _UNDER_WAY and spares_old_tasks:
+        kind = "update" if service.update_status.state == UpdateStatus.STATE_UPDATING else "rollback"
+        found.reason = f"{found.reason.rstrip('.')}. The {kind} waits for it, unless you raise --{kind}-parallelism."
     if service.update_status.state in _UNDER_WAY and (reason := taken_back(view, service)):  # only a user ends that
         found.verdict = found.VERDICT_UPDATE_PAUSED
         found.reason = reason

@@ -10,6 +10,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_SHUTDOWN
 
+from swarm_manager.core.orchestrate.enforce import NodeRules
 from swarm_manager.core.orchestrate.own_dependencies import with_new_releases
 from swarm_manager.core.orchestrate.reconciler import ServiceReconciler, Slot, created_ns, slot_key
 from swarm_manager.core.orchestrate.spec_changes import ROLLING_BACK, is_switched_off
@@ -22,6 +23,7 @@ from swarm_manager.core.releases import (
     revisions_of,
     waiting_entry,
 )
+from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import SECOND_NS
@@ -44,6 +46,8 @@ def keep_rollout(txn: PlanningTransaction, service: Service) -> Service:
     del changed.rollout.held[:]
     changed.rollout.held.extend(held)
     changed.rollout.stalled &= bool(held)
+    made_room = changed.rollout.makes_room and not is_new
+    changed.rollout.makes_room = bool(held) and (made_room or _blocks_dependency(txn, changed))
     if changed != service:
         txn.put(SERVICE.number, changed)
     _replace_never_admitted(ServiceReconciler(txn, changed))
@@ -87,6 +91,34 @@ def _is_stalled(txn: PlanningTransaction, service: Service) -> bool:
     if is_job(service.spec) or state in ROLLING_BACK or state in _COMPLETED:
         return False
     return state == UpdateStatus.STATE_PAUSED or bool(update_waits_for(txn, service))
+
+
+def _blocks_dependency(txn: PlanningTransaction, service: Service) -> bool:
+    """Say whether a dependency waits for a node that the service would leave only after that dependency runs."""
+    if not service.rollout.stalled:
+        return False
+    rules = NodeRules(service)
+    nodes = (txn.nodes.get(task.node_id) for task in txn.tasks_of_service(service.id).values() if is_wanted(task))
+    to_leave = [node for node in nodes if node is not None and not rules.keep(node)]
+    if not to_leave:
+        return False
+    for needed in _all_dependencies(txn, service):
+        has_no_node = any(map(waits_for_node, txn.tasks_of_service(needed.id).values()))
+        if has_no_node and any(map(NodeRules(needed).admit, to_leave)):
+            return True
+    return False
+
+
+def _all_dependencies(txn: PlanningTransaction, service: Service) -> list[Service]:
+    found: dict[str, Service] = {}
+    unvisited = [service]
+    while unvisited:
+        for dependency in unvisited.pop().spec.depends_on:
+            needed = txn.referred_to(SERVICE, dependency.service)
+            if needed is not None and needed.id not in found:
+                found[needed.id] = needed
+                unvisited.append(needed)
+    return list(found.values())
 
 
 def _held(reconciler: ServiceReconciler, *, is_new: bool) -> list[Rollout.Held]:
