@@ -226,6 +226,9 @@ class StoredSnapshot(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     ADDED_BYTES_FIELD_NUMBER: _builtins.int
     IS_DUMP_FIELD_NUMBER: _builtins.int
+    CHANGED_FILES_FIELD_NUMBER: _builtins.int
+    VANISHED_FILES_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """restic's short one, of 8 digits"""
     size_bytes: _builtins.int
@@ -233,6 +236,14 @@ class StoredSnapshot(_message.Message):
     added_bytes: _builtins.int
     """what the repository lacked, before compression"""
     is_dump: _builtins.bool
+    changed_files: _builtins.int
+    """of a live backup: written to, renamed or made while the files were read"""
+    vanished_files: _builtins.int
+    """of a live backup: gone before they were read; a folder counts as one"""
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """sentences on what the node could not make sure of"""
+
     def __init__(
         self,
         *,
@@ -240,10 +251,13 @@ class StoredSnapshot(_message.Message):
         size_bytes: _builtins.int = ...,
         added_bytes: _builtins.int = ...,
         is_dump: _builtins.bool = ...,
+        changed_files: _builtins.int = ...,
+        vanished_files: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "id", b"id", "is_dump", b"is_dump", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "id", b"id", "is_dump", b"is_dump", "size_bytes", b"size_bytes", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
