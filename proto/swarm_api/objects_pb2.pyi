@@ -2364,12 +2364,15 @@ class Volume(_message.Message):
         STATE_FIELD_NUMBER: _builtins.int
         ID_FIELD_NUMBER: _builtins.int
         NODE_NAME_FIELD_NUMBER: _builtins.int
+        PATH_KIND_FIELD_NUMBER: _builtins.int
         node_id: _builtins.str
         state: Global___Volume.NodeData.State.ValueType
         id: _builtins.str
         """See FoundData.id; empty: whatever the node has. While PLANNED or OCCUPIED, what the id is to begin with."""
         node_name: _builtins.str
         """when it was last seen: the record outlives its node"""
+        path_kind: _types_pb2.PathKind.ValueType
+        """of a folder, when it was last seen"""
         @_builtins.property
         def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """tasks that write them, each as SERVICE/SLOT; of earlier services, too"""
@@ -2385,10 +2388,11 @@ class Volume(_message.Message):
             state: Global___Volume.NodeData.State.ValueType = ...,
             id: _builtins.str = ...,
             node_name: _builtins.str = ...,
+            path_kind: _types_pb2.PathKind.ValueType = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "id", b"id", "node_id", b"node_id", "node_name", b"node_name", "state", b"state", "users", b"users"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at", b"created_at", "id", b"id", "node_id", b"node_id", "node_name", b"node_name", "path_kind", b"path_kind", "state", b"state", "users", b"users"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -158,6 +158,34 @@ NODE_STATE_DISCONNECTED: NodeState.ValueType  # 3
 """not reconnected since the cluster was restored; its tasks may still run"""
 Global___NodeState: _TypeAlias = NodeState  # noqa: Y015
 
+class _PathKind:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _PathKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PathKind.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    PATH_KIND_UNKNOWN: _PathKind.ValueType  # 0
+    """also of a volume, and from a node before 0.4"""
+    PATH_KIND_LOCAL: _PathKind.ValueType  # 1
+    """a folder of this node alone"""
+    PATH_KIND_SHARED: _PathKind.ValueType  # 2
+    """a folder on a file system of the network"""
+    PATH_KIND_FILE: _PathKind.ValueType  # 3
+    """anything but a folder"""
+
+class PathKind(_PathKind, metaclass=_PathKindEnumTypeWrapper):
+    """What a node has at the path of a bind."""
+
+PATH_KIND_UNKNOWN: PathKind.ValueType  # 0
+"""also of a volume, and from a node before 0.4"""
+PATH_KIND_LOCAL: PathKind.ValueType  # 1
+"""a folder of this node alone"""
+PATH_KIND_SHARED: PathKind.ValueType  # 2
+"""a folder on a file system of the network"""
+PATH_KIND_FILE: PathKind.ValueType  # 3
+"""anything but a folder"""
+Global___PathKind: _TypeAlias = PathKind  # noqa: Y015
+
 @_typing.final
 class Version(_message.Message):
     """The version of an object: the Raft index of the commit that wrote it. Updates name the version they are based on."""
@@ -871,20 +899,24 @@ class FoundData(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
     IS_EMPTY_FIELD_NUMBER: _builtins.int
+    PATH_KIND_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     id: _builtins.str
     """differs once it is deleted and made again; empty: there is nothing"""
     is_empty: _builtins.bool
+    path_kind: Global___PathKind.ValueType
+    """what a path is"""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         id: _builtins.str = ...,
         is_empty: _builtins.bool = ...,
+        path_kind: Global___PathKind.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_empty", b"is_empty", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_empty", b"is_empty", "name", b"name", "path_kind", b"path_kind"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
