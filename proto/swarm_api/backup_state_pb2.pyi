@@ -38,6 +38,7 @@ class BackupSeries(_message.Message):
     SINCE_S_FIELD_NUMBER: _builtins.int
     EXPIRED_FIELD_NUMBER: _builtins.int
     PRUNE_ERROR_FIELD_NUMBER: _builtins.int
+    BASELINE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """never changes"""
     since_s: _builtins.int
@@ -76,6 +77,10 @@ class BackupSeries(_message.Message):
     def expired(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupRecord]:
         """no longer kept, and yet to be deleted from their targets"""
 
+    @_builtins.property
+    def baseline(self) -> Global___BackupBaseline:
+        """what the next backup is compared with"""
+
     def __init__(
         self,
         *,
@@ -90,10 +95,11 @@ class BackupSeries(_message.Message):
         since_s: _builtins.int = ...,
         expired: _abc.Iterable[Global___BackupRecord] | None = ...,
         prune_error: _builtins.str = ...,
+        baseline: Global___BackupBaseline | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["last", b"last", "meta", b"meta", "restore", b"restore", "run", b"run", "spec", b"spec", "test", b"test"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["baseline", b"baseline", "last", b"last", "meta", b"meta", "restore", b"restore", "run", b"run", "spec", b"spec", "test", b"test"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expired", b"expired", "id", b"id", "last", b"last", "meta", b"meta", "prune_error", b"prune_error", "records", b"records", "restore", b"restore", "run", b"run", "since_s", b"since_s", "spec", b"spec", "test", b"test"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["baseline", b"baseline", "expired", b"expired", "id", b"id", "last", b"last", "meta", b"meta", "prune_error", b"prune_error", "records", b"records", "restore", b"restore", "run", b"run", "since_s", b"since_s", "spec", b"spec", "test", b"test"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -159,6 +165,11 @@ class BackupRecord(_message.Message):
     ADDED_BYTES_FIELD_NUMBER: _builtins.int
     IS_DUMP_FIELD_NUMBER: _builtins.int
     NODE_NAME_FIELD_NUMBER: _builtins.int
+    DOUBTS_FIELD_NUMBER: _builtins.int
+    COPY_FIELD_NUMBER: _builtins.int
+    CHANGED_FILES_FIELD_NUMBER: _builtins.int
+    VANISHED_FILES_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """restic's"""
     target_id: _builtins.str
@@ -175,6 +186,22 @@ class BackupRecord(_message.Message):
     """the output of a command, not files"""
     node_name: _builtins.str
     """where it was taken"""
+    changed_files: _builtins.int
+    """see StoredSnapshot"""
+    vanished_files: _builtins.int
+    """likewise"""
+    @_builtins.property
+    def doubts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """why it may lack the right data, as sentences; empty: it is good, or was accepted"""
+
+    @_builtins.property
+    def copy(self) -> Global___CopyMark:
+        """what was read; kept only while there are doubts"""
+
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """likewise; kept only for the latest backup"""
+
     def __init__(
         self,
         *,
@@ -186,14 +213,81 @@ class BackupRecord(_message.Message):
         added_bytes: _builtins.int = ...,
         is_dump: _builtins.bool = ...,
         node_name: _builtins.str = ...,
+        doubts: _abc.Iterable[_builtins.str] | None = ...,
+        copy: Global___CopyMark | None = ...,
+        changed_files: _builtins.int = ...,
+        vanished_files: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["copy", b"copy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "ended_s", b"ended_s", "is_dump", b"is_dump", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "doubts", b"doubts", "ended_s", b"ended_s", "is_dump", b"is_dump", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupRecord: _TypeAlias = BackupRecord  # noqa: Y015
+
+@_typing.final
+class CopyMark(_message.Message):
+    """Tells a copy from a later one under the same name."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    CREATED_NS_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """see Volume.NodeData.id; empty: not known"""
+    created_ns: _builtins.int
+    """of its record, which a move keeps"""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        created_ns: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_ns", b"created_ns", "id", b"id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CopyMark: _TypeAlias = CopyMark  # noqa: Y015
+
+@_typing.final
+class BackupBaseline(_message.Message):
+    """The data that count as the right ones: those of the latest good backup, or of a later restore."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COPY_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    RESTORE_ID_FIELD_NUMBER: _builtins.int
+    SETTLED_SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    snapshot_id: _builtins.str
+    """the good backup that they were stored as, or restored from"""
+    restore_id: _builtins.str
+    """the latest restore that was taken into account"""
+    settled_snapshot_id: _builtins.str
+    """the latest backup before that restore, whose doubts no longer concern the data"""
+    @_builtins.property
+    def copy(self) -> Global___CopyMark:
+        """has them"""
+
+    def __init__(
+        self,
+        *,
+        copy: Global___CopyMark | None = ...,
+        snapshot_id: _builtins.str = ...,
+        restore_id: _builtins.str = ...,
+        settled_snapshot_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["copy", b"copy"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy", b"copy", "restore_id", b"restore_id", "settled_snapshot_id", b"settled_snapshot_id", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupBaseline: _TypeAlias = BackupBaseline  # noqa: Y015
 
 @_typing.final
 class BackupRun(_message.Message):

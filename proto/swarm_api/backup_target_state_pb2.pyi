@@ -74,6 +74,7 @@ class BackupTargetSpec(_message.Message):
     REGION_FIELD_NUMBER: _builtins.int
     CA_PEM_FIELD_NUMBER: _builtins.int
     HOST_KEY_FIELD_NUMBER: _builtins.int
+    MIN_AGE_S_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """s3:https://HOST/BUCKET[/PATH], sftp://USER@HOST[:PORT]/PATH, or an absolute path"""
     region: _builtins.str
@@ -82,6 +83,8 @@ class BackupTargetSpec(_message.Message):
     """the roots that a private S3 server is checked with"""
     host_key: _builtins.str
     """the SFTP server's public key"""
+    min_age_s: _builtins.int
+    """no younger backup expires, whatever its policy; unset in a new target: a week"""
     @_builtins.property
     def annotations(self) -> _types_pb2.Annotations:
         """its name"""
@@ -94,12 +97,15 @@ class BackupTargetSpec(_message.Message):
         region: _builtins.str = ...,
         ca_pem: _builtins.str = ...,
         host_key: _builtins.str = ...,
+        min_age_s: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_min_age_s", b"_min_age_s", "annotations", b"annotations", "min_age_s", b"min_age_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "ca_pem", b"ca_pem", "host_key", b"host_key", "region", b"region", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_min_age_s", b"_min_age_s", "annotations", b"annotations", "ca_pem", b"ca_pem", "host_key", b"host_key", "min_age_s", b"min_age_s", "region", b"region", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__min_age_s: _TypeAlias = _typing.Literal["min_age_s"]  # noqa: Y015
+    _WhichOneofArgType__min_age_s: _TypeAlias = _typing.Literal["_min_age_s", b"_min_age_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__min_age_s) -> _WhichOneofReturnType__min_age_s | None: ...
 
 Global___BackupTargetSpec: _TypeAlias = BackupTargetSpec  # noqa: Y015
 

@@ -8,7 +8,9 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from swarm_api import backup_state_pb2 as _backup_state_pb2
+from swarm_api import overview_pb2 as _overview_pb2
 from swarm_api import specs_pb2 as _specs_pb2
+from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -103,6 +105,9 @@ class BackupStatus(_message.Message):
     SERIES_FIELD_NUMBER: _builtins.int
     POLICY_FIELD_NUMBER: _builtins.int
     NEXT_S_FIELD_NUMBER: _builtins.int
+    VERDICT_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    LAST_GOOD_FIELD_NUMBER: _builtins.int
     next_s: _builtins.int
     """when the next is due; 0: never"""
     @_builtins.property
@@ -113,20 +118,89 @@ class BackupStatus(_message.Message):
     def policy(self) -> _specs_pb2.BackupPolicy:
         """in effect, without commands; unset: no more backups are scheduled"""
 
+    @_builtins.property
+    def verdict(self) -> _overview_pb2.Judgement:
+        """whether the data can be relied on to come back; unset by managers of 0.3"""
+
+    @_builtins.property
+    def remedy(self) -> _types_pb2.Remedy:
+        """what to do about a verdict that is not ok"""
+
+    @_builtins.property
+    def last_good(self) -> _backup_state_pb2.BackupRecord:
+        """what a restore takes by default; unset: there is none"""
+
     def __init__(
         self,
         *,
         series: _backup_state_pb2.BackupSeries | None = ...,
         policy: _specs_pb2.BackupPolicy | None = ...,
         next_s: _builtins.int = ...,
+        verdict: _overview_pb2.Judgement | None = ...,
+        remedy: _types_pb2.Remedy | None = ...,
+        last_good: _backup_state_pb2.BackupRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy", "series", b"series"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["last_good", b"last_good", "policy", b"policy", "remedy", b"remedy", "series", b"series", "verdict", b"verdict"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_s", b"next_s", "policy", b"policy", "series", b"series"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_good", b"last_good", "next_s", b"next_s", "policy", b"policy", "remedy", b"remedy", "series", b"series", "verdict", b"verdict"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupStatus: _TypeAlias = BackupStatus  # noqa: Y015
+
+@_typing.final
+class AcceptBackupRequest(_message.Message):
+    """Names a doubtful backup."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    """its name, or the path of a folder"""
+    snapshot_id: _builtins.str
+    """empty: the latest backup"""
+    request_id: _builtins.str
+    """a repeated request changes nothing"""
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+        snapshot_id: _builtins.str = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "snapshot_id", b"snapshot_id", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AcceptBackupRequest: _TypeAlias = AcceptBackupRequest  # noqa: Y015
+
+@_typing.final
+class AcceptBackupResponse(_message.Message):
+    """Says which backup counts as good now."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RECORD_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def record(self) -> _backup_state_pb2.BackupRecord:
+        """with the doubts that it had"""
+
+    def __init__(
+        self,
+        *,
+        record: _backup_state_pb2.BackupRecord | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AcceptBackupResponse: _TypeAlias = AcceptBackupResponse  # noqa: Y015
 
 @_typing.final
 class RunBackupsRequest(_message.Message):

@@ -39,6 +39,11 @@ class BackupsStub:
                 request_serializer=swarm__api_dot_backups__pb2.ListBackupsRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_backups__pb2.ListBackupsResponse.FromString,
                 _registered_method=True)
+        self.AcceptBackup = channel.unary_unary(
+                '/swarm.v1.Backups/AcceptBackup',
+                request_serializer=swarm__api_dot_backups__pb2.AcceptBackupRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_backups__pb2.AcceptBackupResponse.FromString,
+                _registered_method=True)
         self.RunBackups = channel.unary_unary(
                 '/swarm.v1.Backups/RunBackups',
                 request_serializer=swarm__api_dot_backups__pb2.RunBackupsRequest.SerializeToString,
@@ -51,6 +56,13 @@ class BackupsServicer:
 
     def ListBackups(self, request, context):
         """Returns the recorded backups, and what is under way.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AcceptBackup(self, request, context):
+        """Lets a doubtful backup count as good.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -70,6 +82,11 @@ def add_BackupsServicer_to_server(servicer, server):
                     servicer.ListBackups,
                     request_deserializer=swarm__api_dot_backups__pb2.ListBackupsRequest.FromString,
                     response_serializer=swarm__api_dot_backups__pb2.ListBackupsResponse.SerializeToString,
+            ),
+            'AcceptBackup': grpc.unary_unary_rpc_method_handler(
+                    servicer.AcceptBackup,
+                    request_deserializer=swarm__api_dot_backups__pb2.AcceptBackupRequest.FromString,
+                    response_serializer=swarm__api_dot_backups__pb2.AcceptBackupResponse.SerializeToString,
             ),
             'RunBackups': grpc.unary_unary_rpc_method_handler(
                     servicer.RunBackups,
@@ -104,6 +121,33 @@ class Backups:
             '/swarm.v1.Backups/ListBackups',
             swarm__api_dot_backups__pb2.ListBackupsRequest.SerializeToString,
             swarm__api_dot_backups__pb2.ListBackupsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AcceptBackup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Backups/AcceptBackup',
+            swarm__api_dot_backups__pb2.AcceptBackupRequest.SerializeToString,
+            swarm__api_dot_backups__pb2.AcceptBackupResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -33,6 +33,8 @@ class BackupsStub:
     def __new__(cls, channel: _aio.Channel) -> BackupsAsyncStub: ...
     ListBackups: _grpc.UnaryUnaryMultiCallable[_backups_pb2.ListBackupsRequest, _backups_pb2.ListBackupsResponse]
     """Returns the recorded backups, and what is under way."""
+    AcceptBackup: _grpc.UnaryUnaryMultiCallable[_backups_pb2.AcceptBackupRequest, _backups_pb2.AcceptBackupResponse]
+    """Lets a doubtful backup count as good."""
     RunBackups: _grpc.UnaryUnaryMultiCallable[_backups_pb2.RunBackupsRequest, _backups_pb2.RunBackupsResponse]
     """Starts backups now. Each has ended when its series no longer has that run."""
 
@@ -41,6 +43,8 @@ class BackupsAsyncStub(BackupsStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     ListBackups: _aio.UnaryUnaryMultiCallable[_backups_pb2.ListBackupsRequest, _backups_pb2.ListBackupsResponse]  # type: ignore[assignment]
     """Returns the recorded backups, and what is under way."""
+    AcceptBackup: _aio.UnaryUnaryMultiCallable[_backups_pb2.AcceptBackupRequest, _backups_pb2.AcceptBackupResponse]  # type: ignore[assignment]
+    """Lets a doubtful backup count as good."""
     RunBackups: _aio.UnaryUnaryMultiCallable[_backups_pb2.RunBackupsRequest, _backups_pb2.RunBackupsResponse]  # type: ignore[assignment]
     """Starts backups now. Each has ended when its series no longer has that run."""
 
@@ -52,6 +56,14 @@ class BackupsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.ListBackupsResponse, _abc.Awaitable[_backups_pb2.ListBackupsResponse]]:
         """Returns the recorded backups, and what is under way."""
+
+    @_abc_1.abstractmethod
+    def AcceptBackup(
+        self,
+        request: _backups_pb2.AcceptBackupRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_backups_pb2.AcceptBackupResponse, _abc.Awaitable[_backups_pb2.AcceptBackupResponse]]:
+        """Lets a doubtful backup count as good."""
 
     @_abc_1.abstractmethod
     def RunBackups(

@@ -15,6 +15,9 @@ from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 #: This release's new requests, fields and enum values, and what people call them.
 NEW_FEATURES: dict[str, str] = {
+    "AcceptBackupRequest": "Accepting a doubtful backup",
+    "BackupTargetSpec.min_age_s": "A minimum age of backups",
+    "RestoreBackupsRequest.snapshot_id": "Restoring a backup by its snapshot",
     "PreviewServiceChangeRequest": "A preview of a scale or a rollback",
 }
 

@@ -3,8 +3,14 @@
 import time
 from collections.abc import Iterator, Mapping, Sequence
 
-from swarm_api.backup_state_pb2 import BackupSeries
-from swarm_api.backups_pb2 import ListBackupsRequest, ListBackupsResponse, RunBackupsRequest, RunBackupsResponse
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.backups_pb2 import (
+    AcceptBackupRequest,
+    ListBackupsRequest,
+    ListBackupsResponse,
+    RunBackupsRequest,
+    RunBackupsResponse,
+)
 from swarm_api.backups_pb2_grpc import BackupsStub
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.ids import new_id
@@ -27,6 +33,11 @@ class Backups:
         """Start backups of these volumes and folders, or of all with a schedule, without waiting for them."""
         request = RunBackupsRequest(volumes=volumes, target=target, request_id=new_id())
         return self._connection.call_on(lambda channel: BackupsStub(channel).RunBackups, request)
+
+    def accept(self, volume: str, snapshot_id: str = "") -> BackupRecord:
+        """Let a doubtful backup count as good, by default the latest. Return it with the doubts that it had."""
+        request = AcceptBackupRequest(volume=volume, snapshot_id=snapshot_id, request_id=new_id())
+        return self._connection.call_on(lambda channel: BackupsStub(channel).AcceptBackup, request).record
 
     def wait(self, run_ids: Mapping[str, str]) -> Iterator[BackupSeries]:
         """Yield each series when its run has ended. Its `last.error` is empty if the backup is recorded."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.objects_pb2 import Volume
 from swarm_api.states import is_folder
 
@@ -13,6 +13,12 @@ from swarm_manager.core.state.snapshot import View
 def has_backup(view: View, series: BackupSeries) -> bool:
     """Say whether a target of the cluster has a backup of the series."""
     return any(record.target_id in view.backup_targets for record in series.records)
+
+
+def last_good(view: View, series: BackupSeries) -> BackupRecord | None:
+    """Return the latest backup that is not doubtful, and is on a target of the cluster."""
+    stored = (record for record in reversed(series.records) if record.target_id in view.backup_targets)
+    return next((record for record in stored if not record.doubts), None)
 
 
 def services_of(copy: Copy) -> list[str]:

@@ -1,0 +1,93 @@
+"""Whether a complete backup has the right data.
+
+Theory of operation
+    A series has a baseline: the copy and the backup that are known to be right. Only a good backup, an accepted one,
+    or the restore of such a one moves it. So a second bad backup is as doubtful as the first.
+
+    Doubts are judged once, and stored in the record. A record without any is good.
+"""
+
+from collections.abc import Iterator
+
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries, CopyMark
+from swarm_api.kinds import name_of
+from swarm_api.spec.written_data import NO_IDENTITY
+from swarm_api.text.sizes import size
+
+from swarm_manager.core.schedule.copies import Copy
+from swarm_manager.core.state.times import ns
+
+_COLLAPSED_SHARE = 0.5
+
+
+def mark_of(copy: Copy) -> CopyMark:
+    """Return what tells this copy from a later one under the same name."""
+    return CopyMark(id="" if copy.id == NO_IDENTITY else copy.id, created_ns=ns(copy.created_at))
+
+
+def has_other_data(series: BackupSeries, found: CopyMark) -> bool:
+    """Say whether the series has good backups, and these are of another copy."""
+    known = series.baseline.copy
+    if not series.baseline.HasField("copy") or not _good(series):
+        return False
+    if known.id and known.id == found.id:
+        return False
+    # A move gives a volume another id. Folders are not moved.
+    if known.id and found.id and name_of(series).startswith("/"):
+        return True
+    return known.created_ns != found.created_ns
+
+
+def doubts_about(series: BackupSeries, record: BackupRecord) -> Iterator[str]:
+    """Yield a sentence for each way in which the backup of the series' run differs from what is expected."""
+    if has_other_data(series, record.copy):
+        yield "It is of other data than the last good backup: they were deleted or given up, and made anew."
+    if series.run.policy.HasField("dump") and not record.is_dump:
+        yield "It has files in place of a dump, because no task of the service ran."
+    expected_bytes = _expected_bytes(series, record)
+    if record.size_bytes < _COLLAPSED_SHARE * expected_bytes:
+        yield f"Its size fell from {size(expected_bytes)} to {size(record.size_bytes)}."
+    elif record.is_dump and not record.size_bytes:
+        yield "The dump is empty."
+
+
+def open_doubt(series: BackupSeries) -> BackupRecord | None:
+    """Return the latest backup if it is doubtful, unless a good one was restored since."""
+    latest = series.records[-1] if series.records else BackupRecord()
+    return latest if latest.doubts and latest.snapshot_id != series.baseline.settled_snapshot_id else None
+
+
+def accept(series: BackupSeries, snapshot_id: str) -> None:
+    """Let a recorded backup count as good. If no good one is newer, later backups are compared with it."""
+    record = next(record for record in series.records if record.snapshot_id == snapshot_id)
+    record.ClearField("doubts")
+    if record.HasField("copy") and _good(series)[-1].snapshot_id == snapshot_id:
+        series.baseline.copy.CopyFrom(record.copy)
+        series.baseline.snapshot_id = snapshot_id
+    record.ClearField("copy")
+
+
+def follow_copy(series: BackupSeries, copy: Copy) -> None:
+    """Make the copy the baseline if a good backup was just restored into it, or if the series has no baseline."""
+    baseline, restore, good = series.baseline, series.restore, _good(series)
+    is_restored = restore.phase == restore.PHASE_DONE and restore.volume == name_of(series)
+    if not baseline.HasField("copy"):
+        baseline.copy.CopyFrom(mark_of(copy))
+        baseline.restore_id = restore.id if is_restored else ""
+    elif is_restored and restore.id != baseline.restore_id:
+        baseline.restore_id = restore.id
+        if any(record.snapshot_id == restore.snapshot_id for record in good):
+            baseline.copy.CopyFrom(mark_of(copy))
+            baseline.snapshot_id = restore.snapshot_id
+            baseline.settled_snapshot_id = series.records[-1].snapshot_id
+
+
+def _good(series: BackupSeries) -> list[BackupRecord]:
+    return [record for record in series.records if not record.doubts]
+
+
+def _expected_bytes(series: BackupSeries, record: BackupRecord) -> int:
+    """Return the size of the baseline's backup, else of the last good one of the same kind, else 0."""
+    alike = [other for other in _good(series) if other.is_dump == record.is_dump]
+    chosen = [other for other in alike if other.snapshot_id == series.baseline.snapshot_id] or alike
+    return chosen[-1].size_bytes if chosen else 0
