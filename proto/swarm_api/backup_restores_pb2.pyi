@@ -118,6 +118,7 @@ class RestoreBackupsResponse(_message.Message):
     REFUSALS_FIELD_NUMBER: _builtins.int
     RESTORES_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    IN_PLACE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def refusals(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """why some data that have a backup are left out"""
@@ -130,16 +131,21 @@ class RestoreBackupsResponse(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """such as data without a backup"""
 
+    @_builtins.property
+    def in_place(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """with `all`: a sentence for each series whose data need no restore"""
+
     def __init__(
         self,
         *,
         refusals: _abc.Iterable[_builtins.str] | None = ...,
         restores: _abc.Iterable[Global___PlannedRestore] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        in_place: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["refusals", b"refusals", "restores", b"restores", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["in_place", b"in_place", "refusals", b"refusals", "restores", b"restores", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#swarm_api/backup_target_state.proto\x12\x08swarm.v1\x1a\x15swarm_api/types.proto\"\xba\x01\n\x0c\x42\x61\x63kupTarget\x12\n\n\x02id\x18\x01 \x01(\t\x12\x1c\n\x04meta\x18\x02 \x01(\x0b\x32\x0e.swarm.v1.Meta\x12(\n\x04spec\x18\x03 \x01(\x0b\x32\x1a.swarm.v1.BackupTargetSpec\x12\x30\n\x0b\x63redentials\x18\x04 \x01(\x0b\x32\x1b.swarm.v1.BackupCredentials\x12$\n\x05state\x18\x05 \x01(\x0b\x32\x15.swarm.v1.StateBackup\"\xa3\x01\n\x10\x42\x61\x63kupTargetSpec\x12*\n\x0b\x61nnotations\x18\x01 \x01(\x0b\x32\x15.swarm.v1.Annotations\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x0e\n\x06\x63\x61_pem\x18\x04 \x01(\t\x12\x10\n\x08host_key\x18\x05 \x01(\t\x12\x16\n\tmin_age_s\x18( \x01(\rH\x00\x88\x01\x01\x42\x0c\n\n_min_age_s\"x\n\x11\x42\x61\x63kupCredentials\x12\x12\n\npassphrase\x18\x01 \x01(\t\x12\x15\n\raccess_key_id\x18\x02 \x01(\t\x12\x19\n\x11secret_access_key\x18\x03 \x01(\t\x12\x0f\n\x07ssh_key\x18\x04 \x01(\t\x12\x0c\n\x04seed\x18\x05 \x01(\x0c\"\x91\x01\n\x0bStateBackup\x12\x13\n\x0bsnapshot_id\x18\x01 \x01(\t\x12\x0f\n\x07taken_s\x18\x02 \x01(\x03\x12\r\n\x05index\x18\x03 \x01(\x04\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x10\n\x08\x66\x61iled_s\x18\x05 \x01(\x03\x12\x16\n\x0erecords_digest\x18\x06 \x01(\x0c\x12\x14\n\x0cwanted_index\x18\x07 \x01(\x04\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#swarm_api/backup_target_state.proto\x12\x08swarm.v1\x1a\x15swarm_api/types.proto\"\x89\x02\n\x0c\x42\x61\x63kupTarget\x12\n\n\x02id\x18\x01 \x01(\t\x12\x1c\n\x04meta\x18\x02 \x01(\x0b\x32\x0e.swarm.v1.Meta\x12(\n\x04spec\x18\x03 \x01(\x0b\x32\x1a.swarm.v1.BackupTargetSpec\x12\x30\n\x0b\x63redentials\x18\x04 \x01(\x0b\x32\x1b.swarm.v1.BackupCredentials\x12$\n\x05state\x18\x05 \x01(\x0b\x32\x15.swarm.v1.StateBackup\x12%\n\x06images\x18\x1e \x03(\x0b\x32\x15.swarm.v1.StoredImage\x12\x11\n\tis_unread\x18\x1f \x01(\x08\x12\x13\n\x0bunaccounted\x18  \x03(\t\"\x87\x01\n\x0bStoredImage\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x10\n\x08platform\x18\x03 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x04 \x01(\t\x12\x16\n\x0eunused_since_s\x18\x05 \x01(\x03\x12\r\n\x05\x65rror\x18\x06 \x01(\t\x12\x10\n\x08\x66\x61iled_s\x18\x07 \x01(\x03\"\xa3\x01\n\x10\x42\x61\x63kupTargetSpec\x12*\n\x0b\x61nnotations\x18\x01 \x01(\x0b\x32\x15.swarm.v1.Annotations\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x0e\n\x06\x63\x61_pem\x18\x04 \x01(\t\x12\x10\n\x08host_key\x18\x05 \x01(\t\x12\x16\n\tmin_age_s\x18( \x01(\rH\x00\x88\x01\x01\x42\x0c\n\n_min_age_s\"x\n\x11\x42\x61\x63kupCredentials\x12\x12\n\npassphrase\x18\x01 \x01(\t\x12\x15\n\raccess_key_id\x18\x02 \x01(\t\x12\x19\n\x11secret_access_key\x18\x03 \x01(\t\x12\x0f\n\x07ssh_key\x18\x04 \x01(\t\x12\x0c\n\x04seed\x18\x05 \x01(\x0c\"\xad\x01\n\x0bStateBackup\x12\x13\n\x0bsnapshot_id\x18\x01 \x01(\t\x12\x0f\n\x07taken_s\x18\x02 \x01(\x03\x12\r\n\x05index\x18\x03 \x01(\x04\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x10\n\x08\x66\x61iled_s\x18\x05 \x01(\x03\x12\x16\n\x0erecords_digest\x18\x06 \x01(\x0c\x12\x14\n\x0cwanted_index\x18\x07 \x01(\x04\x12\x1a\n\x12known_snapshot_ids\x18\x1e \x03(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,11 +33,13 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.backup_target_sta
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_BACKUPTARGET']._serialized_start=73
-  _globals['_BACKUPTARGET']._serialized_end=259
-  _globals['_BACKUPTARGETSPEC']._serialized_start=262
-  _globals['_BACKUPTARGETSPEC']._serialized_end=425
-  _globals['_BACKUPCREDENTIALS']._serialized_start=427
-  _globals['_BACKUPCREDENTIALS']._serialized_end=547
-  _globals['_STATEBACKUP']._serialized_start=550
-  _globals['_STATEBACKUP']._serialized_end=695
+  _globals['_BACKUPTARGET']._serialized_end=338
+  _globals['_STOREDIMAGE']._serialized_start=341
+  _globals['_STOREDIMAGE']._serialized_end=476
+  _globals['_BACKUPTARGETSPEC']._serialized_start=479
+  _globals['_BACKUPTARGETSPEC']._serialized_end=642
+  _globals['_BACKUPCREDENTIALS']._serialized_start=644
+  _globals['_BACKUPCREDENTIALS']._serialized_end=764
+  _globals['_STATEBACKUP']._serialized_start=767
+  _globals['_STATEBACKUP']._serialized_end=940
 # @@protoc_insertion_point(module_scope)

@@ -3,8 +3,10 @@
 isort:skip_file
 Where backups go, in the replicated state. Times are seconds since 1970 on the leader's wall clock."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -28,8 +30,13 @@ class BackupTarget(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     CREDENTIALS_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
+    IS_UNREAD_FIELD_NUMBER: _builtins.int
+    UNACCOUNTED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """never changes"""
+    is_unread: _builtins.bool
+    """the cluster was restored, and has yet to look here for newer backups"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta:
         """its version and times"""
@@ -46,6 +53,14 @@ class BackupTarget(_message.Message):
     def state(self) -> Global___StateBackup:
         """the latest backup of the cluster's own state"""
 
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredImage]:
+        """those that no registry has"""
+
+    @_builtins.property
+    def unaccounted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """sentences on what it found then, and could not record"""
+
     def __init__(
         self,
         *,
@@ -54,14 +69,63 @@ class BackupTarget(_message.Message):
         spec: Global___BackupTargetSpec | None = ...,
         credentials: Global___BackupCredentials | None = ...,
         state: Global___StateBackup | None = ...,
+        images: _abc.Iterable[Global___StoredImage] | None = ...,
+        is_unread: _builtins.bool = ...,
+        unaccounted: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["credentials", b"credentials", "meta", b"meta", "spec", b"spec", "state", b"state"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["credentials", b"credentials", "id", b"id", "meta", b"meta", "spec", b"spec", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["credentials", b"credentials", "id", b"id", "images", b"images", "is_unread", b"is_unread", "meta", b"meta", "spec", b"spec", "state", b"state", "unaccounted", b"unaccounted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupTarget: _TypeAlias = BackupTarget  # noqa: Y015
+
+@_typing.final
+class StoredImage(_message.Message):
+    """An image that is in a target, or should be."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    PLATFORM_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    UNUSED_SINCE_S_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    FAILED_S_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """as nodes call it"""
+    id: _builtins.str
+    """empty: the nodes have not agreed on one"""
+    platform: _builtins.str
+    """OS/ARCHITECTURE of the nodes that have it"""
+    snapshot_id: _builtins.str
+    """restic's; empty: it is not there yet"""
+    unused_since_s: _builtins.int
+    """0: a service needs it"""
+    error: _builtins.str
+    """why the latest attempt to store or delete it failed"""
+    failed_s: _builtins.int
+    """when that was"""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        id: _builtins.str = ...,
+        platform: _builtins.str = ...,
+        snapshot_id: _builtins.str = ...,
+        unused_since_s: _builtins.int = ...,
+        error: _builtins.str = ...,
+        failed_s: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failed_s", b"failed_s", "id", b"id", "name", b"name", "platform", b"platform", "snapshot_id", b"snapshot_id", "unused_since_s", b"unused_since_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StoredImage: _TypeAlias = StoredImage  # noqa: Y015
 
 @_typing.final
 class BackupTargetSpec(_message.Message):
@@ -160,6 +224,7 @@ class StateBackup(_message.Message):
     FAILED_S_FIELD_NUMBER: _builtins.int
     RECORDS_DIGEST_FIELD_NUMBER: _builtins.int
     WANTED_INDEX_FIELD_NUMBER: _builtins.int
+    KNOWN_SNAPSHOT_IDS_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """restic's"""
     taken_s: _builtins.int
@@ -174,6 +239,10 @@ class StateBackup(_message.Message):
     """tells which targets and backups of volumes it knows"""
     wanted_index: _builtins.int
     """an admin has asked for one with this commit"""
+    @_builtins.property
+    def known_snapshot_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of its images there, and of the latest backup there of each series"""
+
     def __init__(
         self,
         *,
@@ -184,10 +253,11 @@ class StateBackup(_message.Message):
         failed_s: _builtins.int = ...,
         records_digest: _builtins.bytes = ...,
         wanted_index: _builtins.int = ...,
+        known_snapshot_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failed_s", b"failed_s", "index", b"index", "records_digest", b"records_digest", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "wanted_index", b"wanted_index"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failed_s", b"failed_s", "index", b"index", "known_snapshot_ids", b"known_snapshot_ids", "records_digest", b"records_digest", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "wanted_index", b"wanted_index"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

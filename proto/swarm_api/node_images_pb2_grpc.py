@@ -4,6 +4,7 @@ import grpc
 import warnings
 
 from swarm_api import images_pb2 as swarm__api_dot_images__pb2
+from swarm_api import node_backups_pb2 as swarm__api_dot_node__backups__pb2
 from swarm_api import node_images_pb2 as swarm__api_dot_node__images__pb2
 from swarm_api import transfers_pb2 as swarm__api_dot_transfers__pb2
 
@@ -51,6 +52,16 @@ class NodeImageStoreStub:
                 request_serializer=swarm__api_dot_node__images__pb2.FetchImageRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_images__pb2.ImageProgress.FromString,
                 _registered_method=True)
+        self.StoreImage = channel.unary_unary(
+                '/swarm.v1.NodeImageStore/StoreImage',
+                request_serializer=swarm__api_dot_node__images__pb2.ImageSnapshotRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_node__backups__pb2.StoredSnapshot.FromString,
+                _registered_method=True)
+        self.RestoreImage = channel.unary_unary(
+                '/swarm.v1.NodeImageStore/RestoreImage',
+                request_serializer=swarm__api_dot_node__images__pb2.ImageSnapshotRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.ImageOnNode.FromString,
+                _registered_method=True)
 
 
 class NodeImageStoreServicer:
@@ -77,6 +88,20 @@ class NodeImageStoreServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def StoreImage(self, request, context):
+        """Stores an image in a backup target, as the file /image.tar, which `docker load` reads.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RestoreImage(self, request, context):
+        """Gets an image from a backup target unless the node has it, and names it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NodeImageStoreServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -94,6 +119,16 @@ def add_NodeImageStoreServicer_to_server(servicer, server):
                     servicer.FetchImage,
                     request_deserializer=swarm__api_dot_node__images__pb2.FetchImageRequest.FromString,
                     response_serializer=swarm__api_dot_images__pb2.ImageProgress.SerializeToString,
+            ),
+            'StoreImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.StoreImage,
+                    request_deserializer=swarm__api_dot_node__images__pb2.ImageSnapshotRequest.FromString,
+                    response_serializer=swarm__api_dot_node__backups__pb2.StoredSnapshot.SerializeToString,
+            ),
+            'RestoreImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreImage,
+                    request_deserializer=swarm__api_dot_node__images__pb2.ImageSnapshotRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.ImageOnNode.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -177,6 +212,60 @@ class NodeImageStore:
             '/swarm.v1.NodeImageStore/FetchImage',
             swarm__api_dot_node__images__pb2.FetchImageRequest.SerializeToString,
             swarm__api_dot_images__pb2.ImageProgress.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def StoreImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeImageStore/StoreImage',
+            swarm__api_dot_node__images__pb2.ImageSnapshotRequest.SerializeToString,
+            swarm__api_dot_node__backups__pb2.StoredSnapshot.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeImageStore/RestoreImage',
+            swarm__api_dot_node__images__pb2.ImageSnapshotRequest.SerializeToString,
+            swarm__api_dot_images__pb2.ImageOnNode.FromString,
             options,
             channel_credentials,
             insecure,

@@ -6,6 +6,7 @@ What only managers ask of nodes about images, through tunnels."""
 from collections import abc as _abc
 from grpc import aio as _aio
 from swarm_api import images_pb2 as _images_pb2
+from swarm_api import node_backups_pb2 as _node_backups_pb2
 from swarm_api import node_images_pb2 as _node_images_pb2
 from swarm_api import transfers_pb2 as _transfers_pb2
 import abc as _abc_1
@@ -39,6 +40,10 @@ class NodeImageStoreStub:
     """Offers an image to another node until the call ends. The parts are "manifest", an ImageManifest, and each layer's digest."""
     FetchImage: _grpc.UnaryStreamMultiCallable[_node_images_pb2.FetchImageRequest, _images_pb2.ImageProgress]
     """Fetches an image unless the node has it, and names it."""
+    StoreImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _node_backups_pb2.StoredSnapshot]
+    """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
+    RestoreImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _images_pb2.ImageOnNode]
+    """Gets an image from a backup target unless the node has it, and names it."""
 
 @_typing.type_check_only
 class NodeImageStoreAsyncStub(NodeImageStoreStub):
@@ -49,6 +54,10 @@ class NodeImageStoreAsyncStub(NodeImageStoreStub):
     """Offers an image to another node until the call ends. The parts are "manifest", an ImageManifest, and each layer's digest."""
     FetchImage: _aio.UnaryStreamMultiCallable[_node_images_pb2.FetchImageRequest, _images_pb2.ImageProgress]  # type: ignore[assignment]
     """Fetches an image unless the node has it, and names it."""
+    StoreImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _node_backups_pb2.StoredSnapshot]  # type: ignore[assignment]
+    """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
+    RestoreImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _images_pb2.ImageOnNode]  # type: ignore[assignment]
+    """Gets an image from a backup target unless the node has it, and names it."""
 
 class NodeImageStoreServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -74,5 +83,21 @@ class NodeImageStoreServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_images_pb2.ImageProgress], _abc.AsyncIterator[_images_pb2.ImageProgress]]:
         """Fetches an image unless the node has it, and names it."""
+
+    @_abc_1.abstractmethod
+    def StoreImage(
+        self,
+        request: _node_images_pb2.ImageSnapshotRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_node_backups_pb2.StoredSnapshot, _abc.Awaitable[_node_backups_pb2.StoredSnapshot]]:
+        """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
+
+    @_abc_1.abstractmethod
+    def RestoreImage(
+        self,
+        request: _node_images_pb2.ImageSnapshotRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_images_pb2.ImageOnNode, _abc.Awaitable[_images_pb2.ImageOnNode]]:
+        """Gets an image from a backup target unless the node has it, and names it."""
 
 def add_NodeImageStoreServicer_to_server(servicer: NodeImageStoreServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

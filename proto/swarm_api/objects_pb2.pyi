@@ -508,6 +508,8 @@ class Node(_message.Message):
     CERTIFICATE_FINGERPRINTS_FIELD_NUMBER: _builtins.int
     REJOINED_WITH_FIELD_NUMBER: _builtins.int
     WAS_MANAGER_FIELD_NUMBER: _builtins.int
+    REPLACEABLE_UNTIL_FIELD_NUMBER: _builtins.int
+    FORMER_SPEC_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _types_pb2.NodeRole.ValueType
     """the role in its current certificate"""
@@ -541,6 +543,14 @@ class Node(_message.Message):
     def certificate_fingerprints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Fingerprints of its latest certificates, newest last: they prove who it is while their CA is replaced, and afterwards."""
 
+    @_builtins.property
+    def replaceable_until(self) -> _timestamp_pb2.Timestamp:
+        """It has not connected since the cluster was restored. Until this time, a new machine may take its name and labels."""
+
+    @_builtins.property
+    def former_spec(self) -> _specs_pb2.NodeSpec:
+        """What it had before such a machine took its name."""
+
     def __init__(
         self,
         *,
@@ -557,10 +567,12 @@ class Node(_message.Message):
         certificate_fingerprints: _abc.Iterable[_builtins.str] | None = ...,
         rejoined_with: _builtins.str = ...,
         was_manager: _builtins.bool = ...,
+        replaceable_until: _timestamp_pb2.Timestamp | None = ...,
+        former_spec: _specs_pb2.NodeSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "manager_status", b"manager_status", "meta", b"meta", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "description", b"description", "former_spec", b"former_spec", "manager_status", b"manager_status", "meta", b"meta", "replaceable_until", b"replaceable_until", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "id", b"id", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "rejoined_with", b"rejoined_with", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "certificate_ends", b"certificate_ends", "certificate_fingerprints", b"certificate_fingerprints", "description", b"description", "former_spec", b"former_spec", "id", b"id", "manager_address", b"manager_address", "manager_status", b"manager_status", "meta", b"meta", "rejoined_with", b"rejoined_with", "replaceable_until", b"replaceable_until", "role", b"role", "spec", b"spec", "status", b"status", "was_manager", b"was_manager"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
