@@ -52,6 +52,7 @@ class BackupHead(_message.Message):
     INDEX_FIELD_NUMBER: _builtins.int
     OBJECTS_FIELD_NUMBER: _builtins.int
     REQUESTS_FIELD_NUMBER: _builtins.int
+    TARGET_ID_FIELD_NUMBER: _builtins.int
     schema_version: _builtins.int
     """of the state; a release that does not know it cannot restore it"""
     raftswarm_version: _builtins.str
@@ -63,6 +64,8 @@ class BackupHead(_message.Message):
     """the last commit in it"""
     requests: _builtins.int
     """remembered ones"""
+    target_id: _builtins.str
+    """the backup target that it was written to, if any"""
     @_builtins.property
     def taken_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -81,10 +84,11 @@ class BackupHead(_message.Message):
         index: _builtins.int = ...,
         objects: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         requests: _builtins.int = ...,
+        target_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["taken_at", b"taken_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "index", b"index", "objects", b"objects", "raftswarm_version", b"raftswarm_version", "requests", b"requests", "schema_version", b"schema_version", "taken_at", b"taken_at", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "index", b"index", "objects", b"objects", "raftswarm_version", b"raftswarm_version", "requests", b"requests", "schema_version", b"schema_version", "taken_at", b"taken_at", "target_id", b"target_id", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -33,10 +33,15 @@ class BackupTarget(_message.Message):
     IMAGES_FIELD_NUMBER: _builtins.int
     IS_UNREAD_FIELD_NUMBER: _builtins.int
     UNACCOUNTED_FIELD_NUMBER: _builtins.int
+    READ_ONLY_FIELD_NUMBER: _builtins.int
+    CHECK_FIELD_NUMBER: _builtins.int
+    WANTED_CHECK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """never changes"""
     is_unread: _builtins.bool
     """the cluster was restored, and has yet to look here for newer backups"""
+    read_only: _builtins.bool
+    """another cluster may still use it: this one is a rehearsal, or came from a copy"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta:
         """its version and times"""
@@ -61,6 +66,14 @@ class BackupTarget(_message.Message):
     def unaccounted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """sentences on what it found then, and could not record"""
 
+    @_builtins.property
+    def check(self) -> Global___RepositoryCheck:
+        """of the repository with the cluster's state"""
+
+    @_builtins.property
+    def wanted_check(self) -> Global___WantedCheck:
+        """the latest that an admin asked for"""
+
     def __init__(
         self,
         *,
@@ -72,14 +85,99 @@ class BackupTarget(_message.Message):
         images: _abc.Iterable[Global___StoredImage] | None = ...,
         is_unread: _builtins.bool = ...,
         unaccounted: _abc.Iterable[_builtins.str] | None = ...,
+        read_only: _builtins.bool = ...,
+        check: Global___RepositoryCheck | None = ...,
+        wanted_check: Global___WantedCheck | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["credentials", b"credentials", "meta", b"meta", "spec", b"spec", "state", b"state"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "meta", b"meta", "spec", b"spec", "state", b"state", "wanted_check", b"wanted_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["credentials", b"credentials", "id", b"id", "images", b"images", "is_unread", b"is_unread", "meta", b"meta", "spec", b"spec", "state", b"state", "unaccounted", b"unaccounted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "id", b"id", "images", b"images", "is_unread", b"is_unread", "meta", b"meta", "read_only", b"read_only", "spec", b"spec", "state", b"state", "unaccounted", b"unaccounted", "wanted_check", b"wanted_check"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupTarget: _TypeAlias = BackupTarget  # noqa: Y015
+
+@_typing.final
+class RepositoryCheck(_message.Message):
+    """The latest check of a repository."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENDED_S_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    INDEX_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    IS_INCOMPLETE_FIELD_NUMBER: _builtins.int
+    READ_S_FIELD_NUMBER: _builtins.int
+    READS_FIELD_NUMBER: _builtins.int
+    BAD_DATA_IN_FIELD_NUMBER: _builtins.int
+    ended_s: _builtins.int
+    """0: there was none yet"""
+    error: _builtins.str
+    """why it failed, and what to do; empty: it passed"""
+    index: _builtins.int
+    """the last commit before it began"""
+    snapshot_id: _builtins.str
+    """the latest backup that it saw"""
+    is_incomplete: _builtins.bool
+    """it could not look at everything, and is soon tried again"""
+    read_s: _builtins.int
+    """when a check last read data"""
+    reads: _builtins.int
+    """how many have; it chooses the next part"""
+    @_builtins.property
+    def bad_data_in(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the ids of the targets in which stored bytes have changed"""
+
+    def __init__(
+        self,
+        *,
+        ended_s: _builtins.int = ...,
+        error: _builtins.str = ...,
+        index: _builtins.int = ...,
+        snapshot_id: _builtins.str = ...,
+        is_incomplete: _builtins.bool = ...,
+        read_s: _builtins.int = ...,
+        reads: _builtins.int = ...,
+        bad_data_in: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bad_data_in", b"bad_data_in", "ended_s", b"ended_s", "error", b"error", "index", b"index", "is_incomplete", b"is_incomplete", "read_s", b"read_s", "reads", b"reads", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RepositoryCheck: _TypeAlias = RepositoryCheck  # noqa: Y015
+
+@_typing.final
+class WantedCheck(_message.Message):
+    """A check of all data in a target."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    ASKED_S_FIELD_NUMBER: _builtins.int
+    REPAIR_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    """the commit that asked for it"""
+    asked_s: _builtins.int
+    """when"""
+    repair: _builtins.bool
+    """give up the backups that cannot be restored"""
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+        asked_s: _builtins.int = ...,
+        repair: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["asked_s", b"asked_s", "index", b"index", "repair", b"repair"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WantedCheck: _TypeAlias = WantedCheck  # noqa: Y015
 
 @_typing.final
 class StoredImage(_message.Message):
@@ -225,6 +323,7 @@ class StateBackup(_message.Message):
     RECORDS_DIGEST_FIELD_NUMBER: _builtins.int
     WANTED_INDEX_FIELD_NUMBER: _builtins.int
     KNOWN_SNAPSHOT_IDS_FIELD_NUMBER: _builtins.int
+    REPOSITORY_ID_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """restic's"""
     taken_s: _builtins.int
@@ -239,6 +338,8 @@ class StateBackup(_message.Message):
     """tells which targets and backups of volumes it knows"""
     wanted_index: _builtins.int
     """an admin has asked for one with this commit"""
+    repository_id: _builtins.str
+    """restic's; it tells this target from anything else at its address"""
     @_builtins.property
     def known_snapshot_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of its images there, and of the latest backup there of each series"""
@@ -254,10 +355,11 @@ class StateBackup(_message.Message):
         records_digest: _builtins.bytes = ...,
         wanted_index: _builtins.int = ...,
         known_snapshot_ids: _abc.Iterable[_builtins.str] | None = ...,
+        repository_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failed_s", b"failed_s", "index", b"index", "known_snapshot_ids", b"known_snapshot_ids", "records_digest", b"records_digest", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "wanted_index", b"wanted_index"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failed_s", b"failed_s", "index", b"index", "known_snapshot_ids", b"known_snapshot_ids", "records_digest", b"records_digest", "repository_id", b"repository_id", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "wanted_index", b"wanted_index"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -26,7 +26,7 @@ from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 from swarm_api import backup_target_state_pb2 as swarm__api_dot_backup__target__state__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarm_api/backup_targets.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a#swarm_api/backup_target_state.proto\"\x88\x01\n\x16\x41\x64\x64\x42\x61\x63kupTargetRequest\x12(\n\x04spec\x18\x01 \x01(\x0b\x32\x1a.swarm.v1.BackupTargetSpec\x12\x30\n\x0b\x63redentials\x18\x02 \x01(\x0b\x32\x1b.swarm.v1.BackupCredentials\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"A\n\x17\x41\x64\x64\x42\x61\x63kupTargetResponse\x12&\n\x06target\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupTarget\")\n\x18ListBackupTargetsRequest\x12\r\n\x05names\x18\x01 \x03(\t\"D\n\x19ListBackupTargetsResponse\x12\'\n\x07targets\x18\x01 \x03(\x0b\x32\x16.swarm.v1.BackupTarget\"\x8b\x01\n\x19UpdateBackupTargetRequest\x12(\n\x04spec\x18\x01 \x01(\x0b\x32\x1a.swarm.v1.BackupTargetSpec\x12\x30\n\x0b\x63redentials\x18\x02 \x01(\x0b\x32\x1b.swarm.v1.BackupCredentials\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"V\n\x1aUpdateBackupTargetResponse\x12&\n\x06target\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupTarget\x12\x10\n\x08warnings\x18( \x03(\t\"L\n\x19RemoveBackupTargetRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\x12\x12\n\nrequest_id\x18\x03 \x01(\t\".\n\x1aRemoveBackupTargetResponse\x12\x10\n\x08warnings\x18( \x03(\t2\xbf\x03\n\rBackupTargets\x12\x64\n\x0f\x41\x64\x64\x42\x61\x63kupTarget\x12 .swarm.v1.AddBackupTargetRequest\x1a!.swarm.v1.AddBackupTargetResponse\"\x0c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\x12j\n\x11ListBackupTargets\x12\".swarm.v1.ListBackupTargetsRequest\x1a#.swarm.v1.ListBackupTargetsResponse\"\x0c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\x12m\n\x12UpdateBackupTarget\x12#.swarm.v1.UpdateBackupTargetRequest\x1a$.swarm.v1.UpdateBackupTargetResponse\"\x0c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\x12m\n\x12RemoveBackupTarget\x12#.swarm.v1.RemoveBackupTargetRequest\x1a$.swarm.v1.RemoveBackupTargetResponse\"\x0c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarm_api/backup_targets.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a#swarm_api/backup_target_state.proto\"\x88\x01\n\x16\x41\x64\x64\x42\x61\x63kupTargetRequest\x12(\n\x04spec\x18\x01 \x01(\x0b\x32\x1a.swarm.v1.BackupTargetSpec\x12\x30\n\x0b\x63redentials\x18\x02 \x01(\x0b\x32\x1b.swarm.v1.BackupCredentials\x12\x12\n\nrequest_id\x18\x03 \x01(\t\"A\n\x17\x41\x64\x64\x42\x61\x63kupTargetResponse\x12&\n\x06target\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupTarget\")\n\x18ListBackupTargetsRequest\x12\r\n\x05names\x18\x01 \x03(\t\"D\n\x19ListBackupTargetsResponse\x12\'\n\x07targets\x18\x01 \x03(\x0b\x32\x16.swarm.v1.BackupTarget\"\xaa\x01\n\x19UpdateBackupTargetRequest\x12(\n\x04spec\x18\x01 \x01(\x0b\x32\x1a.swarm.v1.BackupTargetSpec\x12\x30\n\x0b\x63redentials\x18\x02 \x01(\x0b\x32\x1b.swarm.v1.BackupCredentials\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\r\n\x05\x63heck\x18P \x01(\x08\x12\x0e\n\x06repair\x18Q \x01(\x08\"V\n\x1aUpdateBackupTargetResponse\x12&\n\x06target\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupTarget\x12\x10\n\x08warnings\x18( \x03(\t\"L\n\x19RemoveBackupTargetRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\x12\x12\n\nrequest_id\x18\x03 \x01(\t\".\n\x1aRemoveBackupTargetResponse\x12\x10\n\x08warnings\x18( \x03(\t2\xbf\x03\n\rBackupTargets\x12\x64\n\x0f\x41\x64\x64\x42\x61\x63kupTarget\x12 .swarm.v1.AddBackupTargetRequest\x1a!.swarm.v1.AddBackupTargetResponse\"\x0c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\x12j\n\x11ListBackupTargets\x12\".swarm.v1.ListBackupTargetsRequest\x1a#.swarm.v1.ListBackupTargetsResponse\"\x0c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\x12m\n\x12UpdateBackupTarget\x12#.swarm.v1.UpdateBackupTargetRequest\x1a$.swarm.v1.UpdateBackupTargetResponse\"\x0c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\x12m\n\x12RemoveBackupTarget\x12#.swarm.v1.RemoveBackupTargetRequest\x1a$.swarm.v1.RemoveBackupTargetResponse\"\x0c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -50,13 +50,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTBACKUPTARGETSRESPONSE']._serialized_start=352
   _globals['_LISTBACKUPTARGETSRESPONSE']._serialized_end=420
   _globals['_UPDATEBACKUPTARGETREQUEST']._serialized_start=423
-  _globals['_UPDATEBACKUPTARGETREQUEST']._serialized_end=562
-  _globals['_UPDATEBACKUPTARGETRESPONSE']._serialized_start=564
-  _globals['_UPDATEBACKUPTARGETRESPONSE']._serialized_end=650
-  _globals['_REMOVEBACKUPTARGETREQUEST']._serialized_start=652
-  _globals['_REMOVEBACKUPTARGETREQUEST']._serialized_end=728
-  _globals['_REMOVEBACKUPTARGETRESPONSE']._serialized_start=730
-  _globals['_REMOVEBACKUPTARGETRESPONSE']._serialized_end=776
-  _globals['_BACKUPTARGETS']._serialized_start=779
-  _globals['_BACKUPTARGETS']._serialized_end=1226
+  _globals['_UPDATEBACKUPTARGETREQUEST']._serialized_end=593
+  _globals['_UPDATEBACKUPTARGETRESPONSE']._serialized_start=595
+  _globals['_UPDATEBACKUPTARGETRESPONSE']._serialized_end=681
+  _globals['_REMOVEBACKUPTARGETREQUEST']._serialized_start=683
+  _globals['_REMOVEBACKUPTARGETREQUEST']._serialized_end=759
+  _globals['_REMOVEBACKUPTARGETRESPONSE']._serialized_start=761
+  _globals['_REMOVEBACKUPTARGETRESPONSE']._serialized_end=807
+  _globals['_BACKUPTARGETS']._serialized_start=810
+  _globals['_BACKUPTARGETS']._serialized_end=1257
 # @@protoc_insertion_point(module_scope)

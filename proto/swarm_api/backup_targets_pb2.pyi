@@ -134,8 +134,14 @@ class UpdateBackupTargetRequest(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     CREDENTIALS_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    CHECK_FIELD_NUMBER: _builtins.int
+    REPAIR_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     """a repeated request changes nothing"""
+    check: _builtins.bool
+    """also have all its repositories checked, with all their data"""
+    repair: _builtins.bool
+    """the same, and give up the backups that cannot be restored"""
     @_builtins.property
     def spec(self) -> _backup_target_state_pb2.BackupTargetSpec:
         """names it; empty fields stay"""
@@ -150,10 +156,12 @@ class UpdateBackupTargetRequest(_message.Message):
         spec: _backup_target_state_pb2.BackupTargetSpec | None = ...,
         credentials: _backup_target_state_pb2.BackupCredentials | None = ...,
         request_id: _builtins.str = ...,
+        check: _builtins.bool = ...,
+        repair: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["credentials", b"credentials", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["credentials", b"credentials", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "repair", b"repair", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

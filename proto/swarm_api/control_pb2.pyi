@@ -392,10 +392,13 @@ class UpdateClusterRequest(_message.Message):
     ROTATE_MANAGER_TOKEN_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     ROTATE_UNLOCK_KEY_FIELD_NUMBER: _builtins.int
+    GO_LIVE_FIELD_NUMBER: _builtins.int
     rotate_worker_token: _builtins.bool
     rotate_manager_token: _builtins.bool
     request_id: _builtins.str
     rotate_unlock_key: _builtins.bool
+    go_live: _builtins.bool
+    """turn a rehearsal into the real cluster"""
     @_builtins.property
     def version(self) -> _types_pb2.Version: ...
     @_builtins.property
@@ -409,10 +412,11 @@ class UpdateClusterRequest(_message.Message):
         rotate_manager_token: _builtins.bool = ...,
         request_id: _builtins.str = ...,
         rotate_unlock_key: _builtins.bool = ...,
+        go_live: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "rotate_manager_token", b"rotate_manager_token", "rotate_unlock_key", b"rotate_unlock_key", "rotate_worker_token", b"rotate_worker_token", "spec", b"spec", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["go_live", b"go_live", "request_id", b"request_id", "rotate_manager_token", b"rotate_manager_token", "rotate_unlock_key", b"rotate_unlock_key", "rotate_worker_token", b"rotate_worker_token", "spec", b"spec", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -15,6 +15,8 @@ from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 #: This release's new requests, fields and enum values, and what people call them.
 NEW_FEATURES: dict[str, str] = {
+    "UpdateBackupTargetRequest.check": "Checking a backup target",
+    "UpdateBackupTargetRequest.repair": "Checking a backup target",
     "AcceptBackupRequest": "Accepting a doubtful backup",
     "BackupTargetSpec.min_age_s": "A minimum age of backups",
     "RestoreBackupsRequest.snapshot_id": "Restoring a backup by its snapshot",

@@ -10,6 +10,7 @@ from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarm_api import backup_target_state_pb2 as _backup_target_state_pb2
 from swarm_api import doctor_pb2 as _doctor_pb2
 from swarm_api import specs_pb2 as _specs_pb2
 from swarm_api import types_pb2 as _types_pb2
@@ -405,6 +406,9 @@ class RestoreRequest(_message.Message):
     AVAILABILITY_FIELD_NUMBER: _builtins.int
     NODES_DUE_AFTER_FIELD_NUMBER: _builtins.int
     DATA_PATH_ADDRESS_FIELD_NUMBER: _builtins.int
+    REHEARSAL_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    SOURCE_CREDENTIALS_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """of the backup, on this machine"""
     passphrase: _builtins.bytes
@@ -413,9 +417,19 @@ class RestoreRequest(_message.Message):
     listen_address: _builtins.str
     availability: _types_pb2.NodeAvailability.ValueType
     data_path_address: _builtins.str
+    rehearsal: _builtins.bool
+    """see Rehearsal"""
     @_builtins.property
     def nodes_due_after(self) -> _duration_pb2.Duration:
         """how long to wait for the old nodes before their tasks are replaced"""
+
+    @_builtins.property
+    def source(self) -> _backup_target_state_pb2.BackupTargetSpec:
+        """the target that the backup was fetched from, if any"""
+
+    @_builtins.property
+    def source_credentials(self) -> _backup_target_state_pb2.BackupCredentials:
+        """what opened it"""
 
     def __init__(
         self,
@@ -427,10 +441,13 @@ class RestoreRequest(_message.Message):
         availability: _types_pb2.NodeAvailability.ValueType = ...,
         nodes_due_after: _duration_pb2.Duration | None = ...,
         data_path_address: _builtins.str = ...,
+        rehearsal: _builtins.bool = ...,
+        source: _backup_target_state_pb2.BackupTargetSpec | None = ...,
+        source_credentials: _backup_target_state_pb2.BackupCredentials | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["nodes_due_after", b"nodes_due_after"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["nodes_due_after", b"nodes_due_after", "source", b"source", "source_credentials", b"source_credentials"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "availability", b"availability", "data_path_address", b"data_path_address", "listen_address", b"listen_address", "nodes_due_after", b"nodes_due_after", "passphrase", b"passphrase", "path", b"path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "availability", b"availability", "data_path_address", b"data_path_address", "listen_address", b"listen_address", "nodes_due_after", b"nodes_due_after", "passphrase", b"passphrase", "path", b"path", "rehearsal", b"rehearsal", "source", b"source", "source_credentials", b"source_credentials"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -445,6 +462,7 @@ class RestoreResponse(_message.Message):
     TAKEN_AT_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     cluster_id: _builtins.str
     epoch: _builtins.int
@@ -454,6 +472,10 @@ class RestoreResponse(_message.Message):
     def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of the old cluster: names or ids"""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """about targets that the cluster uses differently than the original"""
+
     def __init__(
         self,
         *,
@@ -462,10 +484,11 @@ class RestoreResponse(_message.Message):
         taken_at: _timestamp_pb2.Timestamp | None = ...,
         epoch: _builtins.int = ...,
         nodes: _abc.Iterable[_builtins.str] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["taken_at", b"taken_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "epoch", b"epoch", "node_id", b"node_id", "nodes", b"nodes", "taken_at", b"taken_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "epoch", b"epoch", "node_id", b"node_id", "nodes", b"nodes", "taken_at", b"taken_at", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3012,6 +3012,7 @@ class Cluster(_message.Message):
     ROUTE_CA_FIELD_NUMBER: _builtins.int
     ACME_FIELD_NUMBER: _builtins.int
     ROUTE_KEY_GENERATION_FIELD_NUMBER: _builtins.int
+    REHEARSAL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.str
     """With autolock: the key that encrypts the managers' data keys on disk. Only GetUnlockKey returns it."""
@@ -3055,6 +3056,10 @@ class Cluster(_message.Message):
     def acme(self) -> _route_certificates_pb2.AcmeAccount:
         """set while ACME is on; only GetAcme returns its settings"""
 
+    @_builtins.property
+    def rehearsal(self) -> Global___Rehearsal:
+        """set while this is only a trial of a restore"""
+
     def __init__(
         self,
         *,
@@ -3073,14 +3078,39 @@ class Cluster(_message.Message):
         route_ca: _route_certificates_pb2.CertifiedKey | None = ...,
         acme: _route_certificates_pb2.AcmeAccount | None = ...,
         route_key_generation: _builtins.int = ...,
+        rehearsal: Global___Rehearsal | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Cluster: _TypeAlias = Cluster  # noqa: Y015
+
+@_typing.final
+class Rehearsal(_message.Message):
+    """A restored cluster that leaves alone what the original uses: targets, the ACME CA, channels, addresses and nodes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ORIGINAL_NODE_IDS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def original_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """these nodes are refused"""
+
+    def __init__(
+        self,
+        *,
+        original_node_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["original_node_ids", b"original_node_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Rehearsal: _TypeAlias = Rehearsal  # noqa: Y015
 
 @_typing.final
 class Restoration(_message.Message):

@@ -25,6 +25,7 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS: set[str] = {
+    "UpdateClusterRequest.go_live",  # an old manager runs no rehearsal
     "RestoreBackupsRequest.confirmed_nodes",  # an old manager chooses the nodes again
 }
 
