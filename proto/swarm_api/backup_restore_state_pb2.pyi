@@ -3,8 +3,10 @@
 isort:skip_file
 Restores from a target, in the replicated state. Times are seconds since 1970 on the leader's wall clock."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 import builtins as _builtins
 import sys
@@ -67,6 +69,12 @@ class BackupRestore(_message.Message):
     IS_WRITTEN_FIELD_NUMBER: _builtins.int
     WAS_LOST_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
+    IS_ISOLATED_FIELD_NUMBER: _builtins.int
+    COMPANIONS_FIELD_NUMBER: _builtins.int
+    IS_SWAPPING_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    FOLLOWS_FAILED_LOAD_FIELD_NUMBER: _builtins.int
+    LIVE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the same for data that tasks mount together"""
     phase: Global___BackupRestore.Phase.ValueType
@@ -101,6 +109,22 @@ class BackupRestore(_message.Message):
     """the copy that is replaced was out of reach"""
     epoch: _builtins.int
     """see Restoration; it does not go on in another one"""
+    is_isolated: _builtins.bool
+    """the dump is loaded while COPYING, without network and into a copy of the data"""
+    is_swapping: _builtins.bool
+    """the node may have put the new files in place, so it is too late to cancel"""
+    follows_failed_load: _builtins.bool
+    """an earlier load into the running task may have left a part of the data"""
+    live: _builtins.bool
+    """see RestoreBackupsRequest"""
+    @_builtins.property
+    def companions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """other volumes and folders that the load may write; they are replaced with it"""
+
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """such as where the old files were kept"""
+
     def __init__(
         self,
         *,
@@ -121,10 +145,16 @@ class BackupRestore(_message.Message):
         is_written: _builtins.bool = ...,
         was_lost: _builtins.bool = ...,
         epoch: _builtins.int = ...,
+        is_isolated: _builtins.bool = ...,
+        companions: _abc.Iterable[_builtins.str] | None = ...,
+        is_swapping: _builtins.bool = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+        follows_failed_load: _builtins.bool = ...,
+        live: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_s", b"ended_s", "epoch", b"epoch", "id", b"id", "is_automatic", b"is_automatic", "is_written", b"is_written", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "was_lost", b"was_lost"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["companions", b"companions", "ended_s", b"ended_s", "epoch", b"epoch", "follows_failed_load", b"follows_failed_load", "id", b"id", "is_automatic", b"is_automatic", "is_isolated", b"is_isolated", "is_swapping", b"is_swapping", "is_written", b"is_written", "live", b"live", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "warnings", b"warnings", "was_lost", b"was_lost"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -140,6 +170,7 @@ class BackupTest(_message.Message):
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     ENDED_S_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    WAS_LOADED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """set while one is under way"""
     snapshot_id: _builtins.str
@@ -148,6 +179,8 @@ class BackupTest(_message.Message):
     """when the latest ended"""
     error: _builtins.str
     """why that failed; empty: it passed"""
+    was_loaded: _builtins.bool
+    """it passed, and a container of the service loaded the dump"""
     def __init__(
         self,
         *,
@@ -155,10 +188,11 @@ class BackupTest(_message.Message):
         snapshot_id: _builtins.str = ...,
         ended_s: _builtins.int = ...,
         error: _builtins.str = ...,
+        was_loaded: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_s", b"ended_s", "error", b"error", "id", b"id", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_s", b"ended_s", "error", b"error", "id", b"id", "snapshot_id", b"snapshot_id", "was_loaded", b"was_loaded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

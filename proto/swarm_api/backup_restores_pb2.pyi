@@ -56,6 +56,7 @@ class RestoreBackupsRequest(_message.Message):
     FORCE_FIELD_NUMBER: _builtins.int
     CONFIRMED_FIELD_NUMBER: _builtins.int
     CONFIRMED_NODES_FIELD_NUMBER: _builtins.int
+    LIVE_FIELD_NUMBER: _builtins.int
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name, or the path of a folder"""
@@ -75,6 +76,8 @@ class RestoreBackupsRequest(_message.Message):
     """a repeated request starts nothing"""
     force: _builtins.bool
     """overwrite files that the cluster does not know"""
+    live: _builtins.bool
+    """load dumps into the running tasks, which have their networks and which clients can reach"""
     snapshot_id: _builtins.str
     """with `volume`: this very backup, also a doubtful one"""
     @_builtins.property
@@ -99,11 +102,12 @@ class RestoreBackupsRequest(_message.Message):
         force: _builtins.bool = ...,
         confirmed: _abc.Iterable[_builtins.str] | None = ...,
         confirmed_nodes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        live: _builtins.bool = ...,
         snapshot_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "confirmed_nodes", b"confirmed_nodes", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "node", b"node", "request_id", b"request_id", "snapshot_id", b"snapshot_id", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "confirmed_nodes", b"confirmed_nodes", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "live", b"live", "node", b"node", "request_id", b"request_id", "snapshot_id", b"snapshot_id", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

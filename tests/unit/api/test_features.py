@@ -27,6 +27,7 @@ PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 HARMLESS: set[str] = {
     "UpdateClusterRequest.go_live",  # an old manager runs no rehearsal
     "RestoreBackupsRequest.confirmed_nodes",  # an old manager chooses the nodes again
+    "RestoreBackupsRequest.live",  # an old manager knows no other way
 }
 
 
